@@ -16,9 +16,9 @@ from typing import ClassVar, Final, Literal, NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
+from quorbit.network.arrays import FAR_NS, NEVER_NS, UNREACHABLE, FloatArray, IntArray
 from quorbit.network.clock import VirtualClock
-from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, boundaries_ns
+from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, Snapshot, boundaries_ns
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.delay_models import MODELS, Draws
@@ -27,7 +27,7 @@ from quorbit.network.delivery.in_flight import ignore_drop
 from quorbit.network.delivery.internet import InternetRules
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.queued_links import Fabric
-from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAndForwardRules
+from quorbit.network.delivery.store_and_forward import IdleRoutes, StoreAndForward, StoreAndForwardRules
 from quorbit.network.delivery.traffic import window_ns
 from quorbit.network.routes.contact_graph import ContactDelays
 from quorbit.network.routes.contacts import ContactPlan, links_in_contact
@@ -189,6 +189,33 @@ class NetworkModel(ABC):
     def _delays_from(self, source: int, sent_ns: int) -> IntArray:
         row: IntArray = self.delays.at(sent_ns).delay_ns[source]
         return row
+
+    def nearest_replica(self, client: int, n: int) -> Callable[[int], int]:
+        """Return a function that gives, for a send time, the replica that a message from `client` reaches first.
+
+        The first `n` members are replicas. Ties go to the lowest number, and so to replica 0 if none is reachable.
+        """
+        seen: Snapshot | None = None
+        chosen = 0
+
+        def nearest(now_ns: int) -> int:
+            nonlocal seen, chosen
+            snapshot = self.delays.at(now_ns)
+            if snapshot is not seen:
+                delay_ns = snapshot.delay_ns[client, :n]
+                seen, chosen = snapshot, int(np.where(delay_ns == UNREACHABLE, NEVER_NS, delay_ns).argmin())
+            return chosen
+
+        return nearest
+
+    def reply_arrival_ns(self, replica: int, client: int, sent_ns: int) -> int:
+        """Return when a reply from `replica` reaches `client` on an idle network with the run's outages.
+
+        The result is `FAR_NS` if it never does.
+        """
+        # Routes are computed only towards replicas. Those over satellites and fibre are the same in both directions.
+        delay_ns: int = self.delays.at(sent_ns).delay_ns.item(client, replica)
+        return FAR_NS if delay_ns == UNREACHABLE else sent_ns + delay_ns
 
     def mean_delay_s(self, pairs: FloatArray, until_ns: int) -> float | None:
         """Return the mean one-way delay on an idle network, from the start until `until_ns`.
@@ -353,6 +380,16 @@ class WaitForContacts(NetworkModel):
 
     def connectivity_changes_ns(self) -> set[int]:
         return {*boundaries_ns(self.outages, self.duration_ns), *range(DAY_NS, self.duration_ns, DAY_NS)}
+
+    @cached_property
+    def _idle_routes(self) -> IdleRoutes:
+        return IdleRoutes(StoreAndForwardRules(self.source(self.duration_ns), self.duration_ns, self.outages))
+
+    def nearest_replica(self, client: int, n: int) -> Callable[[int], int]:
+        return partial(self._idle_routes.first_reached, client, n)
+
+    def reply_arrival_ns(self, replica: int, client: int, sent_ns: int) -> int:
+        return self._idle_routes.arrival_ns(replica, client, sent_ns)
 
     @cached_property
     def _contact_delays(self) -> ContactDelays:

@@ -149,7 +149,7 @@ class Intake:
         elif isinstance(parcel, Transaction):
             self._lanes.clients[parcel.client].arrived += 1
             singled_out = parcel.client if parcel.client in self._singled_out else 0
-            if self._lanes.enter(replica, parcel.submitted_ns, now_ns, parcel.size_bytes, singled_out):
+            if self._lanes.enter(replica, parcel.submitted_ns, now_ns, parcel.size_bytes, singled_out, parcel.client):
                 self._share_soon(replica, now_ns)
         elif isinstance(parcel, Batch):
             self._receive_batch(replica, parcel, now_ns)

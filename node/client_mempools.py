@@ -32,18 +32,21 @@ class Lane:
     It stores each transaction's size, submission time, and time of entry into the mempool.
     """
 
-    __slots__ = ("_end_bytes", "entered_ns", "submitted_ns")
+    __slots__ = ("_end_bytes", "clients", "entered_ns", "submitted_ns")
 
     def __init__(self) -> None:
         self.submitted_ns = array("q")
         self.entered_ns = array("q")
+        self.clients = array("i")
+        """The number of the client that sent each transaction; empty in a run without clients."""
         self._end_bytes = array("q", [0])
 
     def __len__(self) -> int:
         return len(self.entered_ns)
 
-    def append(self, submitted_ns: int, entered_ns: int, size_bytes: int) -> None:
+    def append(self, submitted_ns: int, entered_ns: int, size_bytes: int, client: int = 0) -> None:
         """Add a transaction."""
+        self.clients.append(client)
         self.submitted_ns.append(submitted_ns)
         self.entered_ns.append(entered_ns)
         self._end_bytes.append(self._end_bytes[-1] + size_bytes)
@@ -154,8 +157,10 @@ class Lanes(Observer):
         self.drops[reason] += 1
         self._lost_ns.append(now_ns)
 
-    def enter(self, replica: int, submitted_ns: int, now_ns: int, size_bytes: int, singled_out: int = 0) -> bool:
-        """Add a transaction to the mempool of `replica`. Returns False, and counts a drop, if the mempool is full.
+    def enter(
+        self, replica: int, submitted_ns: int, now_ns: int, size_bytes: int, singled_out: int = 0, client: int = 0
+    ) -> bool:
+        """Add a transaction of `client` to the mempool of `replica`. Returns False, and counts a drop, if it is full.
 
         `singled_out` is the sending client's number if a censor targets that client, and otherwise 0. The transactions
         of such a client are queued separately.
@@ -169,7 +174,7 @@ class Lanes(Observer):
         if number not in self.lanes:
             self.lanes[number] = Lane()
             self._lanes_at[replica].append(number)
-        self.lanes[number].append(submitted_ns, now_ns, size_bytes)
+        self.lanes[number].append(submitted_ns, now_ns, size_bytes, client)
         return True
 
     def _waiting_bytes(self, replica: int, number: int) -> int:
@@ -318,6 +323,13 @@ class Lanes(Observer):
         for lane, first, count in payload.lanes:
             times_ns += self.lanes[lane].submitted_ns[first : first + count]
         return times_ns
+
+    def senders(self, payload: AnyPayload) -> array[int]:
+        """Return the number of the client that sent each transaction in `payload`, lane by lane."""
+        clients = array("i")
+        for lane, first, count in payload.lanes:
+            clients += self.lanes[lane].clients[first : first + count]
+        return clients
 
     def entries_ns(self, payload: AnyPayload) -> array[int]:
         """Return the time at which each transaction in `payload` entered a mempool, lane by lane."""

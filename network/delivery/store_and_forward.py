@@ -184,6 +184,29 @@ class StoreAndForward(Channel):
         return {self.rules.plan.names[node]: self.stores[node].waiting() for node in sorted(self.stores)}
 
 
+class IdleRoutes:
+    """Finds the routes of messages without size in a store-and-forward network with outages but no other traffic."""
+
+    def __init__(self, rules: StoreAndForwardRules) -> None:
+        self._channel = StoreAndForward(rules)
+        self._members = rules.plan.members
+
+    def from_member(self, source: int, now_ns: int) -> dict[int, Leg]:
+        """Return the last hop to each node of the routes that `source` plans at `now_ns`, around current outages."""
+        out = self._channel.outages.out(self._channel.outages.phase(now_ns))
+        return self._channel.graph.arrivals(self._members[source], now_ns, out=out)
+
+    def first_reached(self, source: int, n: int, now_ns: int) -> int:
+        """Return the one of the first `n` members that a message from `source` reaches first; 0 if it reaches none."""
+        found = self.from_member(source, now_ns)
+        arrivals_ns = [found[node].arrives_ns if node in found else FAR_NS for node in self._members[:n]]
+        return arrivals_ns.index(min(arrivals_ns))
+
+    def arrival_ns(self, source: int, target: int, now_ns: int) -> int:
+        """Return when a message from `source` reaches `target`, or `FAR_NS` if it does not during the run."""
+        return self._channel.carry_one(source, target, 0, now_ns)
+
+
 class _Journey:
     """Simulates the journey of a message or fragment to one receiver in a store-and-forward network, including waits,
     buffers and faults."""

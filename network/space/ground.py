@@ -35,6 +35,8 @@ class GroundStation:
     elevation_mask_deg: float = 25.0
     access_delay_ms: float = 0.0
     access_jitter_ms: float = 0.0
+    customer: bool = False
+    """True if the site has no antenna, and so never links to a satellite."""
 
     def __post_init__(self) -> None:
         limits = {

@@ -78,6 +78,7 @@ class GroundSegment:
             )
         self.up = up_vectors(stations)
         self._lowest_sine = np.sin(np.radians([station.elevation_mask_deg for station in stations]))
+        self._customer = np.array([station.customer for station in stations], dtype=np.bool_)
 
     @property
     def all_in_sight(self) -> bool:
@@ -179,6 +180,7 @@ class GroundSegment:
 
         `sine` is the sine of the satellite's elevation. A negative result means that the satellite is out of view.
         """
+        sine = np.where(self._customer[station], -1.0, sine)
         if self._policy.max_range_km is None:
             return sine - self._lowest_sine[station]
         return np.minimum(1.0 - range_km / self._policy.max_range_km, sine)
@@ -206,6 +208,7 @@ class GroundSegment:
         """
         pairs = above_horizon(self.position_km[block], self.up[block], satellite_km)
         pairs[:, 0] = block[pairs[:, 0]]
+        pairs = pairs[~self._customer[pairs[:, 0]]]
         station, satellite = pairs.T
         range_km, sine = range_and_sine(self.position_km[station], self.up[station], satellite_km[satellite])
         if self._policy.max_range_km is None:

@@ -53,4 +53,5 @@ def station_rows(world: World, until_s: float) -> list[dict[str, object]]:
             "passes_per_day": coverage.passes / until_s * DAY_S,
         }
         for station, coverage in zip(world.topology.stations, seen, strict=True)
+        if not station.customer
     ]

@@ -41,6 +41,7 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
 
     A transaction counts if it was lost, or had been in transit for longer than the delay bound Δ at `until_ns`.
     """
+    yield from _antenna_warning(setup)
     n, found = setup.committee.n, []
     for number, record in sorted(lanes.clients.items()):
         submitted = len(record.submitted_ns)
@@ -60,6 +61,21 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
         )
     if len(found) > MOST_NAMED:
         yield f"transactions of other clients reached no replica either: {len(found) - MOST_NAMED:,} more"
+
+
+def _antenna_warning(setup: Setup) -> Iterator[str]:
+    """Yield a warning if the site of a client on fibre also has satellite passes in a store-and-forward network."""
+    scenario = setup.scenario
+    if setup.world.network.contacts is None or not scenario.network.hybrid:
+        return
+    on_fibre = {client.at for client in scenario.client}
+    for station in scenario.ground_station:
+        if f"net/{station.name}" in on_fibre and not station.customer:
+            yield (
+                f"{station.name} has a client, and also links to satellites as a ground station; if it has no antenna,"
+                f" give it a [[ground_station]] with customer = true, and otherwise put the client at gs/{station.name}"
+            )
+            return
 
 
 def _needs_hybrid(setup: Setup, client: int) -> bool:

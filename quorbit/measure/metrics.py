@@ -194,7 +194,7 @@ class BlockMetrics:
 
     def __init__(self, ledger: Ledger, honest: BoolArray, weights: FloatArray, duration_ns: int) -> None:
         self.ledger = ledger
-        self._honest = honest
+        self.honest = honest
         self._weights = weights
         self.duration_ns = duration_ns
         self._base: BoolArray = ledger.base & honest if ledger.blocks else np.zeros((0, ledger.n), dtype=bool)
@@ -211,7 +211,7 @@ class BlockMetrics:
         It includes the counts of forks and stale blocks up to that block's height.
         """
         ledger = self.ledger
-        committers = (ledger.committed_ns[:, self._honest] != NOT_YET).sum(axis=1)
+        committers = (ledger.committed_ns[:, self.honest] != NOT_YET).sum(axis=1)
         heights = np.array([block.height for block in ledger.blocks], dtype=np.int64)
         committed = np.flatnonzero(committers)
         if not len(committed):
@@ -253,7 +253,7 @@ class BlockMetrics:
     @cached_property
     def pauses_ns(self) -> IntArray:
         """Lengths of the pauses between commits of new blocks, in order of time."""
-        return pauses_ns(self.ledger.committed_ns, self._honest, self.finality_ms, self.duration_ns)
+        return pauses_ns(self.ledger.committed_ns, self.honest, self.finality_ms, self.duration_ns)
 
     @cached_property
     def _commits_ns(self) -> IntArray:
@@ -282,7 +282,7 @@ class BlockMetrics:
         Both are None if no honest replica treated any block as speculatively final.
         """
         reached_ns = self.ledger.speculated_ns
-        reached = np.flatnonzero((reached_ns[:, self._honest] != NOT_YET).any(axis=1))
+        reached = np.flatnonzero((reached_ns[:, self.honest] != NOT_YET).any(axis=1))
         if not len(reached):
             return None, None
         median_ns = _at_share(self._since_proposal(reached_ns), self._base[self.chain.rows].sum(axis=1), 0.5)
@@ -294,7 +294,7 @@ class BlockMetrics:
 
     def _never_committed(self) -> list[int]:
         """Return the honest replicas that are up at the end of the run and have committed nothing."""
-        up = self._honest & self.ledger.up_within(self.duration_ns, self.duration_ns)
+        up = self.honest & self.ledger.up_within(self.duration_ns, self.duration_ns)
         return np.flatnonzero(up & (self.ledger.committed_ns == NOT_YET).all(axis=0)).tolist()
 
     @property
@@ -388,7 +388,7 @@ class BlockMetrics:
             views_per_block=views / len(chain.rows) if views and len(chain.rows) else None,
             transactions_per_s=transactions / duration_s if duration_s else None,
             transaction_latency_ms=summary(self._transaction_latencies_ms(mempool), digits=3),
-            chain_quality=chain_quality(self._honest[self.proposers]),
+            chain_quality=chain_quality(self.honest[self.proposers]),
             leader_share_ratio=ratios,
             leader_share_gini=inequality,
             longest_pause_ms=round(float(self.pauses_ns.max()) / MS, 6),

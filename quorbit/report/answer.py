@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 
 STALL_FACTOR: Final = 2.0
 """A gap between commits is a stall if it lasts longer than this multiple of the median gap."""
+LONG_STALL_MS: Final = 3_600_000
+"""A gap between commits of this length is always stated beside the verdict, even if it is usual for the run."""
 MIN_GAPS: Final = 10
 """Number of gaps between commits that are needed for their median to be meaningful."""
 SIMULTANEOUS_S: Final = 1e-3
@@ -83,15 +85,18 @@ def answer(result: Result) -> Answer:
 def _describe_run(result: Result) -> Answer:
     """Summarise a run by its main measurement and the effect of any faults.
 
-    The main measurement is transaction latency if there are clients, the stale rate for a longest-chain protocol, and
-    finality otherwise. If the run violated a check or is invalid, the summary reports that instead.
+    The main measurement is the time until confirmation or the transaction latency if there are clients, the stale rate
+    for a longest-chain protocol, and finality otherwise. If the run violated a check or is invalid, the summary reports
+    that instead.
     """
     consensus = result.consensus
     if result.safety.first_violation is not None:
         return _describe_violation(result.safety.first_violation)
     if result.invalid:
         return Answer("This run is ", "invalid", f": {result.invalid}.")
-    if result.scenario.client and consensus.transaction_latency_ms is not None:
+    if result.workload.confirmation_ms is not None:
+        found = _describe_confirmations(result, result.workload.confirmation_ms)
+    elif result.scenario.client and consensus.transaction_latency_ms is not None:
         found = _describe_transactions(result, consensus.transaction_latency_ms)
     elif result.scenario.client and result.workload.submitted:
         found = _describe_no_transaction(result)
@@ -147,7 +152,19 @@ def has_stalled(result: Result) -> bool:
     consensus, workload = result.consensus, result.workload
     if consensus.finality_ms is None or (workload.submitted and consensus.transaction_latency_ms is None):
         return True
-    return workload.stable is False or (bool(result.faults) and _longest_stall_s(result) is not None)
+    if workload.stable is False or describe_long_stall(result):
+        return True
+    return bool(result.faults) and _longest_stall_s(result) is not None
+
+
+def describe_long_stall(result: Result) -> str:
+    """Return a sentence on the longest gap between commits if it lasted an hour or more, and otherwise ""."""
+    pause_ms = result.consensus.longest_pause_ms or 0.0
+    # The gaps between mined blocks are random, and several times their mean now and then.
+    interval_ms = result.consensus.block_interval_ms if result.consensus.reversals is not None else None
+    if pause_ms < max(LONG_STALL_MS, 0.0 if interval_ms is None else 10 * interval_ms.mean):
+        return ""
+    return f"The chain stood still for up to {time_text(pause_ms)}."
 
 
 def _describe_violation(found: Violation) -> Answer:
@@ -157,6 +174,17 @@ def _describe_violation(found: Violation) -> Answer:
     return Answer("", f"{found.check.capitalize()} failed", f"{at}: {found.sentence}.")
 
 
+def _describe_confirmations(result: Result, confirmation_ms: Summary) -> Answer:
+    finality_ms, share = result.consensus.finality_ms, format_percent(result.workload.confirmed_share or 0.0)
+    found = Answer("A client has its confirmation ", time_text(confirmation_ms.p50), " after sending a transaction.")
+    return found.with_details(
+        f"That is the median of the {share} that were confirmed before the run ended; the slowest took"
+        f" {time_text(confirmation_ms.max)}.",
+        "" if finality_ms is None else f"A block takes {time_text(finality_ms.p50)}{_compare_with_bound(result)}.",
+        _describe_unfinished(result, also_in_flight=False),
+    )
+
+
 def _describe_transactions(result: Result, latency_ms: Summary) -> Answer:
     finality_ms, unfinished = result.consensus.finality_ms, _describe_unfinished(result, also_in_flight=True)
     which = "the final transactions" if unfinished else "the transactions"
@@ -164,6 +192,7 @@ def _describe_transactions(result: Result, latency_ms: Summary) -> Answer:
         f"99 % of {which} take at most {time_text(latency_ms.p99)}.",
         "" if finality_ms is None else f"A block takes {time_text(finality_ms.p50)}{_compare_with_bound(result)}.",
         unfinished,
+        "No confirmation was back with a client when the run ended." if result.workload.confirmed_share == 0 else "",
     )
 
 

@@ -133,6 +133,7 @@ def times_table(result: Result) -> Table:
     rows = [
         *_with_scope(finality, consensus.finality_ms),
         *_with_scope({f"Transaction latency{describe_pending(result)}": consensus.transaction_latency_ms}, None),
+        *_with_scope({"Confirmation": result.workload.confirmation_ms}, None),
         *_with_scope(spread, propagation.t50_ms),
     ]
     unit = _common_unit([values for _, values in rows])

@@ -9,7 +9,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.report.answer import answer, violation_text
+from quorbit.report.answer import answer, describe_long_stall, violation_text
 from quorbit.report.number_format import counted, describe_rate, time_text
 from quorbit.report.run_tables import (
     BAD,
@@ -66,6 +66,8 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
         yield "Throughput", describe_throughput(result) + overloaded
     if consensus.transaction_latency_ms is not None:
         yield "Transaction latency", _median_and_tail(consensus.transaction_latency_ms) + describe_pending(result)
+    if result.workload.confirmation_ms is not None:
+        yield "Confirmation", _median_and_tail(result.workload.confirmation_ms)
     yield "Traffic", describe_traffic(result)
 
 
@@ -104,14 +106,20 @@ def count_checks(result: Result) -> str:
 
 
 def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
-    safety = result.safety
+    safety, stall = result.safety, describe_long_stall(result)
     if not verbose:
-        style = "green" if all(check.ok for check in safety.checks) else ""
-        yield Text.assemble((count_checks(result), style), (" Add --verbose for all measurements.", "dim"))
+        style = "green" if all(check.ok for check in safety.checks) and not stall else ""
+        yield Text.assemble(
+            (count_checks(result), style),
+            (stall and f" {stall}", "yellow"),
+            (" Add --verbose for all measurements.", "dim"),
+        )
     else:
         if passed := [check.name for check in safety.checks if check.ok and check.applies]:
             yield Text.assemble(("checks passed", "green"), f": {', '.join(passed)}")
         if idle := [check.name for check in safety.checks if not check.applies]:
             yield Text.assemble(("not applicable", "dim"), f": {', '.join(idle)}")
+        if stall:
+            yield Text(stall, "yellow")
     for violation in safety.violations:
         yield Text.assemble(("FAILED", BAD), f" {violation_text(violation)}")

@@ -30,15 +30,18 @@ from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.consensus.replica import Lottery
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.censorship import censorship
+from quorbit.measure.confirmation import confirmation_times_ns
 from quorbit.measure.cpu_load import compute_metrics
 from quorbit.measure.downtime import downtime
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
 from quorbit.measure.network_load import network_metrics
 from quorbit.measure.pauses import standstill_warning
 from quorbit.measure.recovery import FaultRecovery, recovery
+from quorbit.measure.statistics import MS, summary
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
 from quorbit.network.arrays import BoolArray
 from quorbit.network.traffic_statistics import NetworkUsage
+from quorbit.node.client_mempools import Lanes
 from quorbit.node.cpu import Work
 from quorbit.node.mempool import Pool
 from quorbit.result.columns import (
@@ -115,6 +118,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
     )
     censored = {client: scenario.client[client - ledger.n].at for client in setup.censored}
     workload = replace(workload, censored=censorship(metrics, mempool, censored))
+    workload = _with_confirmations(workload, setup, metrics, mempool)
     return Result(
         quorbit=version("quorbit"),
         scenario=scenario,
@@ -149,6 +153,17 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         events=events_table(watch.recorder.disturbances, turns),
         records=records_table(account.records),
     )
+
+
+def _with_confirmations(workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool) -> WorkloadMetrics:
+    """Add the time until confirmation to `workload`, if the run has a customer or clients that wait for contacts."""
+    scenario, network = setup.scenario, setup.world.network
+    wanted = network.contacts is not None or any(station.customer for station in scenario.ground_station)
+    if not (wanted and scenario.client and workload.submitted and isinstance(pool, Lanes)):
+        return workload
+    taken_ns = confirmation_times_ns(metrics, pool, network, setup.committee)
+    share = len(taken_ns) / workload.submitted
+    return replace(workload, confirmation_ms=summary(taken_ns / MS, digits=3), confirmed_share=share)
 
 
 def _engine_metrics(account: EngineReport) -> EngineMetrics:

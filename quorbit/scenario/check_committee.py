@@ -45,7 +45,7 @@ def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) 
 
 def _check_location(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     if block.on in (GROUND, TERRESTRIAL):
-        if not places.draft.ground_station:
+        if not places.population(block):
             yield Mistake((*path, "on"), "needs at least one [[ground_station]], or ground_stations", block.on)
         elif block.on == GROUND and not places.draft.shell:
             yield Mistake((*path, "on"), "needs at least one [[shell]] to connect through", block.on)

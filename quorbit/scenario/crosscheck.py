@@ -48,6 +48,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_delay_matrix,
         check_regions,
         check_terrestrial,
+        check_customers,
         check_store_and_forward,
         check_dissemination,
         check_transport,
@@ -281,6 +282,16 @@ def check_terrestrial(places: Places) -> Iterator[Mistake]:
             text = "needs the names of the stations over its columns and before its rows"
             wrong.append(Mistake(("network", "terrestrial"), text, terrestrial.name))
         yield from wrong
+
+
+def check_customers(places: Places) -> Iterator[Mistake]:
+    """Check that each customer has fibre to the ground stations, and that the stations pass its traffic on."""
+    network = places.draft.network
+    for number, station in enumerate(places.draft.ground_station):
+        if station.customer and (network.terrestrial == "none" or (places.draft.shell and not network.hybrid)):
+            key = 'terrestrial = "fibre" or a CSV' if network.terrestrial == "none" else "hybrid = true"
+            text = f"needs [network] {key}, as a customer reaches the stations only over fibre"
+            yield Mistake(("ground_station", number, "customer"), text, True)
 
 
 def check_store_and_forward(places: Places) -> Iterator[Mistake]:

@@ -160,7 +160,7 @@ class Places:
         if block.on == LABORATORY:
             return None
         if block.on in (GROUND, TERRESTRIAL):
-            return len(self.draft.ground_station)
+            return sum(not station.customer for station in self.draft.ground_station)
         return sum(self.satellites(self._known_shell(name)) for name in shells_of(block))
 
     def _known_shell(self, name: str) -> Shell:

@@ -270,6 +270,10 @@ class GroundStationTable(Table):
     """Weight of the replica at this station, in place of `committee.weight`."""
     operator: Annotated[PlaceName | None, Label("Operator")] = None
     """Name of the station's operator, as in `shell.operator`."""
+    customer: Annotated[Flag, Label("Customer")] = False
+    """If true, this site has no antenna and reaches the stations over fibre, which needs `network.hybrid`. A
+    `[[client]]` at net/NAME submits from there, and `workload.confirmation_ms` measures the time until its reply is
+    back. A committee includes a customer only by name."""
 
 
 class GslRate(Table):

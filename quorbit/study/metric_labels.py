@@ -46,6 +46,8 @@ _NAMES: Final = {
     "workload.to_replica_ms": "time to reach a replica",
     "workload.in_mempool_ms": "time in the mempool",
     "workload.in_consensus_ms": "time in consensus",
+    "workload.confirmation_ms": "time until confirmation",
+    "workload.confirmed_share": "transactions confirmed",
     "workload.goodput_share": "goodput share of traffic",
     "workload.backlog_growth_se": "standard error of the backlog growth",
     "workload.censored.latency_ms": "latency of censored transactions",

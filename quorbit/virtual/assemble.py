@@ -106,7 +106,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     for host in hosts:
         host.attach(messaging.bus)
     if intake is not None and submissions is not None:
-        intake.open(messaging.bus, build_clients(submissions, config.seed, world.whole_plan, n))
+        intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n))
     for host in hosts:
         host.power_on()
     return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)

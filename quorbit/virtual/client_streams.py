@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import AFTER_ANY_RUN_NS, NEVER_NS, UNREACHABLE
+from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.clock import Clock
-from quorbit.network.delay_map import DelayMap, Snapshot
+from quorbit.network.model import NetworkModel
 from quorbit.node.batch_exchange import BatchExchange, Dealer
 from quorbit.node.batches import BatchedLanes
 from quorbit.node.client_intake import ChooseReplica, Intake, Stream
@@ -67,13 +67,15 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
     )
 
 
-def build_clients(rules: SubmissionRules, seed: int, plan: DelayMap, n: int) -> list[tuple[Stream, ChooseReplica]]:
+def build_clients(
+    rules: SubmissionRules, seed: int, network: NetworkModel, n: int
+) -> list[tuple[Stream, ChooseReplica]]:
     """Return, for each client, its stream of transactions and a function that chooses the replica to submit them to.
 
-    `plan` gives the delays between endpoints. It must list the `n` replicas first, and then the clients.
+    The members of `network` must be the `n` replicas, and then the clients.
     """
     return [
-        (_stream(client, seed, number, rules.transaction_bytes), _replica_chooser(client, plan, n + number, n))
+        (_stream(client, seed, number, rules.transaction_bytes), _replica_chooser(client, network, n + number, n))
         for number, client in enumerate(rules.clients)
     ]
 
@@ -103,25 +105,6 @@ def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Str
             yield at_ns, size_bytes
 
 
-def _replica_chooser(client: Submission, plan: DelayMap, source: int, n: int) -> ChooseReplica:
+def _replica_chooser(client: Submission, network: NetworkModel, source: int, n: int) -> ChooseReplica:
     replica = client.replica
-    return _nearest(plan, source, n) if replica is None else lambda now_ns: replica
-
-
-def _nearest(plan: DelayMap, source: int, n: int) -> Callable[[int], int]:
-    """Return a function that gives the replica with the lowest delay from `source` at a given time.
-
-    Ties go to the lowest number. If no replica is reachable, the function gives replica 0 and the transaction is lost.
-    """
-    seen: Snapshot | None = None
-    chosen = 0
-
-    def nearest(now_ns: int) -> int:
-        nonlocal seen, chosen
-        snapshot = plan.at(now_ns)
-        if snapshot is not seen:
-            delay_ns = snapshot.delay_ns[source, :n]
-            seen, chosen = snapshot, int(np.where(delay_ns == UNREACHABLE, NEVER_NS, delay_ns).argmin())
-        return chosen
-
-    return nearest
+    return network.nearest_replica(source, n) if replica is None else lambda now_ns: replica

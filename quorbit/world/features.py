@@ -157,7 +157,7 @@ ALL_ENGINES: Final = (
     | _keys("shell", "polar_cutoff_deg links_to ground_links")
     | _keys("shell", "cross_plane_shift in_plane_stride cross_plane_strides altitude_strides")
     | _keys("ground_station", "name id operator weight latitude_deg longitude_deg altitude_m elevation_mask_deg")
-    | _keys("ground_station", "access_delay_ms gsl_rate_mbps.up gsl_rate_mbps.down")
+    | _keys("ground_station", "access_delay_ms gsl_rate_mbps.up gsl_rate_mbps.down customer")
     | _keys("network", "delay_ms delay_low_ms delay_high_ms file round_trips processing_us_per_hop")
     | _keys("network", "update_interval_s reconfiguration_interval_s reconfiguration_offset_s")
     | _keys("network", "isl_rate_gbps isl_busy isl_burst_mb isl_priority")

@@ -104,6 +104,7 @@ def stations_of(scenario: Scenario) -> list[GroundStation]:
             table.elevation_mask_deg,
             network.access_delay_ms if table.access_delay_ms is None else table.access_delay_ms,
             network.access_jitter_ms if table.access_jitter_ms is None else table.access_jitter_ms,
+            customer=table.customer,
         )
         for table in scenario.ground_station
     ]

@@ -77,7 +77,7 @@ def _select_endpoints(
     if block.on in (GROUND, TERRESTRIAL):
         prefix = "gs" if block.on == GROUND else "net"
         names: Sequence[str] = [f"{prefix}/{station.name}" for station in scenario.ground_station]
-        there = np.arange(len(names))
+        there = np.flatnonzero([not station.customer for station in scenario.ground_station])
     elif constellation is None:
         return [], []
     else:

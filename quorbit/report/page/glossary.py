@@ -48,6 +48,12 @@ TERMS: Final = (
         "safety violation",
         "Honest replicas never commit conflicting blocks. A safe chain can still stall: progress is a separate matter.",
     ),
+    Term(
+        "Confirmation",
+        "confirmation",
+        "A client has its confirmation once f + 1 replicas have replied that they committed its transaction, where f is"
+        " the number of Byzantine replicas that the protocol tolerates.",
+    ),
     Term("Stale block", "stale", "A block that was proposed but did not become part of the final chain."),
     Term("Throughput", "throughput", "The transactions that become final per second (tx/s)."),
     Term("Transaction latency", "transaction latency", "The time from a transaction's submission until it is final."),

@@ -12,7 +12,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
-from quorbit.report.answer import answer, describe_propagation, has_stalled, other_violations
+from quorbit.report.answer import answer, describe_long_stall, describe_propagation, has_stalled, other_violations
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
@@ -140,7 +140,7 @@ def _header_context(result: Result) -> dict[str, Any]:
         "expectation": scenario.expectation,
         "tone": "bad" if not result.ok or result.invalid else "neutral" if has_stalled(result) else "good",
         "verdict": _verdict(result),
-        "passed": count_checks(result),
+        "passed": f"{count_checks(result)} {describe_long_stall(result)}".strip(),
         "violated": bool(safety.violations),
         "violations": other_violations(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
@@ -151,7 +151,11 @@ def _header_context(result: Result) -> dict[str, Any]:
 def _verdict(result: Result) -> str:
     if not result.ok:
         return "FAILED"
-    return "INVALID" if result.invalid else "As expected" if result.safety.violations else "No safety violation"
+    if result.invalid:
+        return "INVALID"
+    if result.safety.violations:
+        return "As expected"
+    return "No safety violation, but long stalls" if describe_long_stall(result) else "No safety violation"
 
 
 def _finality_parts(result: Result) -> list[dict[str, Any]]:
