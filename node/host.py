@@ -95,16 +95,15 @@ class Host:
         cpu: Cpu,
         contract: Contract,
         windows_down: Sequence[tuple[int, int | None]] = (),
-        processor: Processor | None = None,
     ) -> None:
-        """Prepare the host. `spawn` creates the replica at each start; `processor` replaces the default CPU model.
+        """Prepare the host. `spawn` creates the replica at each start.
 
         `windows_down` lists the (crash, restart) times in ns, in ascending order; they must neither overlap nor touch.
         """
         # The attributes that every delivery reads are set first, so that they are close together in memory.
         self._replica: StateMachine | None = None
         self._now_ns = 0
-        self.processor = processor or Processor(cpu)
+        self.processor = Processor(cpu)
         """The modelled CPU, which also accounts for its busy time."""
         self._charges = cpu.takes_time
         self._aggregated = contract.n if cpu.verification == "aggregate" else 0
@@ -156,6 +155,12 @@ class Host:
             self._clock.at(begin_ns, self._crash)
             if end_ns is not None:
                 self._clock.at(end_ns, self._boot)
+
+    def replace_processor(self, processor: Processor) -> None:
+        """Charge all further CPU work to `processor`, which must have the state of the current CPU model."""
+        if self._preprocess == self.processor.check:
+            self._preprocess = processor.check
+        self.processor = processor
 
     def power_on(self, at_ns: int = 0) -> None:
         """Schedule the replica's first start at `at_ns`."""

@@ -97,10 +97,11 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
             cpu=config.cpu,
             contract=contract,
             windows_down=down[i],
-            processor=None if ballots is None else ballots.processor(i),
         )
         for i in range(n)
     ]
+    if ballots is not None:
+        ballots.hosts = hosts
     intake = None if lanes is None else build_intake(setup, lanes, hosts, clock, trace)
     messaging = build_messaging(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:

@@ -256,3 +256,13 @@ def test_any_run_is_the_same(seed: int, staked: bool, monkeypatch: pytest.Monkey
 @pytest.mark.parametrize("seed", range(1_000, 1_000 + int(os.environ.get("FUZZ_RUNS", "300"))))
 def test_many_more_runs_are_the_same(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert_same_by_chance(seed, staked=bool(seed % 2), monkeypatch=monkeypatch)
+
+
+@pytest.mark.parametrize(("protocol", "batches"), [("simplex", False), ("pbft", True)])
+def test_only_a_protocol_that_batches_votes_gets_the_slower_cpu_model(protocol, batches, monkeypatch):
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
+    tables = {"consensus": {"protocol": protocol}, "committee": [{"on": "laboratory", "count": 4}]}
+    tables |= {"compute": {"verify_us": 50}, "network": {"model": "fixed", "delay_ms": 10}}
+    machine = assemble.assemble(build_world(make_scenario(tables)))
+    machine.clock.run(1, 100)
+    assert {type(host.processor).__name__ for host in machine.hosts} == {"BatchedCpu" if batches else "Processor"}

@@ -35,7 +35,8 @@ from quorbit.network.clock import Actions, Cargo, KeptAction, VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Count, Direct
 from quorbit.network.delivery.meter import Meter
-from quorbit.node.cpu import SIGNATURE_CACHE_SIZE, Cpu, Processor
+from quorbit.node.cpu import SIGNATURE_CACHE_SIZE, Cpu
+from quorbit.node.host import Host
 from quorbit.node.wire import Envelope
 from quorbit.virtual.batched_votes.cpu import BatchedCpu
 from quorbit.virtual.batched_votes.vote_table import LOST, STEP_NS, Moment, Poll, Slot
@@ -69,6 +70,8 @@ class Ballots:
         self.clock = clock
         self.cpu = cpu
         self.members = [ReplicaId(i) for i in range(n)]
+        self.hosts: Sequence[Host] = ()
+        """The replicas' hosts. They must be set before any replica starts."""
         self.open: list[Poll] = []
         """The polls that have votes in flight, or whose signatures may still be in a CPU's signature cache."""
         self.bringing = False
@@ -139,7 +142,16 @@ class Ballots:
     def _count_by(self, stakes: Sequence[int] | None) -> None:
         if not self._quorums:
             self._stakes = stakes
+            self._replace_processors()
         self._same_stakes = self._same_stakes and (stakes is self._stakes or stakes == self._stakes)
+
+    def _replace_processors(self) -> None:
+        """Give each replica that receives batched votes a CPU model that accounts for them."""
+        # That model slows down every event, so it is installed only once the protocol asks for batching.
+        for host in self.hosts if self.cpu.takes_time else ():
+            if not self._unbatched[host.me]:
+                self._processors.append(BatchedCpu(self, host.me, host.processor))
+                host.replace_processor(self._processors[-1])
 
     @property
     def used(self) -> bool:
@@ -148,13 +160,6 @@ class Ballots:
 
     def _slot(self, vote: Vote) -> Slot:
         return vote.phase, vote.view, vote.height, vote.block if self._counted is None else _ANY
-
-    def processor(self, me: int) -> Processor:
-        """Create replica `me`'s CPU model, which accounts for batched votes if necessary."""
-        if self._unbatched[me] or not self.cpu.takes_time:
-            return Processor(self.cpu)
-        self._processors.append(BatchedCpu(self, me))
-        return self._processors[-1]
 
     # Sending votes
 

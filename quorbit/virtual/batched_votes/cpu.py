@@ -47,8 +47,10 @@ class BatchedCpu(Processor):
 
     __slots__ = ("_ballots", "_early", "_me", "_since", "_since_before", "_until")
 
-    def __init__(self, ballots: CountedVotes, me: int) -> None:
-        super().__init__(ballots.cpu)
+    def __init__(self, ballots: CountedVotes, me: int, previous: Processor) -> None:
+        """Continue the work of `previous`, the CPU model of replica `me` before any vote was batched."""
+        for name in Processor.__slots__:
+            setattr(self, name, getattr(previous, name))
         self._ballots = ballots
         self._me = me
         self._until: Moment = (-1, 0)
