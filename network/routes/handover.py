@@ -171,6 +171,11 @@ class Handover:
                 self._record_counts(at_ns, before, self.links(at_ns))
         return [self._turns[at_ns] for at_ns in times_ns]
 
+    def constant_counts(self) -> ReconfigurationCounts | None:
+        """Return the counts that every reconfiguration has if no link can ever change, and None otherwise."""
+        pairs = None if self._outages or self._topology.stations else self._topology.constant_isls()
+        return None if pairs is None else ReconfigurationCounts(0, 0, len(pairs))
+
     def _record_counts(self, chosen_ns: int, before: Links, links: Links) -> None:
         held = self.lasers(self.choices.last_ns(chosen_ns - 1)).held
         handovers = len(links.gsl) - int(pairs_in(links.gsl, before.gsl).sum())

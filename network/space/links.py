@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace
-from math import inf
+from math import inf, tau
+from typing import Final
 
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
+from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.gsl import GroundSegment, GslPolicy
@@ -30,7 +32,10 @@ from quorbit.network.space.passes import Coverage, coverages
 from quorbit.network.space.plane_links import LASERS, SOON_S, LinkGeometry, PlaneLinks
 from quorbit.network.space.strides import GatewayLinks, Strides
 from quorbit.network.space.terminals import grant_terminals
-from quorbit.network.space.walker import WalkerShell
+from quorbit.network.space.walker import WalkerShell, kozai_mean_motion_rad_min
+
+_HIGHEST_FORMATION_KM: Final = 5_800.0
+"""Highest altitude at which SGP4 ignores the Sun and the Moon, which would slowly deform a Walker shell."""
 
 
 @dataclass(frozen=True)
@@ -152,6 +157,30 @@ class Topology:
         pairs: IntArray = unique_pairs(np.concatenate((self._pairs, *found)))
         apart: IntArray = pairs[pairs[:, 0] != pairs[:, 1]]
         return apart
+
+    def constant_isls(self) -> IntArray | None:
+        """Return the inter-satellite links if they are certain to be the same at all times, and None otherwise.
+
+        Outages are not considered.
+        """
+        # The satellites of a Walker shell at one altitude keep their formation, so one orbit shows every distance that
+        # will occur. Squared distances are sinusoids with two periods per orbit, whose peaks 48 samples miss by under
+        # 0.5 %. The limits are tightened by 1 % to cover that.
+        pairs, shells, shell_of = self._pairs, self.constellation.shells, self.constellation.shell_of
+        altitudes_km = [each.altitudes_km if isinstance(each, WalkerShell) else () for each in shells]
+        if any(len(each) != 1 or each[0] > _HIGHEST_FORMATION_KM for each in altitudes_km):
+            return None
+        if self._searches or self.lasers_within_limits() is None or (np.diff(shell_of[pairs]) != 0).any():
+            return None
+        limits = self.rules.isl_limits
+        higher_km = limits.grazing_altitude_km + 0.01 * (EARTH_EQUATORIAL_RADIUS_KM + max(altitudes_km)[0])
+        tighter = IslLimits(0.99 * limits.max_range_km, higher_km)
+        for period_s in {60 * tau / kozai_mean_motion_rad_min(km, 0.0) for (km,) in altitudes_km}:
+            for at_s in np.linspace(0.0, period_s, 49).tolist():
+                position_km = self.constellation.positions_itrs_km(at_s)
+                if not tighter.allow(position_km[pairs[:, 0]], position_km[pairs[:, 1]]).all():
+                    return None
+        return pairs
 
     @property
     def keeps_lasers(self) -> bool:

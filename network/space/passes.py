@@ -52,6 +52,8 @@ class Coverage:
 
 def coverages(constellation: Constellation, ground: GroundSegment, until_s: float) -> list[Coverage]:
     """Compute the coverage of each ground station from the start until `until_s`."""
+    if not len(ground.position_km):
+        return []
     steps = max(1, ceil(until_s / STEP_S))
     times_s = np.linspace(0.0, until_s, steps + 1)
     serving = ground.serving(len(constellation))

@@ -11,6 +11,8 @@ from quorbit.network.space.links import Topology
 
 MOST_UNSEEN: Final = 2000
 """Maximum number of reconfigurations computed only for the report: about 10 s of work for a Starlink shell."""
+CHECK_CONSTANT_FROM: Final = 50
+"""Number of reconfigurations from which checking that links never change is cheaper than computing them all."""
 
 
 def turns_until(network: NetworkModel, until_ns: int) -> dict[int, ReconfigurationCounts] | None:
@@ -49,9 +51,12 @@ def handover_rows(
     times_ns = sorted(handover.choices.until_ns(until_ns))
     if not times_ns:
         return []
-    for at_ns in each([0, *times_ns]):
-        handover.links(at_ns)  # records the changes since the previous reconfiguration
-    turns = handover.turns(times_ns[-1])
+    if len(times_ns) >= CHECK_CONSTANT_FROM and (constant := handover.constant_counts()) is not None:
+        turns = [constant] * len(times_ns)
+    else:
+        for at_ns in each([0, *times_ns]):
+            handover.links(at_ns)  # records the changes since the previous reconfiguration
+        turns = handover.turns(times_ns[-1])
     spent_s = times_ns[-1] / SECOND_NS
     handovers = sum(turn.handovers for turn in turns)
     acquisitions = sum(turn.acquisitions for turn in turns)

@@ -237,3 +237,25 @@ def test_members_are_counted_every_minute_however_large_the_constellation(monkey
     assert {min(dark), max(dark)} - {dark[0], dark[-1]}
     shadow, _ = condition_counts.condition_rows(world, 0.0, 3600.0)
     assert (shadow["least_members"], shadow["most_members"]) == (min(dark), max(dark))
+
+
+@pytest.mark.parametrize(
+    ("shell", "network", "constant"),
+    [
+        ({}, {}, True),
+        ({}, {"isl_max_range_km": 4000}, False),  # some links between planes are too long part of the time
+        ({"polar_cutoff_deg": 50.0}, {}, False),
+        ({"altitude_km": 350}, {}, False),  # the Earth comes between some neighbours
+    ],
+)
+def test_links_that_never_change_are_counted_without_computing_every_reconfiguration(shell, network, constant):
+    grid = {key: value for key, value in SHELL.items() if key != "polar_cutoff_deg"}
+    grid |= {"planes": 10, "satellites_per_plane": 16, "altitude_km": 1500} | shell
+    network = network | {"reconfiguration_interval_s": 120}
+    found = scenario(shell=[grid], ground_station=[], network=network)
+    world = build_world(found)
+    handover = world.network.orbits.handover
+    assert (handover.constant_counts() is not None) == constant
+    (row,) = survey(found, [7200.0], world)["handovers"]
+    assert row["acquisitions"] == sum(turn.acquisitions for turn in handover.turns(7200 * SECOND_NS))
+    assert (row["acquisitions"] == 0) == constant
