@@ -73,17 +73,40 @@ def protocol_of(name: str, folder: Path | None) -> type[Replica]:
     """
     path = _path(name, folder)
     protocol = _load(name, path, folder)
+    check_one_version(f"protocol {name!r}", path, folder)
+    if any(entry.name == name for entry in _kept_entries(folder)):
+        _KEPT_PATHS[name] = path
+    return protocol
+
+
+def import_class(subject: str, path: str, folder: Path | None) -> object:
+    """Import and return the object that `path` names as "package.module:Class", also searching `folder`.
+
+    Raises `LookupError` if that fails. The message begins with `subject`, such as "protocol 'mine:Mine'".
+    """
+    module_name, _, class_name = path.partition(":")
+    try:
+        with intercept_exits():
+            return getattr(import_protocol(module_name, folder), class_name)
+    except PROTOCOL_EXCEPTIONS as error:  # a module from outside may raise anything while it is imported
+        nowhere = isinstance(error, ModuleNotFoundError) and f"{module_name}.".startswith(f"{error.name}.")
+        hint = _describe_search(module_name, class_name) if nowhere else ""
+        raise LookupError(f"{subject} cannot be loaded: {_describe_error(error)}{hint}") from error
+
+
+def check_one_version(subject: str, path: str, folder: Path | None) -> None:
+    """Raise `LookupError` if this process has loaded another version of a module than the one in `folder`.
+
+    `path` names the module as "package.module:Class". The message begins with `subject`.
+    """
     if folder is not None and (other := find_other_version(path.partition(":")[0], folder)) is not None:
         wanted, found = other
         if is_kept(folder):
             raise LookupError(
-                f"protocol {name!r} was kept with its run, but this process has loaded {found}, which differs from "
+                f"{subject} was kept with its run, but this process has loaded {found}, which differs from "
                 f"{wanted}; repeat the run in a new process"
             )
-        raise LookupError(f"protocol {name!r} is in {wanted}, but Python finds {found} first; rename one of them")
-    if any(entry.name == name for entry in _kept_entries(folder)):
-        _KEPT_PATHS[name] = path
-    return protocol
+        raise LookupError(f"{subject} is in {wanted}, but Python finds {found} first; rename one of them")
 
 
 def load_protocol(name: str) -> type[Replica]:
@@ -122,17 +145,10 @@ def file_to_import(name: str, folder: Path | None) -> Path | None:
 
 
 def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
-    module_name, colon, class_name = path.partition(":")
-    if not colon:
+    if ":" not in path:
         menu = ", ".join(protocol_names())
         raise LookupError(f"there is no protocol {name!r}: use {menu}, or package.module:Class")
-    try:
-        with intercept_exits():
-            found = getattr(import_protocol(module_name, folder), class_name)
-    except PROTOCOL_EXCEPTIONS as error:  # a module from outside may raise anything while it is imported
-        nowhere = isinstance(error, ModuleNotFoundError) and f"{module_name}.".startswith(f"{error.name}.")
-        hint = _describe_search(module_name, class_name) if nowhere else ""
-        raise LookupError(f"protocol {name!r} cannot be loaded: {_describe_error(error)}{hint}") from error
+    found = import_class(f"protocol {name!r}", path, folder)
     if not (isinstance(found, type) and issubclass(found, Replica)):
         raise LookupError(f"protocol {name!r} is not a subclass of quorbit.protocol.Replica")
     missing = [*sorted(found.__abstractmethods__), *(each for each in _DECLARED if not hasattr(found, each))]

@@ -27,6 +27,7 @@ from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_b
 from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.channel_stack import ChannelConfig
+from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 from quorbit.node.protocol_registry import protocol_of
@@ -67,6 +68,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The network model's parameters and its faults."""
     adversaries: tuple[Adversary, ...] = ()
     """Behaviours of Byzantine replicas."""
+    application: ApplicationConfig | None = None
+    """The application that executes the transactions; None if they have no content."""
 
     @property
     def faulty(self) -> frozenset[int]:

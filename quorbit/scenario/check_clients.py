@@ -31,12 +31,13 @@ def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mist
 def check_workload(places: Places) -> Iterator[Mistake]:
     """Check that the `[workload]` table suits the scenario's clients.
 
-    With clients, the table must not set a transaction rate. Without clients, it must not set mempool keys.
+    With clients or an application, the table must not set a transaction rate. Otherwise it must not set mempool keys.
     """
     workload = places.draft.workload
+    has_clients = bool(places.draft.client) or places.draft.application is not None
     if workload.block_bytes is not None:
-        yield from _check_exact_size(workload, has_clients=bool(places.draft.client))
-    if not places.draft.client:
+        yield from _check_exact_size(workload, has_clients)
+    if not has_clients:
         for key in _CLIENT_ONLY_KEYS:
             value = getattr(workload, key)
             if value != Workload.model_fields[key].default:
@@ -45,6 +46,8 @@ def check_workload(places: Places) -> Iterator[Mistake]:
     rate = workload.transactions_per_s
     if rate is not None:
         text = "must be left out with [[client]], because each client has its own rate"
+        if not places.draft.client:
+            text = "must be left out with [application], whose transactions come from clients; add a [[client]]"
         yield Mistake(("workload", "transactions_per_s"), text, rate)
     if workload.batches is None and workload.block_max_bytes < workload.transaction_bytes:
         text = f"must be at least transaction_bytes = {workload.transaction_bytes}, or clients wait for ever"
@@ -73,8 +76,10 @@ def check_batches(places: Places) -> Iterator[Mistake]:
         yield Mistake(path, f"does not apply to {name}, where each replica already broadcasts its own; remove it")
     if facts is not None and isinstance(facts.shape, Lottery):
         yield Mistake(path, f"needs a protocol with a quorum, which {name} is not; use [network.compact] instead")
-    for key in ("share", "share_interval_ms"):
-        if draft.client and (value := getattr(workload, key)) != Workload.model_fields[key].default:
+    for key in ("share", "share_interval_ms") if draft.client or draft.application else ():
+        if (value := getattr(workload, key)) != Workload.model_fields[
+            key
+        ].default:
             yield Mistake(("workload", key), "cannot be combined with [workload.batches]; remove one", value)
     if workload.block_max_bytes < DIGEST_BYTES:
         text = f"must be at least {DIGEST_BYTES} with [workload.batches], so that a block can name one batch"

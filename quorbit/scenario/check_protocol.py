@@ -29,13 +29,14 @@ _KINDS = {"int": "an integer", "float": "a number", "bool": "true or false", "st
 PARAMETERS: Final[KeyPath] = ("consensus", "parameters")
 
 
-def fill_in_protocol_folder(tables: dict[str, object], folder: Path) -> None:
-    """Default `consensus.protocol_folder` to `folder` if that folder contains the protocol's Python module."""
-    consensus = tables.get("consensus")
-    if isinstance(consensus, dict) and "protocol_folder" not in consensus:
-        name = consensus.get("protocol")
-        if isinstance(name, str) and ":" in name and module_file(folder, name.partition(":")[0]) is not None:
-            consensus["protocol_folder"] = str(folder.absolute())
+def fill_in_code_folders(tables: dict[str, object], folder: Path) -> None:
+    """Default `consensus.protocol_folder` and `application.folder` to `folder`, if it has the module to import."""
+    for table, name_key, key in (("consensus", "protocol", "protocol_folder"), ("application", "name", "folder")):
+        keys = tables.get(table)
+        if isinstance(keys, dict) and key not in keys:
+            name = keys.get(name_key)
+            if isinstance(name, str) and ":" in name and module_file(folder, name.partition(":")[0]) is not None:
+                keys[key] = str(folder.absolute())
 
 
 def convert_integer_parameters(tables: dict[str, object], protocol: type[Replica] | None) -> None:
@@ -88,7 +89,7 @@ def check_protocol(places: Places) -> Iterator[Mistake]:
     except LookupError as error:
         yield Mistake(("consensus", "protocol"), str(error), name)
         return
-    yield from _check_parameters(name, model, consensus.parameters)
+    yield from check_parameters(name, model, consensus.parameters, PARAMETERS)
 
 
 def _name_mistake(name: str, folder: Path | None) -> str | None:
@@ -99,31 +100,34 @@ def _name_mistake(name: str, folder: Path | None) -> str | None:
     return f'must be one of {names}, or "package.module:Class"{did_you_mean(name, menu)}'
 
 
-def _check_parameters(
-    protocol: str, model: type[msgspec.Struct], parameters: Mapping[str, object]
+def check_parameters(
+    owner: str, model: type[msgspec.Struct], parameters: Mapping[str, object], path: KeyPath
 ) -> Iterator[Mistake]:
-    """Validate each protocol parameter on its own, to find all mistakes, then validate the valid ones together."""
+    """Validate the table of parameters at `path` against `model`, which the protocol or application `owner` declares.
+
+    Each parameter is validated on its own, to find all mistakes, and then the valid ones together.
+    """
     fields = {field.name: field for field in msgspec.structs.fields(model)}
     right = {}
     for key, value in parameters.items():
         if key not in fields:
             hint = did_you_mean(key, tuple(fields)) or ";"
-            text = f"unknown parameter{hint} {protocol} has {', '.join(fields) or 'none'}"
-            yield Mistake((*PARAMETERS, key), text)
+            text = f"unknown parameter{hint} {owner} has {', '.join(fields) or 'none'}"
+            yield Mistake((*path, key), text)
         elif isinstance(value, float) and not math.isfinite(value):
-            yield Mistake((*PARAMETERS, key), "must be a finite number", value)
+            yield Mistake((*path, key), "must be a finite number", value)
         elif (why := _conversion_error(value, fields[key].type)) is not None:
-            yield Mistake((*PARAMETERS, key), why, value)
+            yield Mistake((*path, key), why, value)
         elif (most := _parameter_limit(model, key)) is not None and isinstance(value, int | float) and value > most:
-            yield Mistake((*PARAMETERS, key), f"must be at most {most:,.0f}", value)
+            yield Mistake((*path, key), f"must be at most {most:,.0f}", value)
         else:
             right[key] = value
     if (why := _conversion_error(right, model)) is not None:
         meant = [key for key in right if key in why]
         if len(meant) == 1:
-            yield Mistake((*PARAMETERS, meant[0]), why, right[meant[0]])
+            yield Mistake((*path, meant[0]), why, right[meant[0]])
         else:
-            yield Mistake(PARAMETERS, why)
+            yield Mistake(path, why)
 
 
 def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:

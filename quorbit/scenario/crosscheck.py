@@ -19,6 +19,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
+from quorbit.scenario.check_application import check_application
 from quorbit.scenario.check_clients import check_batches, check_client, check_workload
 from quorbit.scenario.check_committee import check_committee_table, check_matrix_size
 from quorbit.scenario.check_faults import check_fault
@@ -62,6 +63,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_mqtt,
         check_workload,
         check_batches,
+        check_application,
     )
     for check in whole:
         yield from until_unreadable(check(places))

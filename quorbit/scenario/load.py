@@ -11,7 +11,7 @@ from quorbit.network.json_and_toml import NestingError, parse_toml
 from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
-from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_protocol_folder, try_load_protocol
+from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_code_folders, try_load_protocol
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
@@ -109,7 +109,7 @@ def _build(
     expand_all_shells(_tables(tables, "committee"), shells)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
-    fill_in_protocol_folder(tables, folder)
+    fill_in_code_folders(tables, folder)
     for program in _tables(tables, "program"):
         expand_scenario_folder(program, folder)
     protocol = try_load_protocol(tables, folder)
@@ -177,9 +177,9 @@ def station_warnings(scenario: Scenario) -> tuple[str, ...]:
 
 
 def _fill_in_rates(tables: dict[str, object]) -> None:
-    """Remove the default transaction rate if clients have their own rates or blocks have an exact size."""
+    """Remove the default transaction rate if transactions come from clients or blocks have an exact size."""
     fill_in_block_size(tables)
-    if tables.get("client"):
+    if tables.get("client") or "application" in tables:
         workload = tables.setdefault("workload", {})
         if isinstance(workload, dict):
             workload.setdefault("transactions_per_s", None)

@@ -17,6 +17,7 @@ from pydantic import AfterValidator, Field, PrivateAttr, Strict, WithJsonSchema
 from quorbit.network.key_declarations import described, keys_of, optional, rules_from
 from quorbit.network.space.conditions import CONDITIONS, Condition
 from quorbit.node.protocol_registry import PROTOCOLS
+from quorbit.scenario.application import ApplicationTable
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.compute import Compute
 from quorbit.scenario.constellations import CONSTELLATION_TITLES, CONSTELLATIONS
@@ -353,6 +354,8 @@ class Scenario(Table):
     client: tuple[Client, ...] = ()
     """Clients that submit transactions from their own endpoints. Without clients, every replica knows each transaction
     as soon as it is created."""
+    application: ApplicationTable | None = None
+    """Application that executes the transactions. When left out, transactions have a size and no content."""
     compute: Compute = Field(default_factory=Compute.model_construct)
     """Time that the replicas' processors take."""
     fault: tuple[Fault, ...] = ()

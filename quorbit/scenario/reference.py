@@ -43,6 +43,7 @@ _SECTIONS = (
     ("`[workload]`", "Workload"),
     ("`[workload.batches]`", "Batches"),
     ("`[[client]]`", "Client"),
+    ("`[application]`", "ApplicationTable"),
     ("`[compute]`", "Compute"),
     ("`[[fault]]`", "Fault"),
     ("`[expect]`", "Expect"),

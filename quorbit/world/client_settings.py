@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from quorbit.consensus.replica import Dag, ProtocolFacts
+from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.batch_exchange import BatchRules
 from quorbit.scenario.data_files import Transactions, read_transactions
 from quorbit.scenario.quantities import milliseconds
@@ -44,6 +45,15 @@ class SubmissionRules:
     """The clients whose transactions a censor excludes. Clients are numbered after the replicas."""
     batches: BatchRules | None
     """The rules of `[workload.batches]`; None if blocks carry their transactions."""
+
+
+def application_config_of(scenario: Scenario) -> ApplicationConfig | None:
+    """Convert `[application]` to the settings that each replica gets, or return None without that table."""
+    table = scenario.application
+    if table is None:
+        return None
+    folder = None if table.folder is None else str(table.folder)
+    return ApplicationConfig(name=table.name, folder=folder, parameters=table.parameters, clients=len(scenario.client))
 
 
 def submission_rules_of(

@@ -49,6 +49,7 @@ class Feature(Enum):
 
     CLIENTS = "clients"
     BATCHES = "transaction batches"
+    APPLICATION = "an application"
     SIGNATURE_TIME = "CPU time for signatures"
     PAYLOAD_TIME = "CPU time for transactions"
     RECENT_VOTERS = "leaders drawn from recent voters"
@@ -81,6 +82,7 @@ _SIGNATURE_COSTS = ("sign_us", "verify_us", "batch_base_us", "batch_us", "aggreg
 SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     "client": Switch(Feature.CLIENTS, off=()),
     "workload.batches": Switch(Feature.BATCHES),
+    "application": Switch(Feature.APPLICATION),
     "network.model": {
         "latency": Feature.ROUTED_DELAYS,
         "links": Feature.QUEUED_LINKS,
@@ -133,6 +135,7 @@ DETAILS: Final = (
     _keys("client", "at to transactions_per_s trace")
     | _keys("workload", "mempool_max_bytes share share_interval_ms")
     | _keys("workload.batches", "max_bytes max_delay_ms acknowledged_by")
+    | _keys("application", "name folder parameters")
     | _keys("committee", "region receiver")
     | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
     | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")

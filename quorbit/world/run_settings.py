@@ -23,7 +23,7 @@ from quorbit.node.run_config import RunConfig
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.scenario.quantities import milliseconds, seconds
-from quorbit.world.client_settings import SubmissionRules, submission_rules_of
+from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
 from quorbit.world.features import Features, features_of
@@ -125,6 +125,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         cpu=cpu_of(scenario),
         conditions=replace(conditions_of(world), transport=_transport_of(world)),
         adversaries=adversaries_of(world, protocol),
+        application=application_config_of(scenario),
     )
 
 

@@ -34,7 +34,7 @@ def test_every_scenario_key_is_classified_once():
     classified = Counter([*SWITCHES, *DETAILS, *ALL_ENGINES])
     keys = scenario_keys().keys()
     assert not keys - classified.keys(), "classify these keys in quorbit/world/features.py"
-    assert classified.keys() - keys == {"client", "workload.batches"}, "only these tables are no keys"
+    assert classified.keys() - keys == {"application", "client", "workload.batches"}, "only these tables are no keys"
     assert max(classified.values()) == 1
 
 

@@ -1,0 +1,1 @@
+"""Applications: the interface, the example ledger, and the execution of final blocks at a replica."""

@@ -1,0 +1,65 @@
+"""Loading of an application by its built-in name or as `"package.module:Class"`, and its settings in a run."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorbit.node.applications.interface import Application
+from quorbit.node.protocol_registry import check_one_version, import_class
+from quorbit.node.protocol_source import Source, loaded_source
+
+APPLICATIONS: Final = {"ledger": "quorbit.node.applications.ledger:Ledger"}
+
+
+class ApplicationConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """The application of a run, and its settings."""
+
+    name: str
+    """The name of a built-in application, or "package.module:Class"."""
+    folder: str | None = None
+    """A folder to search for the application's module if it is not on the import path."""
+    parameters: dict[str, Any] = {}
+    """The application's own parameters, as the scenario gives them."""
+    clients: int = 0
+    """The number of clients in the scenario."""
+
+    def load(self) -> type[Application]:
+        """Load the application's class. Raises `LookupError`, with a message for the user, if that fails."""
+        return load_application(self.name, None if self.folder is None else Path(self.folder))
+
+
+def load_application(name: str, folder: Path | None) -> type[Application]:
+    """Load and return the application class `name`, searching `folder` as well as the import path.
+
+    Raises `LookupError` if the class cannot be imported or is not a complete application.
+    """
+    path, subject = APPLICATIONS.get(name, name), f"application {name!r}"
+    found = import_class(subject, path, folder)
+    if not (isinstance(found, type) and issubclass(found, Application)):
+        raise LookupError(f"{subject} is not a subclass of quorbit.application.Application")
+    if found.__abstractmethods__:
+        raise LookupError(f"{subject} does not define {', '.join(sorted(found.__abstractmethods__))}")
+    parameters: object = found.Parameters
+    if not (isinstance(parameters, type) and issubclass(parameters, msgspec.Struct)):
+        raise LookupError(f"{subject} declares Parameters that are not a subclass of msgspec.Struct")
+    check_one_version(subject, path, folder)
+    return found
+
+
+def application_source(name: str, folder: Path | None) -> Source | None:
+    """Return the recorded source files of a user's application, without importing anything.
+
+    Returns None if the application is built in or has not been loaded.
+    """
+    module = name.partition(":")[0]
+    if name in APPLICATIONS or module not in sys.modules:
+        return None
+    try:
+        load_application(name, folder)
+    except LookupError:
+        return None
+    return loaded_source(module)
