@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from hashlib import blake2b
 from typing import Any
@@ -52,6 +52,13 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
         return Payload(self.first, 0, 0)
 
 
+class Content(msgspec.Struct, frozen=True, array_like=True):
+    """The transactions of a block as bytes, and the time at which its proposer selected them."""
+
+    time_ns: int
+    transactions: tuple[bytes, ...]
+
+
 @dataclass(frozen=True, slots=True)
 class LanePayload:
     """A block's transactions when they come from several queues (lanes), because they enter at different replicas.
@@ -67,6 +74,8 @@ class LanePayload:
     # Every lane that the chain has used so far is listed, in ascending order, even if its count is 0. A child block can
     # therefore continue each lane where its parent ended.
     lanes: tuple[Span, ...]
+    # Only in runs with an application. An unset field is not encoded, so other runs keep their block ids.
+    content: Content | msgspec.UnsetType = field(default=msgspec.UNSET, repr=False)
 
     @property
     def end(self) -> int:
@@ -75,10 +84,17 @@ class LanePayload:
 
     def emptied(self) -> LanePayload:
         """Return a payload without transactions that starts at the same position in every transaction queue (lane)."""
-        return LanePayload(self.first, 0, 0, tuple((lane, first, 0) for lane, first, _ in self.lanes))
+        content = Content(self.content.time_ns, ()) if isinstance(self.content, Content) else msgspec.UNSET
+        return LanePayload(self.first, 0, 0, tuple((lane, first, 0) for lane, first, _ in self.lanes), content)
 
 
 AnyPayload = Payload | LanePayload
+_NO_CONTENT = Content(0, ())
+
+
+def content_of(payload: AnyPayload) -> Content:
+    """Return the content of a payload, which is empty if the run has no application."""
+    return payload.content if isinstance(payload, LanePayload) and isinstance(payload.content, Content) else _NO_CONTENT
 
 
 class Block(msgspec.Struct, frozen=True, array_like=True, dict=True):

@@ -10,13 +10,11 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from functools import partial
 from heapq import merge
 from itertools import islice
 from typing import Final
 
 from quorbit.consensus.messages import AnyPayload, Block, LanePayload, Span
-from quorbit.consensus.replica import Payloads
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.client_mempools import Lanes
 
@@ -77,10 +75,7 @@ class BatchedLanes(Lanes):
         """Count the batches created by replica `lane` whose first transaction has an index below `transaction`."""
         return min(bisect_left(self.bounds[lane], transaction), len(self.sealed_ns[lane]))
 
-    def payloads(self, me: ReplicaId) -> Payloads:
-        return partial(self._oldest_batches, me)
-
-    def _oldest_batches(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
+    def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
         """Build the payload that replica `me` proposes on top of `parent`.
 
         The payload lists the hashes of the oldest stored batches that are not yet in the chain, up to `max_bytes` of

@@ -17,6 +17,9 @@ from quorbit.network.bus import Bus
 from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.spreading.dissemination import Receiver
+from quorbit.node.applications.contents import Contents
+from quorbit.node.applications.execution import TransactionGenerator
+from quorbit.node.applications.interface import Reply, transaction_hash
 from quorbit.node.client_mempools import Lanes
 from quorbit.node.host import Host
 from quorbit.node.trace_observers import Trace
@@ -44,6 +47,18 @@ class Transaction(NamedTuple):
     submitted_ns: int
     size_bytes: int
     client: int
+    content: bytes = b""
+    """The transaction's bytes; empty in a run without an application."""
+
+
+class Admission(NamedTuple):
+    """A replica's answer to a submitted transaction."""
+
+    refusal: str | None
+    """None if the transaction entered the mempool. Otherwise too_large, duplicate, invalid, mempool_full or
+    receiver_down."""
+    reply: Reply = Reply()
+    """The answer of the application's `check`, if the replica asked it."""
 
 
 class Batch(NamedTuple):
@@ -65,6 +80,7 @@ class Request(NamedTuple):
 
 
 Parcel = Transaction | Batch | Request
+_ADMITTED = Admission(None)
 
 
 class Intake:
@@ -102,6 +118,16 @@ class Intake:
         self._shared = Counter[int]()
         """For each lane, the number of the first transaction that has not been shared yet."""
         self._share_scheduled = [False] * len(hosts)
+        self._generator: TransactionGenerator | None = None
+        self._max_bytes: int | None = None
+
+    def carry_content(self, generator: TransactionGenerator, max_bytes: int | None) -> None:
+        """Give transactions content, for a run with an application. Call this before `open`.
+
+        `generator` builds the clients' transactions. Replicas refuse those over `max_bytes`, unless that is None.
+        """
+        self._generator, self._max_bytes = generator, max_bytes
+        self._lanes.contents = Contents()
 
     def open(self, bus: Bus[object], clients: Sequence[tuple[Stream, ChooseReplica]]) -> None:
         """Connect to the bus, and start the clients, which are numbered after the replicas."""
@@ -119,8 +145,12 @@ class Intake:
     def _submit(self, submission: tuple[int, Stream, ChooseReplica, int], now_ns: int) -> None:
         client, stream, choose_replica, size_bytes = submission
         self._lanes.submit(now_ns)
-        self._lanes.clients[client].submitted_ns.append(now_ns)
-        transaction = Transaction(now_ns, size_bytes, client)
+        submitted_ns, content = self._lanes.clients[client].submitted_ns, b""
+        if self._generator is not None:
+            content = self._generator.generate(client - len(self._hosts), len(submitted_ns), size_bytes, now_ns)
+            size_bytes = len(content)
+        submitted_ns.append(now_ns)
+        transaction = Transaction(now_ns, size_bytes, client, content)
         due_ns = self._transmit(client, choose_replica(now_ns), TRANSACTION, size_bytes, transaction, now_ns)
         reason = _REASONS.get(int(due_ns[0]))
         if reason is not None:
@@ -148,14 +178,46 @@ class Intake:
             self.lost(parcel, "receiver_down", due_ns)
         elif isinstance(parcel, Transaction):
             self._lanes.clients[parcel.client].arrived += 1
-            singled_out = parcel.client if parcel.client in self._singled_out else 0
-            if self._lanes.enter(replica, parcel.submitted_ns, now_ns, parcel.size_bytes, singled_out, parcel.client):
-                self._share_soon(replica, now_ns)
+            self._admit(replica, parcel, now_ns)
         elif isinstance(parcel, Batch):
             self._receive_batch(replica, parcel, now_ns)
         else:
             self._send(parcel.batch, parcel.asker, now_ns)
         return now_ns
+
+    def submit(self, replica: int, content: bytes, now_ns: int) -> Admission:
+        """Offer `replica` a transaction that comes from outside the scenario. The run must have an application."""
+        self._lanes.submit(now_ns)
+        hashed_ns = self._hosts[replica].admit(len(content), now_ns)
+        if hashed_ns is None:
+            self._lanes.lose("receiver_down", now_ns)
+            return Admission("receiver_down")
+        return self._admit(replica, Transaction(now_ns, len(content), 0, content), hashed_ns)
+
+    def _admit(self, replica: int, transaction: Transaction, now_ns: int) -> Admission:
+        """Put a transaction into the mempool of `replica`, unless its content is refused or the mempool is full."""
+        submitted_ns, size_bytes, client, content = transaction
+        checked = self._check_content(replica, content, now_ns)
+        if checked.refusal is not None:
+            self._lanes.lose(checked.refusal, self._clock.now_ns)
+            return checked
+        singled_out = client if client in self._singled_out else 0
+        if not self._lanes.enter(replica, submitted_ns, now_ns, size_bytes, singled_out, client, content):
+            return Admission("mempool_full", checked.reply)
+        self._share_soon(replica, now_ns)
+        return checked
+
+    def _check_content(self, replica: int, content: bytes, now_ns: int) -> Admission:
+        """Check that a transaction fits into a block, is new to `replica`, and passes the application's check."""
+        executor = self._hosts[replica].executor
+        if executor is None:
+            return _ADMITTED
+        if self._max_bytes is not None and len(content) > self._max_bytes:
+            return Admission("too_large")
+        if self._lanes.has(replica, content) or executor.history.find(transaction_hash(content)) is not None:
+            return Admission("duplicate")
+        reply = executor.check(content, now_ns)
+        return Admission("invalid" if reply.code else None, reply)
 
     def _share_soon(self, replica: int, now_ns: int) -> None:
         if self._share_interval_ns is not None and not self._share_scheduled[replica]:

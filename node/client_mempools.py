@@ -14,12 +14,13 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
-from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Span
+from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Content, LanePayload, Span, content_of
 from quorbit.consensus.replica import Payloads
 from quorbit.consensus.types import ReplicaId
+from quorbit.node.applications.contents import Contents
 from quorbit.node.trace_observers import Observer
 
 Ready = Mapping[int, tuple[int, int]]
@@ -101,6 +102,10 @@ class KnownRanges:
         """Return the index of the first transaction from `first` on that has not been received."""
         return max((end for start, end in self._ranges if start <= first <= end), default=first)
 
+    def has(self, index: int) -> bool:
+        """Return True if the transaction at `index` has been received."""
+        return self.end_from(index) > index
+
     def gap(self) -> tuple[int, int] | None:
         """Return the first gap between received transactions as (first, end): indices `first` to `end - 1` are missing.
 
@@ -140,6 +145,8 @@ class Lanes(Observer):
         self.drops = Counter[str]()
         self.clients = defaultdict[int, ClientRecord](ClientRecord)
         """The record of each client, by its number; clients are numbered after the replicas. `Intake` fills it in."""
+        self.contents: Contents | None = None
+        """The bytes of the transactions; None in a run without an application, where they have only a size."""
         self._max_bytes = max_bytes
         self._known: list[dict[int, KnownRanges]] = [{} for _ in range(n)]
         self._final: list[AnyPayload] = [GENESIS.payload] * n
@@ -153,12 +160,19 @@ class Lanes(Observer):
         self._submitted_ns.append(now_ns)
 
     def lose(self, reason: str, now_ns: int) -> None:
-        """Record that a transaction was lost on its way to a replica."""
+        """Record that a transaction was lost on its way to a replica, or that the replica refused its content."""
         self.drops[reason] += 1
         self._lost_ns.append(now_ns)
 
     def enter(
-        self, replica: int, submitted_ns: int, now_ns: int, size_bytes: int, singled_out: int = 0, client: int = 0
+        self,
+        replica: int,
+        submitted_ns: int,
+        now_ns: int,
+        size_bytes: int,
+        singled_out: int = 0,
+        client: int = 0,
+        content: bytes = b"",
     ) -> bool:
         """Add a transaction of `client` to the mempool of `replica`. Returns False, and counts a drop, if it is full.
 
@@ -174,8 +188,16 @@ class Lanes(Observer):
         if number not in self.lanes:
             self.lanes[number] = Lane()
             self._lanes_at[replica].append(number)
+        if self.contents is not None:
+            self.contents.put(number, len(self.lanes[number]), content)
         self.lanes[number].append(submitted_ns, now_ns, size_bytes, client)
         return True
+
+    def has(self, replica: int, transaction: bytes) -> bool:
+        """Return True if `replica` has taken in a transaction with this content, or has received one from a peer."""
+        places = () if self.contents is None else self.contents.places_of(transaction)
+        known = self._known[replica]
+        return any(lane in self._lanes_at[replica] or (lane in known and known[lane].has(at)) for lane, at in places)
 
     def _waiting_bytes(self, replica: int, number: int) -> int:
         """Return the bytes that `replica` has not yet committed from the transaction queue (lane) `number`."""
@@ -218,7 +240,14 @@ class Lanes(Observer):
 
     def payloads(self, me: ReplicaId) -> Payloads:
         """Return the function that builds the payloads of replica `me`."""
-        return partial(self._payload, me)
+        return partial(self._payload_with_content, me)
+
+    def _payload_with_content(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
+        """Build the payload that replica `me` proposes, and add the transactions' bytes if they have any."""
+        payload = self._payload(me, now_ns, max_bytes, parent)
+        if self.contents is None:
+            return payload
+        return replace(payload, content=Content(now_ns, self.contents.select(payload.lanes)))
 
     def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
         """Build the payload that replica `me` proposes on top of `parent`: the oldest pending transactions that fit.
@@ -288,7 +317,7 @@ class Lanes(Observer):
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
         """Return True if `payload` continues each transaction queue (lane) exactly where `parent` stopped.
 
-        Its transactions must have entered a mempool by `now_ns`, and its stated count and size must be right.
+        Its transactions must have entered a mempool by `now_ns`, and its count, size and content must be right.
         """
         before = {lane: first + count for lane, first, count in parent.payload.lanes}
         named = [lane for lane, _, _ in payload.lanes]
@@ -303,6 +332,7 @@ class Lanes(Observer):
             and payload.first == parent.payload.end
             and payload.count == sum(count for _, _, count in payload.lanes)
             and payload.size_bytes == self._size(payload.lanes)
+            and (self.contents is None or content_of(payload).transactions == self.contents.select(payload.lanes))
         )
 
     def arrived(self, now_ns: int) -> int:

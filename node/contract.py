@@ -101,21 +101,30 @@ class Contract:
 
     def error(self, me: ReplicaId, handler: str, now_ns: int, fault: str) -> ProtocolError:
         """Build a `ProtocolError` that names the protocol, the replica `me`, the handler, the time and the `fault`."""
-        time = f"{now_ns / 1e9:.9f}".rstrip("0").rstrip(".")
-        return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {time} s: {fault}")
+        return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {format_seconds(now_ns)} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Format where a protocol failed, for an error message: " (mine.py:12, in on_timer)".
+        """Format the location in the protocol's file at which the call stack `called` failed."""
+        return describe_location(self._file, called, verb)
 
-        `called` is the call stack, innermost frame last. Returns "" if no frame is in the protocol's file. `verb`
-        introduces a deeper location in another file, as in "raised at helper.py:3".
-        """
-        own = next((frame for frame in reversed(called) if frame.filename == self._file), None)
-        if own is None:
-            return ""
-        last = called[-1]
-        below = "" if last is own else f"; {verb} {_short(last.filename)}:{last.lineno}"
-        return f" ({_short(own.filename)}:{own.lineno}, in {own.name}{below})"
+
+def describe_location(file: str | None, called: Sequence[FrameSummary], verb: str) -> str:
+    """Format where the code in `file` failed, for an error message: " (mine.py:12, in on_timer)".
+
+    `called` is the call stack, innermost frame last. Returns "" if no frame is in `file`. `verb` introduces a deeper
+    location in another file, as in "raised at helper.py:3".
+    """
+    own = next((frame for frame in reversed(called) if frame.filename == file), None)
+    if own is None:
+        return ""
+    last = called[-1]
+    below = "" if last is own else f"; {verb} {_short(last.filename)}:{last.lineno}"
+    return f" ({_short(own.filename)}:{own.lineno}, in {own.name}{below})"
+
+
+def format_seconds(time_ns: int) -> str:
+    """Format a time in ns as seconds, exactly and without trailing zeros."""
+    return f"{time_ns / 1e9:.9f}".rstrip("0").rstrip(".")
 
 
 def error_text(error: BaseException) -> str:

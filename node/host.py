@@ -46,6 +46,7 @@ from quorbit.consensus.replica import NOTHING, StateMachine
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.bus import Bus
 from quorbit.network.clock import Clock, TimeStandsStillError
+from quorbit.node.applications.execution import Executor
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, BreachError, Contract, ProtocolError, error_text
 from quorbit.node.cpu import Cpu, Processor
 from quorbit.node.effect_validation import short_repr
@@ -95,10 +96,12 @@ class Host:
         cpu: Cpu,
         contract: Contract,
         windows_down: Sequence[tuple[int, int | None]] = (),
+        executor: Executor | None = None,
     ) -> None:
         """Prepare the host. `spawn` creates the replica at each start.
 
         `windows_down` lists the (crash, restart) times in ns, in ascending order; they must neither overlap nor touch.
+        `executor` applies the committed blocks, if the run has an application.
         """
         # The attributes that every delivery reads are set first, so that they are close together in memory.
         self._replica: StateMachine | None = None
@@ -121,6 +124,7 @@ class Host:
         self._notary, self._trace = notary, trace
         self.me = me
         self.contract = contract
+        self.executor = executor
         self.receiver_down = 0
         """Number of messages that arrived while the replica was down."""
         self.crashes_ns: list[int] = []
@@ -133,7 +137,11 @@ class Host:
         self._timers: dict[str, Timer] = {}  # pending timers, by name
         self._fired = self._firing_since_ns = 0
         self._self_messages: deque[Message] = deque()  # messages to itself, which wait until the event is over
-        self._effect_handlers: dict[type[Effect], Callable[..., None]] = {
+        self._effect_handlers = self._build_effect_handlers()
+
+    def _build_effect_handlers(self) -> dict[type[Effect], Callable[..., None]]:
+        """Map each type of effect to the method that carries it out."""
+        return {
             Persist: self._persist,
             Send: self._send,
             Broadcast: self._broadcast,
@@ -316,12 +324,16 @@ class Host:
         self._replica = replica = self._call("__init__", self._spawn)
         if due_ns > 0:
             self._trace.restarted(due_ns, self.me)
+        if self.executor is not None:
+            self.executor.start(due_ns)
         self._carry_out("on_start", self._call("on_start", replica.start, self._store.recover(), due_ns))
 
     def _crash(self, _: object, due_ns: int) -> None:
         """Crash the replica: its volatile state, its timers and the queue of its CPU are lost."""
         self._replica = None
         self._timers.clear()
+        if self.executor is not None:
+            self.executor.stop()
         self.processor.crash(due_ns)
         self._now_ns = due_ns
         self.crashes_ns.append(due_ns)
@@ -452,6 +464,10 @@ class Host:
     def _record_committed(self, fact: Committed) -> None:
         self._trace.committed(self._now_ns, self.me, fact.block)
         self.processor.queue_execution(fact.block)
+        if (executor := self.executor) is not None:
+            executor.history.append(fact.block)
+            # A separate event, because the protocol must first persist that it has committed the block.
+            self._clock.at(self._now_ns + self.processor.owed_ns, executor.apply_through, executor.history.length)
 
     def _record_settled(self, fact: Settled) -> None:
         self._trace.settled(self._now_ns, self.me, fact.members, fact.group, fact.block)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Any, Protocol, TypeVar
 
 import msgspec
 
 from quorbit.consensus.replica import Recovered
+
+Value = TypeVar("Value")
 
 
 class Store(Protocol):
@@ -17,6 +19,35 @@ class Store(Protocol):
 
     def recover(self) -> Recovered:
         """Return the latest value of each key, in the order in which the keys were first stored."""
+
+
+class Archive(Protocol):
+    """Durable storage of one replica for data that grows throughout a run, and is therefore read one key at a time."""
+
+    def write(self, key: bytes, value: object) -> None:
+        """Store `value` under `key`. It becomes durable together with the values put into the replica's `Store`."""
+
+    def read(self, key: bytes, kind: type[Value]) -> Value | None:
+        """Return the value of type `kind` that is stored under `key`, or None if there is none."""
+
+    def commit(self) -> None:
+        """Make all written values durable now."""
+
+
+class MemoryArchive:
+    """An archive in memory, for virtual time."""
+
+    def __init__(self) -> None:
+        self._values: dict[bytes, Any] = {}
+
+    def write(self, key: bytes, value: object) -> None:
+        self._values[key] = value
+
+    def read(self, key: bytes, kind: type[Value]) -> Value | None:
+        return self._values.get(key)
+
+    def commit(self) -> None:
+        pass
 
 
 class MemoryStore:

@@ -8,7 +8,7 @@ observers keep.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Concatenate, ParamSpec
+from typing import Concatenate, NamedTuple, ParamSpec
 
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
@@ -16,6 +16,22 @@ from quorbit.network.arrays import IntArray
 from quorbit.node.wire import Envelope
 
 Details = ParamSpec("Details")
+
+
+class Execution(NamedTuple):
+    """The outcome of applying one final block to a replica's application. Position 0 stands for the initial state."""
+
+    position: int
+    block: bytes
+    """The block's id."""
+    root: bytes
+    """The application's state root after the block."""
+    replies_hash: bytes = b""
+    """A hash of the codes and data of the application's replies."""
+    codes: tuple[tuple[int, int], ...] = ()
+    """(reply code, number of transactions) for each code that occurred."""
+    duplicates: int = 0
+    """The number of the block's transactions that were skipped because they had been committed before."""
 
 
 class Observer:
@@ -65,6 +81,9 @@ class Observer:
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         """Observe `block` becoming final for `replica`."""
 
+    def applied(self, now_ns: int, replica: ReplicaId, execution: Execution) -> None:
+        """Observe the application of `replica` executing a final block, or replaying it after a restart."""
+
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
     ) -> None:
@@ -93,6 +112,7 @@ class Trace(Observer):
         self._adopted = _overriding(Observer.adopted, observers)
         self._speculated = _overriding(Observer.speculated, observers)
         self._committed = _overriding(Observer.committed, observers)
+        self._applied = _overriding(Observer.applied, observers)
         self._settled = _overriding(Observer.settled, observers)
         self._rejected = _overriding(Observer.rejected, observers)
         self._stopped = _overriding(Observer.stopped, observers)
@@ -138,6 +158,10 @@ class Trace(Observer):
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         for observe in self._committed:
             observe(now_ns, replica, block)
+
+    def applied(self, now_ns: int, replica: ReplicaId, execution: Execution) -> None:
+        for observe in self._applied:
+            observe(now_ns, replica, execution)
 
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block

@@ -14,10 +14,12 @@ import threading
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from typing import Any
 
 from quorbit.node import contract
+from quorbit.node.applications.execution import ApplicationCaller
 from quorbit.node.contract import ProtocolError
-from quorbit.node.host import Event, Host
+from quorbit.node.host import Host
 
 TIMEOUT_VARIABLE = "QUORBIT_PATIENCE_S"
 """Name of the environment variable that sets how long a handler may take, in seconds."""
@@ -107,10 +109,11 @@ class _Watchdog(threading.Thread):
         If the handler still runs after a grace period, call the `last_resort` callback.
         """
         tick_s = max(self._patience_s / _TICKS, _SHORTEST_TICK_S)
-        seen: tuple[Host, Event] | None = None
+        seen: tuple[Host | ApplicationCaller, Any] | None = None
         ticks = 0
         while not self._over.wait(tick_s):
-            busy = next(((host, event) for host in self._hosts if (event := host.handling) is not None), None)
+            callers = (each for host in self._hosts for each in (host, host.executor) if each is not None)
+            busy = next(((each, event) for each in callers if (event := each.handling) is not None), None)
             # The same objects, not equal ones: an event is handled once.
             same = busy is not None and seen is not None and busy[0] is seen[0] and busy[1] is seen[1]
             ticks, seen = ticks + 1 if same else 0, busy
@@ -122,7 +125,7 @@ class _Watchdog(threading.Thread):
             if ticks >= _TICKS + _GRACE_TICKS and self._last_resort is not None:
                 self._last_resort(str(self.error))
 
-    def _overdue(self, host: Host, event: Event) -> ProtocolError:
+    def _overdue(self, host: Host | ApplicationCaller, event: Any) -> ProtocolError:
         fault = f"has not returned within {self._patience_s:g} s ({TIMEOUT_VARIABLE} sets how long it may take)"
         stack = traceback.extract_stack(sys._current_frames()[self._watched])
         return host.blame(event, fault, stack, "now at")

@@ -8,12 +8,14 @@ from typing import Final
 
 import msgspec
 
-from quorbit.consensus.messages import Message
+from quorbit.consensus.messages import Content, Message
 from quorbit.consensus.types import ReplicaId
 
 BLS_SIGNATURE_BYTES: Final = 96
 """Length of a compressed signature of BLS12-381 with public keys of 48 bytes."""
 _encode = msgspec.msgpack.Encoder().encode
+_CONTENT_KEY: Final = _encode("content")
+"""Bytes that occur in the encoding of every message that has a block with content."""
 
 Aggregate = tuple[tuple[ReplicaId, ...], tuple[bytes, ...]]
 """(signers, signatures) of a certificate or another proof, which can be combined into one signature."""
@@ -50,6 +52,13 @@ def aggregates_in(value: object) -> Iterator[Aggregate]:
             yield tuple(named["signers"]), tuple(named["signatures"])
     for part in parts_of(value):
         yield from aggregates_in(part)
+
+
+def _content_bytes(value: object) -> int:
+    """Return the encoded size of the transactions of all blocks in a message, however deeply they are nested."""
+    if isinstance(value, Content):
+        return len(_encode(value.transactions))
+    return sum(map(_content_bytes, parts_of(value)))
 
 
 def parts_of(value: object) -> list[object]:
@@ -109,7 +118,11 @@ class Envelope:
         self.to = to
         self.second_copy = second_copy
         self.message = message
-        self.size_bytes = len(_encode(message)) + message.payload_bytes
+        encoded = _encode(message)
+        self.size_bytes = len(encoded) + message.payload_bytes
+        if _CONTENT_KEY in encoded:
+            # `payload_bytes` already counts the transactions that the protocol sends with this message.
+            self.size_bytes -= _content_bytes(message)
         self.signatures = frozenset((message.signature, *(signature for _, _, signature in message.evidence())))
         self.valid: bool | None = None
         self._aggregates: tuple[Aggregate, ...] | None = None

@@ -52,4 +52,4 @@ class Censor(Byzantine):
         pretended = LanePayload(before.first, before.count, before.size_bytes, tuple(sorted(others + done)))
         found = self._honest(now_ns, max_bytes, msgspec.structs.replace(parent, payload=pretended))
         lanes = tuple((span[0], theirs[span[0]][0], 0) if span[0] in theirs else span for span in found.lanes)
-        return LanePayload(found.first, found.count, found.size_bytes, lanes)
+        return replace(found, lanes=lanes) if isinstance(found, LanePayload) else found

@@ -18,9 +18,11 @@ from quorbit.checks.invariants import (
 )
 from quorbit.checks.proposers import proposer_rule
 from quorbit.checks.raft_guarantees import Elections
+from quorbit.checks.state_roots import StateRoots
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import Committee, ReplicaId
+from quorbit.measure.application import ExecutionCounter
 from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.digest import Digest
@@ -48,12 +50,15 @@ class Watch:
     checks: list[Check]
     in_one_order: bool = False
     """True for a DAG protocol, whose replicas agree on a total order of blocks that were proposed in parallel."""
+    executions: ExecutionCounter | None = None
+    """The totals of the application's results; None without an application."""
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
+        first = [self.digest] if self.executions is None else [self.digest, self.executions]
         if self.in_one_order:
-            return [self.digest, DagAsChain(self.ledger, [self.recorder, *self.checks])]
-        return [self.digest, self.ledger, self.recorder, *self.checks]
+            return [*first, DagAsChain(self.ledger, [self.recorder, *self.checks])]
+        return [*first, self.ledger, self.recorder, *self.checks]
 
 
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
@@ -83,8 +88,10 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
             CertificateSoundness(facts, committee, notary, honest, setup.view_name),
             *([Elections(honest, setup.view_name)] if facts.elected else []),
             *([FetchedBytes(setup)] if setup.scenario.fault else []),
+            *([StateRoots(honest)] if setup.scenario.application else []),
         ],
         in_one_order=isinstance(facts.shape, Dag),
+        executions=ExecutionCounter(honest) if setup.scenario.application else None,
     )
 
 

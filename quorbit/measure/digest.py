@@ -11,7 +11,7 @@ import numpy.typing as npt
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
-from quorbit.node.trace_observers import Observer
+from quorbit.node.trace_observers import Execution, Observer
 from quorbit.node.wire import Envelope
 
 _EVENT = Struct("<cqI").pack
@@ -96,6 +96,9 @@ class Digest(Observer):
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         self._parts.append(_BLOCK_EVENT(b"c", now_ns, replica, block.id))
+
+    def applied(self, now_ns: int, replica: ReplicaId, execution: Execution) -> None:
+        self._parts.append(_EVENT(b"z", now_ns, replica) + execution.root + execution.replies_hash)
 
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block

@@ -63,7 +63,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of transactions submitted per second of virtual time: the offered load."""
     dropped: Annotated[Mapping[str, int], LESS]
     """Number of transactions that entered no mempool, by reason: mempool_full, or a reason of `network.drops` for
-    transactions lost in the network."""
+    transactions lost in the network. With an application also invalid, duplicate and too_large."""
     final: Annotated[int, MORE, AtMost("workload.submitted")]
     """Number of transactions on the final chain that the median replica committed."""
     final_share: Annotated[float | None, MORE, AtMost(1.0)]

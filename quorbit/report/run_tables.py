@@ -35,6 +35,7 @@ from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, uni
 
 if TYPE_CHECKING:
     from quorbit.bounds.prediction import ScenarioBound
+    from quorbit.measure.application import ApplicationMetrics
     from quorbit.measure.censorship import Censorship
     from quorbit.measure.cpu_load import ComputeMetrics
     from quorbit.measure.downtime import Downtime
@@ -303,6 +304,14 @@ def describe_throughput(result: Result) -> str:
     return f"{format_rate(committed)} tx/s ({format_rate(offered)} offered)"
 
 
+def describe_application(found: ApplicationMetrics) -> str:
+    """Format the number of transactions that the application executed, and its final state root."""
+    others = {"failed": sum(found.failed.values()), "skipped as duplicates": found.duplicates}
+    counts = "".join(f", {number(count)} {what}" for what, count in others.items() if count)
+    state = f"state root {found.state_root[:8] or '(empty)'} at position {number(found.position)}"
+    return f"{counted(found.succeeded, 'transaction')} succeeded{counts}; {state}"
+
+
 def add_transport(table: Table, network: NetworkMetrics) -> None:
     """Add a row with the delay that TCP or QUIC added to messages, and the retransmitted bytes."""
     cost = network.transport
@@ -362,6 +371,8 @@ def _add_workload(table: Table, result: Result) -> None:
             f"{describe_throughput(result)}, "
             f"{number((workload.goodput_bytes_per_s or 0) / 1e6)} MB/s{_of_all_sent(workload.goodput_share)}",
         )
+    if result.application is not None:
+        table.add_row("Application", describe_application(result.application))
     if workload.dropped:
         table.add_row("Transactions dropped", _reasons(workload.dropped))
     if workload.censored is not None:

@@ -16,6 +16,7 @@ from quorbit.report.run_tables import (
     add_faults,
     add_nodes,
     add_transport,
+    describe_application,
     describe_pending,
     describe_throughput,
     describe_traffic,
@@ -68,6 +69,8 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
         yield "Transaction latency", _median_and_tail(consensus.transaction_latency_ms) + describe_pending(result)
     if result.workload.confirmation_ms is not None:
         yield "Confirmation", _median_and_tail(result.workload.confirmation_ms)
+    if result.application is not None:
+        yield "Application", describe_application(result.application)
     yield "Traffic", describe_traffic(result)
 
 

@@ -28,6 +28,7 @@ from quorbit.checks.invariants import (
 from quorbit.checks.observers import Watch, setup_warnings
 from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.consensus.replica import Lottery
+from quorbit.measure.application import refusal_warnings
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.censorship import censorship
 from quorbit.measure.confirmation import confirmation_times_ns
@@ -132,6 +133,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         propagation=_propagation_metrics(setup, metrics),
         network=network,
         workload=workload,
+        application=None if watch.executions is None else watch.executions.metrics(),
         bound=replace(
             bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None
         ),
@@ -140,6 +142,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
             *setup_warnings(setup),
             *account.warnings,
             *_warn_of_idle_faults(account),
+            *refusal_warnings(workload.dropped, workload.submitted),
             *_warn_of_stall(setup, metrics, workload),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects),
         ],

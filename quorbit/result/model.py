@@ -13,6 +13,7 @@ import msgspec
 
 from quorbit.bounds.compare import BoundComparison
 from quorbit.checks.invariants import Violation
+from quorbit.measure.application import ApplicationMetrics
 from quorbit.measure.cpu_load import ComputeMetrics
 from quorbit.measure.message_recorder import KeptMessages
 from quorbit.measure.metrics import ConsensusMetrics, PropagationMetrics
@@ -197,6 +198,8 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     """Messages and their bytes: who sent them, over which links, and how many were lost."""
     workload: WorkloadMetrics
     """Transactions: how many became final, after how long, and whether the load was stable."""
+    application: ApplicationMetrics | None = None
+    """What the application did with the committed transactions. Only with an `[application]`."""
     bound: Annotated[BoundComparison, LESS]
     """Measured finality compared with the lower bound that the network's delays impose."""
     faults: Annotated[Sequence[FaultReport], NEITHER]

@@ -1,12 +1,15 @@
 """The scenario table `[application]`, which gives transactions content and has each replica execute them."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from pydantic import Field
 
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Allowed, Folder, Text
+
+APPLICATION_MEMPOOL_BYTES: Final = 64_000_000
+"""The default of `workload.mempool_max_bytes` with an application, whose transactions take real memory."""
 
 
 class ApplicationTable(Table):

@@ -77,9 +77,7 @@ def check_batches(places: Places) -> Iterator[Mistake]:
     if facts is not None and isinstance(facts.shape, Lottery):
         yield Mistake(path, f"needs a protocol with a quorum, which {name} is not; use [network.compact] instead")
     for key in ("share", "share_interval_ms") if draft.client or draft.application else ():
-        if (value := getattr(workload, key)) != Workload.model_fields[
-            key
-        ].default:
+        if (value := getattr(workload, key)) != Workload.model_fields[key].default:
             yield Mistake(("workload", key), "cannot be combined with [workload.batches]; remove one", value)
     if workload.block_max_bytes < DIGEST_BYTES:
         text = f"must be at least {DIGEST_BYTES} with [workload.batches], so that a block can name one batch"

@@ -11,6 +11,7 @@ from quorbit.network.json_and_toml import NestingError, parse_toml
 from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
+from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES
 from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_code_folders, try_load_protocol
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.compute import fill_in_compute
@@ -177,12 +178,17 @@ def station_warnings(scenario: Scenario) -> tuple[str, ...]:
 
 
 def _fill_in_rates(tables: dict[str, object]) -> None:
-    """Remove the default transaction rate if transactions come from clients or blocks have an exact size."""
+    """Remove the default transaction rate if transactions come from clients or blocks have an exact size.
+
+    With an application, also limit the mempools by default.
+    """
     fill_in_block_size(tables)
     if tables.get("client") or "application" in tables:
         workload = tables.setdefault("workload", {})
         if isinstance(workload, dict):
             workload.setdefault("transactions_per_s", None)
+            if "application" in tables:
+                workload.setdefault("mempool_max_bytes", APPLICATION_MEMPOOL_BYTES)
 
 
 def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:

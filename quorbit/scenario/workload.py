@@ -50,7 +50,8 @@ class Workload(Table):
     proposer fills its block with new transactions, so none waits, and no transaction latency is reported."""
     mempool_max_bytes: Annotated[Count | None, Label("Mempool size")] = None
     """Size in bytes of a replica's mempool, which keeps transactions from its clients until they are committed.
-    Transactions that arrive when it is full are dropped. When left out, there is no limit."""
+    Transactions that arrive when it is full are dropped. When left out, there is no limit, or one of 64 MB with an
+    `[application]`."""
     share: Annotated[Literal["none", "all"], Choice(), Label("Transaction sharing")] = "all"
     """Forwarding of a client's transactions. all: the replica that receives them forwards them to all others, so that
     any leader can propose them. none: only that replica proposes them, when it leads. This is always so in protocols in

@@ -14,13 +14,14 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault
+from quorbit.node.applications.execution import Executor, TransactionGenerator
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
-from quorbit.node.store import MemoryStore, NoStore
+from quorbit.node.store import MemoryArchive, MemoryStore, NoStore
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
 from quorbit.virtual.client_streams import build_clients, build_intake, build_lanes
@@ -97,6 +98,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
             cpu=config.cpu,
             contract=contract,
             windows_down=down[i],
+            executor=config.application and Executor(ReplicaId(i), config.application, MemoryArchive(), trace),
         )
         for i in range(n)
     ]
@@ -107,6 +109,9 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     for host in hosts:
         host.attach(messaging.bus)
     if intake is not None and submissions is not None:
+        if config.application is not None:
+            max_bytes = config.block_max_bytes if submissions.batches is None else None
+            intake.carry_content(TransactionGenerator(config.application, config.seed), max_bytes)
         intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n))
     for host in hosts:
         host.power_on()

@@ -59,9 +59,12 @@ def application_config_of(scenario: Scenario) -> ApplicationConfig | None:
 def submission_rules_of(
     scenario: Scenario, facts: ProtocolFacts, censored_clients: tuple[int, ...]
 ) -> SubmissionRules | None:
-    """Build the settings for transaction submission under a protocol, or return None without clients and batches."""
+    """Build the settings for transaction submission under a protocol, if the scenario has any.
+
+    Returns None without clients, batches and an application.
+    """
     batches = scenario.workload.batches
-    if not scenario.client and batches is None:
+    if not scenario.client and batches is None and scenario.application is None:
         return None
     workload, side_by_side = scenario.workload, isinstance(facts.shape, Dag)
     return SubmissionRules(

@@ -1,0 +1,31 @@
+"""The content of the transactions in mempools, in runs with an application."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from quorbit.consensus.messages import Span
+
+
+class Contents:
+    """The bytes of transactions, by queue (lane) and index in that queue, with a reverse index to find duplicates."""
+
+    def __init__(self) -> None:
+        self._lanes = defaultdict[int, dict[int, bytes]](dict)
+        self._places: dict[bytes, tuple[tuple[int, int], ...]] = {}
+
+    def put(self, lane: int, index: int, transaction: bytes) -> None:
+        """Store the transaction at `index` of `lane`, unless that place is already filled."""
+        if index not in self._lanes[lane]:
+            self._lanes[lane][index] = transaction
+            self._places[transaction] = (*self.places_of(transaction), (lane, index))
+
+    def places_of(self, transaction: bytes) -> tuple[tuple[int, int], ...]:
+        """Return (lane, index) for each stored copy of a transaction."""
+        return self._places.get(transaction, ())
+
+    def select(self, spans: Iterable[Span]) -> tuple[bytes, ...]:
+        """Return the stored transactions in the given ranges, lane by lane."""
+        places = ((self._lanes[lane], index) for lane, first, count in spans for index in range(first, first + count))
+        return tuple(stored[index] for stored, index in places if index in stored)

@@ -1,0 +1,196 @@
+"""The executor, which applies a replica's final blocks to its application.
+
+A block passes three steps, in an order that makes a crash between any two harmless:
+
+1. It enters the history, in the same write as the protocol's own record of the commit.
+2. The application applies it, and the history stores the replies.
+3. The application commits.
+
+So the application is never ahead of the history, and after a restart the executor replays what the application lacks.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from collections.abc import Callable, Sequence
+from hashlib import blake2b
+from traceback import FrameSummary, extract_tb
+from typing import Any, TypeVar
+
+import msgspec
+
+from quorbit.consensus.types import ReplicaId
+from quorbit.node.applications.history import AppliedBlock, History
+from quorbit.node.applications.interface import Application, Context, FinalBlock, Reply
+from quorbit.node.applications.registry import ApplicationConfig
+from quorbit.node.contract import PROTOCOL_EXCEPTIONS, ProtocolError, describe_location, error_text, format_seconds
+from quorbit.node.effect_validation import short_repr
+from quorbit.node.random_streams import python_random
+from quorbit.node.store import Archive
+from quorbit.node.trace_observers import Execution, Trace
+
+Answer = TypeVar("Answer")
+_encode = msgspec.msgpack.Encoder().encode
+
+
+class ApplicationError(ProtocolError):
+    """An application raised an exception, did not return, or returned a value of the wrong type."""
+
+
+class ApplicationCaller:
+    """Calls the methods of an application, and turns each failure into an `ApplicationError` that locates it."""
+
+    def __init__(self, config: ApplicationConfig, who: str) -> None:
+        """Load the application's class. `who` names the caller in errors, such as "replica 3"."""
+        self.application = config.load()
+        self.parameters = msgspec.convert(config.parameters, self.application.Parameters)
+        self.handling: list[str] | None = None
+        """The name of the running method, in a new list for each call. The watchdog reads it from another thread."""
+        self.now_ns = 0
+        self._subject = f"application {config.name}, {who}"
+
+    def call(self, name: str, method: Callable[..., Answer], *arguments: object) -> Answer:
+        """Call the application's `method` with `arguments`. `name` describes the call in errors."""
+        self.handling = [name]
+        try:
+            answer = method(*arguments)
+        except PROTOCOL_EXCEPTIONS as error:
+            self.handling = None
+            raise self.blame(
+                [name], f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at"
+            ) from error
+        self.handling = None
+        return answer
+
+    def expect(self, name: str, answer: Answer, valid: bool, wanted: str) -> Answer:
+        """Return the `answer` of the call `name` if it is `valid`, or raise an error that says what was `wanted`."""
+        if not valid:
+            raise self.blame([name], f"returned {short_repr(answer)}, which is not {wanted}")
+        return answer
+
+    def blame(self, event: Any, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ApplicationError:
+        """Build the error for a failed call. `event` is the call's `handling`; the rest is as in `Host.blame`."""
+        file = getattr(sys.modules.get(self.application.__module__), "__file__", None)
+        where = describe_location(file, frames, verb)
+        return ApplicationError(f"{self._subject}, {event[0]} at {format_seconds(self.now_ns)} s: {fault}{where}")
+
+
+class TransactionGenerator(ApplicationCaller):
+    """Has the application build the transactions of simulated clients."""
+
+    def __init__(self, config: ApplicationConfig, seed: int) -> None:
+        super().__init__(config, "a client")
+        self._seed = seed
+
+    def generate(self, client: int, number: int, size_bytes: int, now_ns: int) -> bytes:
+        """Return transaction `number` of the scenario's client `client`. It depends only on these and the seed."""
+        self.now_ns, rng = now_ns, python_random(self._seed, f"application/{client}/{number}")
+        built = self.call("generate", self.application.generate, self.parameters, client, number, size_bytes, rng)
+        return self.expect("generate", built, type(built) is bytes, "bytes")
+
+
+class Executor(ApplicationCaller):
+    """Runs the application of one replica: applies final blocks in order, checks transactions and answers queries."""
+
+    def __init__(self, me: ReplicaId, config: ApplicationConfig, archive: Archive, trace: Trace) -> None:
+        """Prepare the executor. `archive` keeps the replica's final blocks across crashes."""
+        super().__init__(config, f"replica {me}")
+        self.history = History(archive)
+        self.position = 0
+        """The position of the last block that the application has applied."""
+        self.root = b""
+        """The application's state root at `position`."""
+        self.listeners: list[Callable[[AppliedBlock], None]] = []
+        """Functions that are called with each block once it is applied and durable, except in a replay."""
+        self._me, self._trace = me, trace
+        self._context = Context(self.parameters, config.clients, me)
+        self._instance: Application | None = None
+
+    def start(self, now_ns: int) -> None:
+        """Create the application, and apply the blocks of the history that its state lacks."""
+        self.now_ns = now_ns
+        self._instance = instance = self.call("__init__", self.application, self._context)
+        position, length = self.call("last_position", instance.last_position), self.history.length
+        wanted = f"a position from 0 to {length}, the replica's last; remove the state of an earlier run"
+        self.position = self.expect(
+            "last_position", position, type(position) is int and 0 <= position <= length, wanted
+        )
+        self.root = self._state_root(instance)
+        if not position:
+            self._trace.applied(now_ns, self._me, Execution(0, b"", self.root))
+        self.apply_through(length, now_ns)
+
+    def stop(self) -> None:
+        """Close the application. Any state that it has not stored itself is lost."""
+        instance, self._instance = self._instance, None
+        if instance is not None:
+            self.call("close", instance.close)
+
+    def apply_through(self, position: int, now_ns: int) -> None:
+        """Apply the history's blocks up to `position`. Does nothing while the replica is down."""
+        self.now_ns = now_ns
+        while self._instance is not None and self.position < position:
+            self._apply_next(self._instance)
+
+    def check(self, transaction: bytes, now_ns: int) -> Reply:
+        """Ask the application whether a client's transaction may enter the mempool."""
+        assert self._instance is not None, "the replica is up"
+        self.now_ns = now_ns
+        reply = self.call("check", self._instance.check, transaction)
+        return self.expect("check", reply, _is_reply(reply), "a Reply")
+
+    def query(self, path: str, data: bytes) -> Reply:
+        """Return the application's answer to a query. If the application fails, the reply has code 1 and the reason."""
+        if self._instance is None:
+            return Reply(1, "the replica is down")
+        try:
+            reply = self.call("query", self._instance.query, path, data)
+            return self.expect("query", reply, _is_reply(reply), "a Reply")
+        except ApplicationError as error:
+            return Reply(1, str(error))
+
+    def snapshot(self) -> bytes | None:
+        """Return the application's serialised state; None if it has no snapshots or the replica is down."""
+        state = None if self._instance is None else self.call("snapshot", self._instance.snapshot)
+        return self.expect("snapshot", state, state is None or type(state) is bytes, "bytes or None")
+
+    def _apply_next(self, instance: Application) -> None:
+        block, duplicates = self.history.block(self.position + 1)
+        applied = AppliedBlock(block, self._replies(instance, block), self._state_root(instance))
+        replayed = self.history.get(block.position) is not None
+        self._trace.applied(self.now_ns, self._me, _summarise(applied, duplicates))
+        if not replayed:
+            self.history.record(applied)
+        self.call("commit", instance.commit)
+        self.position, self.root = block.position, applied.root
+        for listener in () if replayed else self.listeners:
+            listener(applied)
+
+    def _replies(self, instance: Application, block: FinalBlock) -> tuple[Reply, ...]:
+        """Apply a block, and return the application's replies after validating them."""
+        name, count = f"apply(position {block.position})", len(block.transactions)
+        replies = self.call(name, instance.apply, block)
+        valid = isinstance(replies, list | tuple) and len(replies) == count and all(map(_is_reply, replies))
+        return tuple(self.expect(name, replies, valid, f"a list with one Reply for each of {count} transactions"))
+
+    def _state_root(self, instance: Application) -> bytes:
+        root = self.call("state_root", instance.state_root)
+        return self.expect("state_root", root, type(root) is bytes, "bytes")
+
+
+def _is_reply(reply: object) -> bool:
+    """Return True if `reply` is a `Reply` whose fields have the declared types, and whose code fits into 32 bits."""
+    return (
+        isinstance(reply, Reply)
+        and (type(reply.code), type(reply.log), type(reply.data)) == (int, str, bytes)
+        and 0 <= reply.code < 2**32
+    )
+
+
+def _summarise(applied: AppliedBlock, duplicates: int) -> Execution:
+    """Build the trace event for an applied block, from which `duplicates` transactions were dropped."""
+    block, replies = applied.block, applied.replies
+    replies_hash = blake2b(_encode([(reply.code, reply.data) for reply in replies]), digest_size=16).digest()
+    codes = tuple(sorted(Counter(reply.code for reply in replies).items())) if replies else ()
+    return Execution(block.position, block.id, applied.root, replies_hash, codes, duplicates)

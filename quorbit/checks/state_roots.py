@@ -1,0 +1,62 @@
+"""The check that all honest replicas' applications reach the same state."""
+
+from __future__ import annotations
+
+from quorbit.checks.invariants import Check
+from quorbit.consensus.types import BlockId, ReplicaId
+from quorbit.node.trace_observers import Execution
+
+
+class StateRoots(Check):
+    """Checks that honest replicas have the same state root, and gave the same replies, at the same position.
+
+    A replica that replays its blocks after a restart is compared again, also with its own earlier results.
+    """
+
+    name = "state roots"
+    subject = "comparisons of state roots"
+
+    def __init__(self, honest: frozenset[int]) -> None:
+        super().__init__()
+        self._honest = honest
+        self._first: dict[int, tuple[ReplicaId, Execution]] = {}
+        """For each position, the first replica that reached it, and that replica's results."""
+        self._lowest_difference: int | None = None
+
+    def applied(self, now_ns: int, replica: ReplicaId, execution: Execution) -> None:
+        if replica not in self._honest:
+            return
+        position = execution.position
+        if position not in self._first:
+            self._first[position] = replica, execution
+            return
+        self.seen += 1
+        other, expected = self._first[position]
+        if (execution.root, execution.replies_hash) == (expected.root, expected.replies_hash):
+            return
+        if self._lowest_difference is not None and position >= self._lowest_difference:
+            self.broken += 1
+            return
+        # Later differences follow from the lowest one, so only that is described. A slow replica may reveal it last.
+        self._lowest_difference, self.violations, self.first = position, [], None
+        blocks = [BlockId(block) for block in dict.fromkeys((expected.block, execution.block)) if block]
+        sentence = _describe_difference(other, expected, replica, execution)
+        self.violate(sentence, now_ns, [*dict.fromkeys((other, replica))], blocks)
+
+
+def _describe_difference(first: ReplicaId, expected: Execution, second: ReplicaId, found: Execution) -> str:
+    """Describe how the results of two replicas differ at one position, and name the cause."""
+    again = "after its restart " if first == second else ""
+    difference = f"replica {first} has root {_format_root(expected.root, found.root)}, {again}replica {second} has "
+    difference += _format_root(found.root, expected.root)
+    if expected.root == found.root:
+        difference = f"replica {first} and {again}replica {second} gave different replies"
+    if expected.block != found.block:
+        return f"position {found.position}: {difference}, because they committed different blocks"
+    where = f"position {found.position} (block {found.block.hex()[:8]})" if found.position else "before the first block"
+    return f"{where}: {difference}; the application is not deterministic"
+
+
+def _format_root(root: bytes, other: bytes) -> str:
+    """Format a state root in hex, shortened to 8 digits if those differ from the `other` root's."""
+    return (root.hex()[:8] if root[:4] != other[:4] else root.hex()[:64]) or "(empty)"
