@@ -21,6 +21,7 @@ from quorbit.consensus.byzantine import (
     wrap_in_adversaries,
     wrap_in_partitions,
 )
+from quorbit.consensus.membership import Membership
 from quorbit.consensus.recent_voters import Elect, among_recent_voters
 from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Seat, StateMachine, honest_member
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
@@ -70,6 +71,13 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Behaviours of Byzantine replicas."""
     application: ApplicationConfig | None = None
     """The application that executes the transactions; None if they have no content."""
+    membership: Membership | None = None
+    """The voters of each epoch and the followers; None if all hosts always vote."""
+
+    @property
+    def hosts(self) -> int:
+        """The number of hosts. It exceeds the size of the committee in a run with epochs or followers."""
+        return self.committee.n if self.membership is None else self.membership.hosts
 
     @property
     def faulty(self) -> frozenset[int]:

@@ -42,7 +42,7 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
     A transaction counts if it was lost, or had been in transit for longer than the delay bound Δ at `until_ns`.
     """
     yield from _antenna_warning(setup)
-    n, found = setup.committee.n, []
+    n, found = setup.hosts, []
     for number, record in sorted(lanes.clients.items()):
         submitted = len(record.submitted_ns)
         missing = submitted - record.arrived
@@ -93,7 +93,7 @@ def _needs_hybrid(setup: Setup, client: int) -> bool:
 def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, late: bool) -> str:
     """Explain why a client's transactions found no route or, if `late` is true, why they are still in transit."""
     world, network, table = setup.world, setup.scenario.network, setup.scenario.client[client]
-    n = setup.committee.n
+    n = setup.hosts
     targets = slice(n) if table.replica is None else slice(table.replica, table.replica + 1)
     lacks = "they wait for a route" if late else "it had no route"
     outages = [
@@ -135,9 +135,9 @@ def backlog_cause(setup: Setup, lanes: Lanes, metrics: BlockMetrics, backlog: in
     if 2 * starved.total() <= backlog:
         return None
     ((lane, _),) = starved.most_common(1)
-    censored, replica = divmod(lane, setup.committee.n)
+    censored, replica = divmod(lane, setup.hosts)
     if censored:
-        return f"censors leave out the transactions of client[{censored - setup.committee.n}]"
+        return f"censors leave out the transactions of client[{censored - setup.hosts}]"
     where = f"they stay at replicas such as replica {replica}, whose transactions no final block took in that time"
     rules = setup.submissions
     if rules is not None and rules.share_interval_ns is None and not rules.side_by_side:

@@ -117,7 +117,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
     workload = workload_metrics(
         metrics, mempool, account.reached_ns, network.bytes if sent_bytes is None else sent_bytes
     )
-    censored = {client: scenario.client[client - ledger.n].at for client in setup.censored}
+    censored = {client: scenario.client[client - setup.hosts].at for client in setup.censored}
     workload = replace(workload, censored=censorship(metrics, mempool, censored))
     workload = _with_confirmations(workload, setup, metrics, mempool)
     return Result(

@@ -66,7 +66,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     protocol = protocol or load_protocol(name)
     setup = setup_of(world, protocol)
     world = setup.world
-    config, submissions, n = setup.config, setup.submissions, setup.committee.n
+    config, submissions, n = setup.config, setup.submissions, setup.hosts
     contract = Contract(name, protocol, n)
     make_scheme = Ed25519.derived if config.signatures == "ed25519" else Modelled
     notary = Notary(make_scheme(n, seed_bytes(config.seed, "keys")), DOMAIN)

@@ -12,6 +12,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
+from quorbit.consensus.membership import Membership
 from quorbit.network.delay_map import Among, DelayMap
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
@@ -54,8 +55,10 @@ class World:
     """The network of a scenario: satellites, links, replica placement, delays and fault episodes.
 
     - `topology` includes all ground stations. Without satellites, it and `constellation` are None.
-    - `plan` is the delay map between replicas. `whole_plan` also has the clients, after the replicas.
-    - `committee_tables` has the `[[committee]]` table of each replica, in replica order.
+    - `plan` is the delay map between the voters of the first committee. `whole_plan` has all hosts (these voters,
+      those of later epochs, and followers), and then the clients.
+    - `committee_tables` has the `[[committee]]` table of each of the first voters, in replica order.
+    - `membership` says which hosts vote in which epoch and which follow; None if all hosts always vote.
     - `episodes` has the episodes of each fault, in the scenario's order.
     """
 
@@ -68,6 +71,12 @@ class World:
     warnings: tuple[str, ...]
     directory: Directory
     episodes: tuple[Episodes, ...]
+    membership: Membership | None = None
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The endpoint of each host: every replica that ever votes, and every follower."""
+        return self.plan.endpoints if self.membership is None else self.whole_plan.endpoints[: self.membership.hosts]
 
     @cached_property
     def network(self) -> NetworkModel:
@@ -76,7 +85,7 @@ class World:
 
     def over(self, plan: DelayMap) -> "World":
         """Return a copy of this world with the delay map `plan`, a replica at each of its endpoints, and no clients."""
-        return replace(self, plan=plan, whole_plan=plan)
+        return replace(self, plan=plan, whole_plan=plan, membership=None)
 
     @property
     def stations(self) -> tuple[str, ...]:
@@ -130,7 +139,7 @@ class World:
         """
         names = PlaceNames(station.name for station in self.scenario.ground_station)
         name = names.find(name) or names.spell(name)
-        known = self.plan.endpoints if self.scenario.network.laboratory else self.stations
+        known = self.hosts if self.scenario.network.laboratory else self.stations
         satellites: Sequence[str] = () if self.constellation is None else self.constellation.endpoints
         if name in known or name in satellites:
             return name
@@ -174,7 +183,7 @@ class World:
             return 0
         if (contacts := self.network.contacts) is not None:
             return contacts_cut(contacts(self.network.duration_ns), [outage_in(each) for each in self.episodes[number]])
-        replicas = len(self.plan.endpoints)
+        replicas = len(self.hosts)
         # Count at the start of the outage. If no route is affected then, sample later times until one is.
         struck = self.whole_plan.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
         if struck is not None and (pairs := int(struck[:replicas].sum())):
@@ -190,7 +199,7 @@ class World:
 
     def _plan_without(self, number: int) -> DelayMap:
         """Build the delay map between the same endpoints as if the fault with index `number` did not occur."""
-        outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.plan.endpoints)
+        outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.hosts)
         plan = build_delay_map(self.scenario, self.whole_plan.endpoints, self.topology, outages, replicas)
         plan.reuse_links(self.whole_plan, self.episodes[number][0].window.begin_ns)
         return plan

@@ -48,7 +48,7 @@ class FaultEffect:
 
 def crashes_of(world: World) -> Crashes:
     """Collect each replica's scheduled crashes from the episodes of all faults."""
-    crashes: Crashes = [[] for _ in world.plan.endpoints]
+    crashes: Crashes = [[] for _ in world.hosts]
     for number, (fault, episodes) in enumerate(zip(world.scenario.fault, world.episodes, strict=True)):
         if FAULTS[fault.kind].stops_nodes:
             for episode in episodes:

@@ -85,8 +85,13 @@ class Setup:
 
     @property
     def committee(self) -> Committee:
-        """The replicas and their quorum."""
+        """The size, stakes and quorum of the committee, which are the same in every epoch."""
         return self.config.committee
+
+    @property
+    def hosts(self) -> int:
+        """The number of hosts: all replicas that ever vote, and all followers. Clients are numbered after them."""
+        return self.config.hosts
 
     def view_name(self, view: int) -> str:
         """Format a view (round) number for messages, in the protocol's own terminology."""
@@ -99,7 +104,7 @@ class Setup:
     @cached_property
     def honest(self) -> frozenset[int]:
         """The replicas that are never Byzantine."""
-        return frozenset(range(self.committee.n)) - self.config.faulty
+        return frozenset(range(self.hosts)) - self.config.faulty
 
 
 def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
@@ -125,6 +130,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         cpu=cpu_of(scenario),
         conditions=replace(conditions_of(world), transport=_transport_of(world)),
         adversaries=adversaries_of(world, protocol),
+        membership=world.membership,
         application=application_config_of(scenario),
     )
 

@@ -57,7 +57,7 @@ def format_events(
     If `hearers` lists replicas, the log takes their viewpoint. It shows their own events, and the messages that they
     receive, at the time of arrival.
     """
-    n, name_of = setup.committee.n, setup.view_name
+    n, name_of = setup.hosts, setup.view_name
     to_all = {phrase(each.what, name_of) for each in happenings if isinstance(each.what, Vote) and each.to is None}
     groups: dict[_Group, list[tuple[int, ReplicaEvent]]] = {}
     for event in happenings:

@@ -122,7 +122,7 @@ class Transcript(Observer):
         self._wanted = wanted
         self._latest = latest
         self._twinned = TwinTracker(setup)
-        self._directions = Directions(setup.committee.n)
+        self._directions = Directions(setup.hosts)
         self._kept: dict[Hashable, ReplicaEvent] = {}
         self._under_way: dict[int, ReplicaEvent] = {}
         """Message events by the `id()` of their envelopes. Each event references its envelopes, so the ids
