@@ -5,6 +5,7 @@ from typing import Final
 
 TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     "Start here": {"smoke": 1, "starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
+    "Applications": {"ledger": 3},
     "Between cities": {"fibre_pbft": 10, "ground_relay_pbft": 20, "bent_pipe": 5},
     "Longest chains and large blocks": {"mining_starlink": 10, "internet_gossip": 5, "big_blocks_starlink": 10},
     "Few satellites": {"five_satellites": 10, "no_ground_station": 30, "raft_in_orbit": 10},

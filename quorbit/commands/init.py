@@ -1,4 +1,4 @@
-"""`quorbit init`: writes a starter protocol with its scenario and test into a folder."""
+"""`quorbit init`: writes a starter protocol or application with its scenario and test into a folder."""
 
 import os
 from importlib.resources import files
@@ -18,23 +18,32 @@ FILES = {
     "pyproject.toml": "for pip install -e, which gives it a name",
 }
 """The files that are copied from `quorbit.starter`, each with the description that is printed."""
+APPLICATION_FILES = {
+    "my_application.py": "the application: a key-value store",
+    "scenario.toml": "a run of it in orbit, with two clients",
+    "test_my_application.py": "what it promises",
+}
+"""The same for `--application`. These files are in the subfolder `application`."""
 
 
 def init(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="Folder to write to. It is created if necessary.")],
+    application: Annotated[bool, typer.Option("--application", help="Write an application, not a protocol.")] = False,
 ) -> int:
-    """Write a starter protocol, its scenario and its test."""
-    there = [str(folder / name) for name in FILES if os.path.lexists(folder / name)]
+    """Write a starter protocol or application, its scenario and its test."""
+    starter, names, page = files("quorbit.starter"), FILES, "writing-a-protocol"
+    if application:
+        starter, names, page = starter / "application", APPLICATION_FILES, "applications"
+    there = [str(folder / name) for name in names if os.path.lexists(folder / name)]
     if there:
         exist = "exists" if len(there) == 1 else "exist"
         raise typer.BadParameter(f"{', '.join(there)} {exist} already; nothing was written", param_hint="DIR")
-    starter = files("quorbit.starter")
     with report_write_errors(folder, "DIR"), atomic_folder(folder) as unfinished:
-        for name in FILES:
+        for name in names:
             (unfinished / name).write_bytes(starter.joinpath(name).read_bytes())
-    for name, what in FILES.items():
+    for name, what in names.items():
         print(f"{folder / name!s:<32} {what}")
     run, test = command_line("quorbit", "run", folder / "scenario.toml"), command_line("pytest", folder)
     print(f"\nnext: {run}, {test}")
-    print("docs/writing-a-protocol.md in Quorbit's repository explains it line by line")
+    print(f"docs/{page}.md in Quorbit's repository explains it line by line")
     return DONE
