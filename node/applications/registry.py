@@ -50,16 +50,20 @@ def load_application(name: str, folder: Path | None) -> type[Application]:
     return found
 
 
+def application_needs_import(name: str) -> bool:
+    """Return True if loading the application `name` could run third-party code that is not imported yet."""
+    return name not in APPLICATIONS and name.partition(":")[0] not in sys.modules
+
+
 def application_source(name: str, folder: Path | None) -> Source | None:
     """Return the recorded source files of a user's application, without importing anything.
 
     Returns None if the application is built in or has not been loaded.
     """
-    module = name.partition(":")[0]
-    if name in APPLICATIONS or module not in sys.modules:
+    if name in APPLICATIONS or application_needs_import(name):
         return None
     try:
         load_application(name, folder)
     except LookupError:
         return None
-    return loaded_source(module)
+    return loaded_source(name.partition(":")[0])

@@ -22,7 +22,7 @@ RunProtocol = Annotated[
     bool,
     typer.Option(
         "--run-protocol",
-        help="Run the protocol code stored with an older run, to compute the parts of the page that it lacks.",
+        help="Run the protocol and application stored with a run, to compute the parts of the page that it lacks.",
     ),
 ]
 
@@ -35,11 +35,11 @@ LATEST_RUN: Final = RUNS / LATEST
 def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
     """Return the default folder of a run, `runs/NAME-seedN-HASH`.
 
-    The eight-digit hash covers the resolved scenario, the files that it refers to, the protocol's files and the bus.
+    The eight-digit hash covers the resolved scenario, the files that it refers to, the code that it names and the bus.
     """
-    from quorbit.node.protocol_registry import files_of
+    from quorbit.scenario.bundle_files import input_files
 
-    contents = [file.read_bytes() for file in (*scenario.files(), *files_of(scenario.consensus.protocol))]
+    contents = [file.read_bytes() for file in input_files(scenario)]
     digest = blake2b(digest_size=4)
     for part in (bus.encode(), scenario.toml().encode(), *contents):
         digest.update(blake2b(part).digest())
@@ -99,7 +99,8 @@ def read_run(folder: Path) -> "Result":
 
 
 def load_run_protocol(result: "Result") -> None:
-    """Import the protocol of a stored run, after printing which file is about to run. Raises ScenarioError."""
+    """Import a stored run's protocol and application, after printing which files will run. Raises ScenarioError."""
+    from quorbit.node.applications.registry import application_needs_import, load_application
     from quorbit.node.protocol_registry import file_to_import, needs_import
     from quorbit.scenario import ScenarioError
     from quorbit.scenario.check_protocol import load_scenario_protocol
@@ -111,6 +112,13 @@ def load_run_protocol(result: "Result") -> None:
         load_scenario_protocol(result.scenario)
     except ScenarioError as error:
         raise ScenarioError([f"repeating this run takes its protocol, and {error.problems[0]}"]) from None
+    if (table := result.scenario.application) is not None and application_needs_import(table.name):
+        if (file := file_to_import(table.name, table.folder)) is not None:
+            print(f"running the application of this run: {str(file)!r}", file=sys.stderr, flush=True)
+        try:
+            load_application(table.name, table.folder)
+        except LookupError as error:
+            raise ScenarioError([f"repeating this run takes its application, and {error}"]) from None
 
 
 def import_matplotlib() -> None:

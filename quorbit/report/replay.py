@@ -7,6 +7,7 @@ from importlib.metadata import version
 from typing import TYPE_CHECKING, Final
 
 from quorbit.launch.nodes_result import replay_result
+from quorbit.node.applications.registry import application_needs_import, load_application
 from quorbit.node.protocol_registry import needs_import
 from quorbit.report.trace.transcript import ReplicaEvent, Transcript
 from quorbit.scenario import Scenario, ScenarioError
@@ -37,9 +38,18 @@ def loaded_protocol(scenario: Scenario) -> type[Replica]:
 def setup_of(result: Result) -> Setup:
     """Build the `Setup` for rerunning a stored run.
 
-    Raises ScenarioError if the protocol is not loaded, or the network cannot be built on this machine.
+    Raises ScenarioError if the protocol or the application is not loaded, or the network cannot be built on this
+    machine.
     """
-    protocol = loaded_protocol(result.scenario)
+    protocol, table = loaded_protocol(result.scenario), result.scenario.application
+    if table is not None and result.engine.bus == "virtual":  # a run on real nodes is replayed from its records
+        if application_needs_import(table.name):
+            why = f"repeating this run takes its application {table.name!r}, which was not executed"
+            raise ScenarioError([f"{why}; if you trust it, add --run-protocol"])
+        try:
+            load_application(table.name, table.folder)
+        except LookupError as error:
+            raise ScenarioError([str(error)]) from error
     return Setup(result.sky, protocol)
 
 

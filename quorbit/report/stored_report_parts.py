@@ -1,7 +1,7 @@
 """Stores "protocol notes": the parts of a run's report that can only be computed by running its protocol.
 
-Rendering a stored run never imports a user's protocol. For such a protocol, the notes are therefore computed when the
-run is saved, and are stored beside the run's copy of the protocol.
+Rendering a stored run never imports a user's protocol or application. With such code, the notes are therefore computed
+when the run is saved, and are stored beside the run's copy of the code.
 """
 
 from __future__ import annotations
@@ -58,7 +58,9 @@ def stored_notes(result: Result) -> ProtocolNotes | None:
 
     Returns None if the data is missing, corrupt or from another run.
     """
-    return _read(result.scenario.consensus.protocol_folder, result.digest)
+    application = result.scenario.application
+    kept = result.scenario.consensus.protocol_folder or (None if application is None else application.folder)
+    return _read(kept, result.digest)
 
 
 def store_notes(result: Result, folder: Path) -> None:

@@ -6,17 +6,18 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, is_kept_in, source_of
-from quorbit.node.protocol_source import KEPT
+from quorbit.node.applications.registry import application_source
+from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, files_of, is_kept_in, source_of
+from quorbit.node.protocol_source import KEPT, Source
 from quorbit.scenario.models import Scenario
 
 SCENARIO_FILE: Final = "scenario.toml"
 PROTOCOL_FOLDER: Final = "protocol"
-"""Name of the folder next to the scenario file that holds the source of a user's protocol."""
+"""Name of the folder next to the scenario file that holds the source of a user's protocol and application."""
 
 
 class Portable(NamedTuple):
-    """A self-contained scenario: its TOML text, its data files, and the modules of the user's protocol."""
+    """A self-contained scenario: its TOML text, its data files, and the modules of the user's own code."""
 
     text: str
     """The scenario as TOML, with file paths that refer to the entries of `files`."""
@@ -27,8 +28,8 @@ class Portable(NamedTuple):
     def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
         """Bundle a scenario with its data files. Raises OSError.
 
-        A data file is renamed if its name is in `taken`. The source of a user's protocol is included only if the
-        protocol is already imported or was saved with a run.
+        A data file is renamed if its name is in `taken`. The source of a user's protocol or application is included
+        only if it is already imported or was saved with a run.
         """
         files: dict[str, bytes] = {}
         names: dict[Path, str] = {}
@@ -38,18 +39,20 @@ class Portable(NamedTuple):
                 name = f"_{name}"
             names[file] = name
             files[name] = file.read_bytes()
-        # No module is imported here, so a protocol that is neither loaded nor saved with a run is not found.
-        if (protocol := _protocol_files(scenario)) is not None:
-            root, contents = protocol
-            names[root] = PROTOCOL_FOLDER
-            files |= {f"{PROTOCOL_FOLDER}/{name}": content for name, content in contents.items()}
-            consensus = scenario.consensus.model_copy(update={"protocol_folder": root})
-            scenario = scenario.model_copy(update={"consensus": consensus})
+        # No module is imported here, so code that is neither loaded nor saved with a run is not found. One folder holds
+        # both kinds of code, because they may share modules.
+        code = (("consensus", "protocol_folder", _protocol_files), ("application", "folder", _application_files))
+        for table, key, find_files in code:
+            if (found := find_files(scenario)) is not None:
+                root, contents = found
+                names[root] = PROTOCOL_FOLDER
+                files |= {f"{PROTOCOL_FOLDER}/{name}": content for name, content in contents.items()}
+                scenario = scenario.model_copy(update={table: getattr(scenario, table).model_copy(update={key: root})})
         return cls(scenario.toml(names), files)
 
     @property
     def has_protocol(self) -> bool:
-        """True if the files include the source of a protocol."""
+        """True if the files include the source of a protocol or an application."""
         return any(name.startswith(f"{PROTOCOL_FOLDER}/{KEPT}/") for name in self.files)
 
     def write(self, folder: Path) -> Path:
@@ -69,14 +72,39 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
     are none."""
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):
-        kept = (file for file in sorted(folder.rglob("*")) if file.is_file() and not file.is_symlink())
-        named = {file.relative_to(folder).as_posix(): file for file in kept}
-        return folder, {path: file.read_bytes() for path, file in named.items() if "__pycache__/" not in path}
+        return folder, _kept_files(folder)
     source = source_of(name, folder)
-    if source is None:
+    return None if source is None else (source.root, _modules(source) | _as_package(name))
+
+
+def _application_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
+    """Return (folder, {relative path: content}) for the source files of a user's application, if it has any."""
+    table = scenario.application
+    if table is None:
         return None
-    modules = {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
-    return source.root, modules | _as_package(name)
+    if table.folder is not None and is_kept_in(table.name, table.folder):
+        return table.folder, _kept_files(table.folder)
+    source = application_source(table.name, table.folder)
+    return None if source is None else (source.root, _modules(source) | _as_package(table.name))
+
+
+def _kept_files(folder: Path) -> dict[str, bytes]:
+    """Read the code that was saved with a run in `folder`, as {relative path: content}."""
+    kept = (file for file in sorted(folder.rglob("*")) if file.is_file() and not file.is_symlink())
+    named = {file.relative_to(folder).as_posix(): file for file in kept}
+    return {path: file.read_bytes() for path, file in named.items() if "__pycache__/" not in path}
+
+
+def _modules(source: Source) -> dict[str, bytes]:
+    return {file.relative_to(source.root).as_posix(): content for file, content in source.files.values()}
+
+
+def input_files(scenario: Scenario) -> list[Path]:
+    """List the files that a scenario's outcome depends on: its data, and the code of its protocol and application."""
+    table = scenario.application
+    source = None if table is None else application_source(table.name, table.folder)
+    application = () if source is None else sorted(file for file, _ in source.files.values())
+    return [*scenario.files(), *files_of(scenario.consensus.protocol), *application]
 
 
 def _as_package(name: str) -> dict[str, bytes]:

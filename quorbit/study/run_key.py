@@ -9,8 +9,8 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-from quorbit.node.protocol_registry import files_of
 from quorbit.scenario import Scenario
+from quorbit.scenario.bundle_files import input_files
 
 _DECIDE: Final = ("numpy", "scipy", "sgp4", "skyfield")
 """Packages whose versions can change the last bits of a result."""
@@ -19,10 +19,10 @@ _DECIDE: Final = ("numpy", "scipy", "sgp4", "skyfield")
 def run_key(scenario: Scenario) -> str:
     """Return the cache key of a scenario's run, as 32 hexadecimal digits.
 
-    It hashes the resolved scenario, the files that it refers to, the protocol's files, Quorbit's source code and the
-    versions of the numerical libraries.
+    It hashes the resolved scenario, the files that it refers to, the code of its protocol and application, Quorbit's
+    source code and the versions of the numerical libraries.
     """
-    files = [*scenario.files(), *files_of(scenario.consensus.protocol)]
+    files = input_files(scenario)
     whole = blake2b(_source(), digest_size=16)
     for part in (scenario.toml().encode(), *(_content(file) for file in files)):
         whole.update(blake2b(part).digest())

@@ -24,6 +24,7 @@ def differences(scenarios: Mapping[str, Scenario]) -> dict[str, list[str]]:
         for key in ("title", "question", "expectation"):  # descriptive text
             each.pop(key, None)
         each["consensus"].pop("protocol_folder", None)  # each run keeps the protocol in a folder of its own
+        each.get("application", {}).pop("folder", None)
     return dict(_differences(tables))
 
 
