@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import zip_longest
 from typing import NamedTuple
 
 import numpy as np
@@ -11,6 +12,7 @@ import numpy as np
 from quorbit.network.arrays import IntArray
 from quorbit.network.delay_map import DelayMap
 from quorbit.network.delivery.in_flight import Delays
+from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.delivery.relay_buffers import Waiting
 from quorbit.network.delivery.store_and_forward import StoreAndForward
@@ -67,7 +69,7 @@ class NetworkUsage:
     late_bytes: Sequence[int] = ()
     """Bytes for each member that were still waiting for a contact at the end."""
     total_sent_bytes: int | None = None
-    """Bytes sent by all replicas and clients. None on real nodes, which do not count them."""
+    """Bytes sent by all replicas and clients."""
     peak_bytes: Sequence[int] = ()
     """Bytes that each member sent in its busiest second."""
     egress_bytes: Sequence[int] = ()
@@ -79,6 +81,18 @@ class NetworkUsage:
     waiting: Mapping[str, Waiting] | None = None
     """Statistics of the messages that waited for a contact, by endpoint. None unless the network stores and
     forwards."""
+
+
+def with_endpoint_bytes(usage: NetworkUsage, meter: Meter, n: int) -> NetworkUsage:
+    """Add to `usage` the bytes that each of `n` replicas sent and received, as counted by `meter`."""
+    return replace(
+        usage,
+        # After the replicas come the clients.
+        sent_bytes=meter.sent[:n],
+        received_bytes=[came - late for came, late in zip_longest(meter.received, usage.late_bytes, fillvalue=0)][:n],
+        total_sent_bytes=sum(meter.sent),
+        peak_bytes=meter.peaks()[:n].tolist(),
+    )
 
 
 class RouteCounter(Traffic):

@@ -132,7 +132,7 @@ class Intake:
     def open(self, bus: Bus[object], clients: Sequence[tuple[Stream, ChooseReplica]]) -> None:
         """Connect to the bus, and start the clients, which are numbered after the replicas."""
         self._bus = bus
-        for number, (stream, choose_replica) in enumerate(clients, start=len(self._hosts)):
+        for number, (stream, choose_replica) in enumerate(clients, start=self._lanes.n):
             self._submit_next(number, stream, choose_replica)
 
     # Clients
@@ -147,7 +147,7 @@ class Intake:
         self._lanes.submit(now_ns)
         submitted_ns, content = self._lanes.clients[client].submitted_ns, b""
         if self._generator is not None:
-            content = self._generator.generate(client - len(self._hosts), len(submitted_ns), size_bytes, now_ns)
+            content = self._generator.generate(client - self._lanes.n, len(submitted_ns), size_bytes, now_ns)
             size_bytes = len(content)
         submitted_ns.append(now_ns)
         transaction = Transaction(now_ns, size_bytes, client, content)

@@ -138,6 +138,7 @@ class Lanes(Observer):
         Set `side_by_side` if all replicas propose in parallel, each on its own chain and with only its own
         transactions.
         """
+        self.n = n
         self._side_by_side = side_by_side
         self.lanes = {replica: Lane() for replica in range(n)}
         self._lanes_at: list[list[int]] = [[replica] for replica in range(n)]
@@ -184,6 +185,20 @@ class Lanes(Observer):
             if waiting + size_bytes > self._max_bytes:
                 self.drops["mempool_full"] += 1
                 return False
+        self.append(replica, submitted_ns, now_ns, size_bytes, singled_out, client, content)
+        return True
+
+    def append(
+        self,
+        replica: int,
+        submitted_ns: int,
+        now_ns: int,
+        size_bytes: int,
+        singled_out: int,
+        client: int,
+        content: bytes = b"",
+    ) -> None:
+        """Add a transaction to the mempool of `replica`, even if the mempool is full. See `enter` for the arguments."""
         number = singled_out * len(self._lanes_at) + replica
         if number not in self.lanes:
             self.lanes[number] = Lane()
@@ -191,7 +206,6 @@ class Lanes(Observer):
         if self.contents is not None:
             self.contents.put(number, len(self.lanes[number]), content)
         self.lanes[number].append(submitted_ns, now_ns, size_bytes, client)
-        return True
 
     def has(self, replica: int, transaction: bytes) -> bool:
         """Return True if `replica` has taken in a transaction with this content, or has received one from a peer."""

@@ -91,7 +91,7 @@ class Timetable(DelayMap):
         return self._snapshots[step]
 
     def _snapshot(self, step: int) -> Snapshot:
-        shape, jitter = (len(self.endpoints), len(self.endpoints)), self.jitter
+        shape, jitter = (len(self.endpoints), self.delay_ns.shape[-1]), self.jitter
         delay_ns = np.broadcast_to(self.delay_ns[step], shape)
         if self.returns is not None:
             delay_ns = delay_ns.copy()

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar
 
 from quorbit.network.arrays import NOWHERE, UNREACHABLE, IntArray
-from quorbit.network.clock import VirtualClock
+from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import Forwarding, entered
 from quorbit.network.delivery.meter import Meter
@@ -42,7 +42,7 @@ def complete_graph(count: int) -> Peers:
 class Medium:
     """The network components that a `Dissemination` uses in one run: clock, forwarding, links and receivers."""
 
-    clock: VirtualClock
+    clock: Clock
     transport: Forwarding
     """Delivers point-to-point messages between replicas."""
     receivers: Sequence[Receiver]

@@ -196,11 +196,14 @@ class Gossip(Dissemination):
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Start gossiping a message from `source`. Returns `UNDER_WAY` (arrival time not yet known) for every
         target."""
-        rumour = Rumour(parcel, size_bytes, len(self._receivers))
+        rumour = self._new_rumour(source, parcel, size_bytes)
         rumour.have[source] = rumour.asked[source] = True
         self.account.rumours += 1
         self._pass_on(source, (rumour, source), now_ns)
         return np.full(len(targets), UNDER_WAY, dtype=np.int64)
+
+    def _new_rumour(self, source: int, parcel: object, size_bytes: int) -> Rumour:
+        return Rumour(parcel, size_bytes, len(self._receivers))
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
         """Return the bytes of the source's immediate pushes and announcements. Replies to later requests are not

@@ -7,16 +7,18 @@ the process's replicas receive it.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 
-from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
+from quorbit.network.cache import Cache
 from quorbit.network.mqtt.realtime import RealTimeClock
+from quorbit.node.client_intake import Batch, Request
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import ALL, UNDECODABLE, Frame, MessageFrame, Refusal, Refused, authenticate
 from quorbit.node.process.inbox import Inbox, ReceivedFrame
 from quorbit.node.process.node_counters import NodeCounters
-from quorbit.node.process.replica_runner import ReplicaRunner
+from quorbit.node.process.node_gossip import MAX_RUMOURS, NamedRumour
+from quorbit.node.process.parcels import BatchParcel, GossipCopy, LaneEntries, decode_parcel
+from quorbit.node.process.replica_runner import Delivery, ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import check_address
 from quorbit.node.wire import Envelope, decoder
@@ -38,6 +40,8 @@ class Dispatcher:
         }
         self._inbox = Inbox(clock, self._earliest_due_ns, self._accept)
         self._decode = decoder(shared.protocol.messages).decode
+        self._early_receipts: Cache[tuple[int, int], set[int]] = Cache(limit=MAX_RUMOURS)
+        """For each gossiped broadcast that this process has not seen yet, the replicas that have received it."""
         self._n = shared.config.committee.n
         self._aggregated = self._n if shared.config.cpu.verification == "aggregate" else 0
 
@@ -61,7 +65,8 @@ class Dispatcher:
         if frame.to != ALL:
             return message.due_ns[0]
         sender, due_ns = frame.sender, message.due_ns
-        return min((due_ns[each - (each > sender)] for each in self._runners if each != sender), default=0)
+        local_ns = [due_ns[each - (each > sender)] for each in self._runners if each != sender]
+        return min((at_ns for at_ns in local_ns if at_ns >= 0), default=0)
 
     def _accept(self, received: ReceivedFrame) -> None:
         """Authenticate a received frame, and pass it to each local replica that its topic names."""
@@ -74,27 +79,82 @@ class Dispatcher:
         except Refused as refused:
             self._counters.refuse(refused.reason.name.lower())
             return
-        envelope: Envelope | None = None
+        delivery: Delivery | None = None
+        opened = False
         for runner in receivers:
             if runner.me == frame.sender:
                 continue
             try:
                 message = runner.stream.receive(frame)
-                if message is not None:
-                    envelope = envelope or self._open(frame, message)
-                    runner.schedule(envelope, runner.stream.due_ns(frame, message))
+                if message is not None and not opened:
+                    opened, delivery = True, self._open(frame, message)
+                if message is not None and delivery is not None:
+                    runner.schedule(delivery, runner.stream.due_ns(frame, message))
             except Refused as refused:
                 self._counters.refuse(refused.reason.name.lower())
 
-    def _open(self, frame: Frame, body: MessageFrame) -> Envelope:
-        """Decode the replica's message in a frame, and verify its signatures."""
-        message: Message | None = None
-        with suppress(*UNDECODABLE):
-            message = self._decode(body.message)
-        if message is None:
-            raise Refused(Refusal.UNREADABLE)
-        to = None if frame.to == ALL else ReplicaId(frame.to)
-        envelope = Envelope(ReplicaId(frame.sender), message, to, aggregated=self._aggregated)
+    def _open(self, frame: Frame, body: MessageFrame) -> Delivery | None:
+        """Decode the content of a frame. Returns None for a notice to the process, which takes effect at once."""
+        try:
+            if not body.is_parcel:
+                return 0, self._open_message(frame.sender, body.message, None if frame.to == ALL else frame.to)
+            parcel = decode_parcel(body.message)
+            if isinstance(parcel, GossipCopy):
+                return 1 + parcel.step, (self._open_rumour(parcel), frame.sender)
+        except UNDECODABLE:
+            raise Refused(Refusal.UNREADABLE) from None
+        if isinstance(parcel, BatchParcel):
+            return 0, self._open_batch(frame.sender, parcel, frame.to)
+        if isinstance(parcel, LaneEntries):
+            self._extend_lane(frame.sender, parcel)
+        elif (rumour := (self._shared.rumours or {}).get((parcel.origin, parcel.number))) is not None:
+            rumour.have[frame.sender] = True
+        else:
+            self._early_receipts.get_or_put((parcel.origin, parcel.number), set()).add(frame.sender)
+        return None
+
+    def _open_message(self, sender: int, encoded: bytes, to: int | None) -> Envelope:
+        """Decode a protocol message of `sender`, and verify its signatures."""
+        receiver = None if to is None else ReplicaId(to)
+        envelope = Envelope(ReplicaId(sender), self._decode(encoded), receiver, aggregated=self._aggregated)
         # The envelope caches the result, so no time is lost when the message is due.
         self._shared.notary.check(envelope)
         return envelope
+
+    def _open_rumour(self, copy: GossipCopy) -> NamedRumour:
+        """Return this process's record of the broadcast that `copy` belongs to, and create it for the first copy."""
+        rumours, content = self._shared.rumours, copy.content
+        if rumours is None or copy.origin >= self._n:
+            raise Refused(Refusal.UNREADABLE)
+        rumour = rumours.get((copy.origin, copy.number))
+        if rumour is None:
+            parcel = (
+                self._open_message(copy.origin, content, None)
+                if isinstance(content, bytes)
+                else self._open_batch(copy.origin, content, ALL)
+            )
+            rumour = NamedRumour(parcel, copy.size_bytes, self._n, copy.origin, copy.number)
+            rumour.have[copy.origin] = rumour.asked[copy.origin] = True
+            for replica in self._early_receipts.pop((copy.origin, copy.number), ()):
+                rumour.have[replica] = True
+            rumours.put((copy.origin, copy.number), rumour)
+        return rumour
+
+    def _open_batch(self, sender: int, parcel: BatchParcel, to: int) -> Batch | Request:
+        """Convert a batch of transactions from `sender`, or its request to the replica `to` for one."""
+        batch, lanes = Batch(parcel.lane, parcel.first, parcel.end), self._shared.lanes
+        if lanes is None or batch.first > batch.end:
+            raise Refused(Refusal.UNREADABLE)
+        if not parcel.requested:
+            self._extend_lane(sender, LaneEntries(batch.lane, batch.end, []))
+        elif batch.lane % self._n != to:
+            raise Refused(Refusal.MISADDRESSED)
+        if batch.end > len(lanes.lanes.get(batch.lane, ())):
+            raise Refused(Refusal.UNREADABLE)
+        return Request(batch, sender) if parcel.requested else batch
+
+    def _extend_lane(self, sender: int, update: LaneEntries) -> None:
+        if self._shared.lanes is None or update.lane % self._n != sender:
+            raise Refused(Refusal.UNREADABLE)
+        if sender not in self._shared.local:
+            self._shared.lanes.extend_copy(update)

@@ -1,6 +1,6 @@
 """Frames: the signed envelopes that the processes of a real-time run exchange through an MQTT broker.
 
-The processes are the nodes, which run one replica each, and the launcher, which coordinates the run. A frame names its
+The processes are the nodes, which run the replicas, and the launcher, which coordinates the run. A frame names its
 run, its sender and the sender's incarnation (a number that grows with each restart). It holds one body: a
 `MessageFrame` for a replica's message, or one of the control messages below. An invalid frame is dropped and counted by
 reason (`Refusal`).
@@ -50,6 +50,8 @@ class MessageFrame(msgspec.Struct, frozen=True, array_like=True, tag=0):
     due_ns: tuple[int, ...]
     """The message's due time at each receiver, in ns since the start; -1 where the modelled network dropped it."""
     message: bytes
+    is_parcel: bool = False
+    """True if `message` is one of the types of the module `parcels`, and False if it is a message of the protocol."""
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag=1):

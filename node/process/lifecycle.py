@@ -137,7 +137,7 @@ class Node:
                 raise NodeError(f"the key is not that of replica {each.number} in this run")
         keys = {ReplicaId(each.number): each.key for each in self._replicas}
         try:
-            shared = SharedParts(self._run, common.run, keys, common.members)
+            shared = SharedParts(self._run, common, keys)
         except LookupError as error:
             raise NodeError(str(error)) from None
         for each in self._replicas:

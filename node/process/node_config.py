@@ -10,6 +10,8 @@ import numpy as np
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.precomputed_delays import Timetable
+from quorbit.node.process.node_clients import ClientConfig
+from quorbit.node.process.node_gossip import GossipConfig
 from quorbit.node.run_config import RunConfig
 
 _COMPRESSION_LEVEL = 6
@@ -34,7 +36,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     watched: bool
     """True if heartbeats should include block events, for watching the run live."""
     endpoints: tuple[str, ...]
-    """Names of all endpoints, in the order of the arrays' columns."""
+    """Names of all replicas, in the order of the arrays' columns, and then of all clients."""
     times_ns: bytes
     """The time from which each row of the delay arrays applies."""
     delay_ns: bytes
@@ -48,12 +50,16 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The delays from all endpoints back to this node; empty unless TCP or QUIC is modelled."""
     simulates_crashes: bool = False
     """True if the replica's host carries out `windows_down`, because the launcher will not kill a shared process."""
+    gossip: GossipConfig | None = None
+    """None if a broadcast sends a copy directly to each replica."""
+    clients: ClientConfig | None = None
 
     def timetable(self) -> Timetable:
         """Decode and return the network delays from this node to all others, as they change during the run."""
-        count = len(self.endpoints)
+        count = len(self.delay_ns) // len(self.times_ns)  # clients are endpoints, but receive nothing
         draws = np.frombuffer(self.jitter_draws, dtype="<i8").reshape(-1, count)
         mean_ns = np.frombuffer(self.jitter_mean_ns, dtype="<f8").reshape(-1, count)
+        return_ns = np.frombuffer(self.return_ns, dtype="<i8").reshape(-1, len(self.endpoints))
         return Timetable(
             self.endpoints,
             np.frombuffer(self.times_ns, dtype="<i8"),
@@ -61,7 +67,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
             np.frombuffer(self.hops, dtype="<i8").reshape(-1, count),
             np.frombuffer(self.ns_per_byte, dtype="<f8").reshape(-1, count),
             Jitter(draws, mean_ns) if len(draws) else None,
-            (self.replica, np.frombuffer(self.return_ns, dtype="<i8").reshape(-1, count)) if self.return_ns else None,
+            (self.replica, return_ns) if self.return_ns else None,
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
@@ -93,6 +99,8 @@ def node_config_for(
     *,
     watched: bool = False,
     simulates_crashes: bool = False,
+    gossip: GossipConfig | None = None,
+    clients: ClientConfig | None = None,
 ) -> NodeConfig:
     """Build the configuration for the process that runs `replica`.
 
@@ -109,6 +117,8 @@ def node_config_for(
         time_scale=time_scale,
         watched=watched,
         simulates_crashes=simulates_crashes,
+        gossip=gossip,
+        clients=clients,
         endpoints=timetable.endpoints,
         times_ns=timetable.times_ns.astype("<i8").tobytes(),
         delay_ns=timetable.delay_ns.astype("<i8").tobytes(),

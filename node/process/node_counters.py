@@ -5,9 +5,12 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from dataclasses import astuple
+from operator import add
 
 import msgspec
 
+from quorbit.network.spreading.gossip import GossipAccount
 from quorbit.network.transport.connections import TransportAccount
 from quorbit.node.cpu import Work
 
@@ -34,6 +37,7 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     cpu_s: float = 0.0
     """CPU time of the process itself."""
     peak_rss_mb: float = 0.0
+    gossip: GossipAccount = msgspec.field(default_factory=GossipAccount)
 
     def refuse(self, reason: str) -> None:
         """Count a frame that was dropped."""
@@ -86,6 +90,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
         result.work += counters.work
         result.resent += counters.resent
         result.transport.add(counters.transport)
+        result.gossip = GossipAccount(*map(add, astuple(result.gossip), astuple(counters.gossip)))
         result.cpu_s += counters.cpu_s
         refused.update(counters.refused)
         affected.update(counters.affected)

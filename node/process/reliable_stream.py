@@ -102,14 +102,14 @@ class ReliableStream:
 
     # Sending
 
-    def send(self, to: int, due_ns: tuple[int, ...], message: bytes) -> None:
+    def send(self, to: int, due_ns: tuple[int, ...], message: bytes, is_parcel: bool = False) -> None:
         """Send `message` to the node `to`, or to `ALL`, and keep a copy for resending.
 
         `due_ns` holds, for each receiver, the time at which that receiver must deliver the message.
         """
         self._sent_count[to] += 1
         sequence = self._sent_count[to]
-        payload = self._sign(to, MessageFrame(sequence, due_ns, message))
+        payload = self._sign(to, MessageFrame(sequence, due_ns, message, is_parcel))
         self._buffer.append(_Sent(to, sequence, due_ns, payload))
         self._buffer_bytes += len(payload)
         while self._buffer_bytes > BUFFER_BYTES:

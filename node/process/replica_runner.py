@@ -8,26 +8,33 @@ from collections.abc import Callable
 
 import numpy as np
 
-from quorbit.consensus.messages import Block
+from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
-from quorbit.network.bus import Directions
-from quorbit.network.delivery.channel import Channel
+from quorbit.network.bus import VirtualBus
 from quorbit.network.delivery.channel_stack import channels
+from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.mqtt.realtime import RealTimeClock
-from quorbit.network.transport.connections import Connections
+from quorbit.network.spreading.dissemination import Medium, Receiver
+from quorbit.network.transport.lanes import ByLane
 from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
 from quorbit.node.process.frame_types import ALL
+from quorbit.node.process.node_bus import NodeBus
+from quorbit.node.process.node_clients import NodeIntake, ReplicatedLanes
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import Lateness, NodeCounters
+from quorbit.node.process.node_gossip import NodeGossip
 from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import FrameSigner
 from quorbit.node.process.sqlite_store import SqliteStore
-from quorbit.node.process.trace_log import BlockLog, TraceLog
+from quorbit.node.process.trace_log import ArrivalLog, BlockLog, TraceLog, record_decoder
+from quorbit.node.random_streams import python_random
 from quorbit.node.trace_observers import Observer, Trace
-from quorbit.node.wire import Envelope, encode
+
+Delivery = tuple[int, object]
+"""A received message and how to deliver it: 0 for a direct message, or 1 plus the `step` of a `GossipCopy`."""
 
 
 class ReplicaProgress(Observer):
@@ -44,72 +51,24 @@ class ReplicaProgress(Observer):
         self.height = block.height
 
 
-class NodeBus:
-    """Sends a replica's messages through the MQTT broker, each labelled with its modelled delivery times.
+class _PublishLanes(Observer):
+    """An observer that sends a replica's new transactions to all processes before a block or a batch can name them."""
 
-    Messages are queued until `flush`, so that the replica's state can be saved before they leave.
-    """
+    def __init__(self, lanes: ReplicatedLanes, bus: NodeBus) -> None:
+        self._lanes = lanes
+        self._bus = bus
 
-    def __init__(
-        self,
-        n: int,
-        channel: Channel,
-        stream: ReliableStream,
-        commit: Callable[[], None],
-        connections: Connections | None = None,
-        request_flush: Callable[[Callable[[], None]], None] = lambda flush: None,
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        self._publish(replica, now_ns)
+
+    def carried(
+        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
     ) -> None:
-        """Create the sender for one of `n` replicas.
+        self._publish(source, now_ns)
 
-        The callback `commit` must make the replica's persisted state and trace records durable. `request_flush` is
-        called with the method `flush` whenever a message is added to the empty queue.
-        """
-        self._request_flush = request_flush
-        self._channel = channel
-        self._connections = connections
-        self._stream = stream
-        self._commit = commit
-        self._directions = Directions(n)
-        self._outgoing: list[tuple[int, tuple[int, ...], bytes]] = []
-
-    def broadcast(self, source: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        """Queue the message `parcel` for all other replicas, and return the time at which it is due at each.
-
-        The next `flush` sends the message.
-        """
-        return self._send(source, None, size_bytes, parcel, now_ns)
-
-    def send(self, source: int, target: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        """Queue the message `parcel` for replica `target`, and return its due time as a one-element array.
-
-        The next `flush` sends the message.
-        """
-        return self._send(source, target, size_bytes, parcel, now_ns)
-
-    def flush(self) -> None:
-        """Make the replica's persisted state durable, and then send all queued messages. Does nothing if none are
-        queued."""
-        if not self._outgoing:
-            return
-        self._commit()
-        for to, due_ns, message in self._outgoing:
-            self._stream.send(to, due_ns, message)
-        self._outgoing.clear()
-
-    def _send(self, source: int, target: int | None, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
-        targets = self._directions.targets(source, target)
-        if not len(targets):
-            return targets
-        if self._connections is not None and self._connections.rules.lanes == "by_type":
-            self._connections.lane = lane_of(parcel)
-        due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
-        # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
-        # because its sequence number would be missed.
-        stated_ns = tuple(due_ns.clip(min=-1).tolist())
-        if not self._outgoing:
-            self._request_flush(self.flush)
-        self._outgoing.append((ALL if target is None else target, stated_ns, encode(parcel.message)))
-        return due_ns
+    def _publish(self, replica: int, now_ns: int) -> None:
+        for entries in self._lanes.unpublished(replica):
+            self._bus.notify_all(entries, now_ns)
 
 
 class ReplicaRunner:
@@ -142,10 +101,15 @@ class ReplicaRunner:
         self._counters = counters
         stack = channels(config.run.conditions, config.timetable(), self._rng)
         self._network_faults = stack.faults
-        self._bus = NodeBus(n, stack.channel, self.stream, self.commit, stack.connections, shared.unflushed.append)
+        self._trace_log = TraceLog(store.append)
+        self._bus = NodeBus(n, stack.channel, self.stream, self.commit, self._trace_log.write, shared.unflushed.append)
+        self._forwarding: Forwarding = self._bus
         if stack.connections is not None:
             stack.connections.account = counters.transport
-        self._trace_log = TraceLog(store.append)
+            if stack.connections.rules.lanes == "by_type":
+                self._forwarding = ByLane(self._bus, stack.connections, lane_of)
+        self._handlers: list[Receiver] = []
+        """The handler of direct messages, followed by those of the three steps of gossip."""
         self._misbehaviours = Counter[int]()
         self._lateness_us: list[int] = []
         """Lateness of the deliveries since the last commit."""
@@ -162,22 +126,62 @@ class ReplicaRunner:
         config, shared = self._config.run, self._shared
         boot_ns = self._config.boot_ns(clock.passed_ns)
         self._clock = clock
+        trace = Trace(self._observers())
         self._host = Host(
             self.me,
             config.spawner(shared.protocol, self.me, shared.mempool.payloads(self.me), self._misbehaviours),
             clock=clock,
             notary=shared.notary,
             store=self._store,
-            trace=Trace([self._trace_log, self.progress, *self._watchers]),
+            trace=trace,
             cpu=config.cpu,
             contract=shared.contract,
             windows_down=self._config.simulated_windows(boot_ns),
         )
-        self._host.attach(self._bus)
         self.stream.boot_ns = clock.end_ns + 1 if boot_ns is None else boot_ns
+        self._connect(self._host, clock, trace)
         if boot_ns is not None:
             self._host.power_on(boot_ns)
         return self._host
+
+    def _observers(self) -> list[Observer]:
+        observers = [self._trace_log, self.progress, *self._watchers]
+        if self._config.gossip is not None:
+            observers.append(ArrivalLog(self._trace_log.write))
+        if self._shared.lanes is not None and self._config.clients is not None:
+            observers.append(self._shared.lanes)
+            if self._config.clients.share_interval_ns is not None:
+                observers.append(_PublishLanes(self._shared.lanes, self._bus))
+        return observers
+
+    def _connect(self, host: Host, clock: RealTimeClock, trace: Trace) -> None:
+        """Connect `host` to the broker, through gossip and the intake of transactions if the run has them."""
+        config, shared, n = self._config, self._shared, self._config.run.committee.n
+        intake, gossip, receivers = None, None, list[Receiver]([host.deliver] * n)
+        if config.clients is not None and shared.lanes is not None:
+            intake = NodeIntake(config.clients, shared.lanes, host, clock, trace, self._trace_log.write)
+            receivers = intake.receivers
+        self._handlers = [receivers[self.me]]
+        if config.gossip is not None and shared.rumours is not None:
+            peers, validation_ns = config.gossip.peers, config.gossip.validation_ns
+            medium = Medium(
+                clock,
+                self._forwarding,
+                receivers,
+                validation_ns=validation_ns,
+                up=lambda _: host.up,
+                peers=lambda: peers,
+            )
+            rng = python_random(config.run.seed, f"gossip/{self.me}")
+            gossip = NodeGossip(medium, config.gossip.rules, rng, shared.rumours, self._bus.notify_all)
+            gossip.account = self._counters.gossip
+            self._bus.gossip_handlers = gossip.handlers
+            self._handlers += (handlers[self.me] for handlers in gossip.handlers)
+        bus = VirtualBus(self._forwarding, receivers, gossip)
+        host.attach(bus)
+        if intake is not None:
+            intake.open(bus, ())
+            intake.resume(map(record_decoder(shared.protocol.messages), self._store.records()), self.stream.boot_ns)
 
     def commit(self) -> None:
         """Write the replica's pending state, trace records and delivery lateness to its store in one transaction."""
@@ -197,18 +201,18 @@ class ReplicaRunner:
             number: fault.affected for number, fault in self._network_faults.items()
         }
 
-    def schedule(self, envelope: Envelope, due_ns: int) -> None:
+    def schedule(self, delivery: Delivery, due_ns: int) -> None:
         """Schedule the delivery of a peer's message, unless it is due before the replica's start or after the run."""
         assert self._clock is not None, "start() comes first"
         if self.stream.boot_ns <= due_ns <= self._clock.end_ns:
-            self._clock.at(due_ns, self._deliver, envelope)
+            self._clock.at(due_ns, self._deliver, delivery)
 
     def _publish(self, to: int, payload: bytes) -> None:
         if to in self._shared.local or (to == ALL and len(self._shared.local) > 1):
             self._shared.expect_own(payload)
         self._publish_frame(to, payload)
 
-    def _deliver(self, envelope: Envelope, due_ns: int) -> None:
+    def _deliver(self, delivery: Delivery, due_ns: int) -> None:
         assert self._clock is not None, "start() comes first"
         assert self._host is not None, "start() comes first"
         if self._host.up:
@@ -216,7 +220,8 @@ class ReplicaRunner:
             late_ns = self._clock.passed_ns - max(due_ns, self._host.processor.busy_until_ns)
             self._lateness_us.append(max(0, late_ns // 1000))
             self.lateness.add(self._lateness_us[-1])
-        self._host.deliver(envelope, due_ns)
+        handler, parcel = delivery
+        self._handlers[handler](parcel, due_ns)
 
     def _rng(self, consumer: str) -> np.random.Generator:
         """Return this node's own random generator for the part of the network model that is named `consumer`."""

@@ -8,8 +8,11 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
 from quorbit.node.contract import Contract
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
+from quorbit.node.mempool import Pool
+from quorbit.node.process.node_clients import ReplicatedLanes
+from quorbit.node.process.node_config import NodeConfig
+from quorbit.node.process.node_gossip import MAX_RUMOURS, Rumours
 from quorbit.node.random_streams import seed_bytes
-from quorbit.node.run_config import RunConfig
 from quorbit.node.signing import SIGNATURE_BYTES, SigningKey
 
 _OWN_SIGNATURES = 4096
@@ -43,14 +46,12 @@ class _CachingEd25519(Ed25519):
 class SharedParts:
     """The protocol, mempool and verification caches of a node process, which all its replicas use."""
 
-    def __init__(
-        self, run: str, config: RunConfig, keys: Mapping[ReplicaId, SigningKey], members: Sequence[bytes]
-    ) -> None:
-        """Load the protocol. `keys` has the private keys of the local replicas, and `members` all public keys.
+    def __init__(self, run: str, common: NodeConfig, keys: Mapping[ReplicaId, SigningKey]) -> None:
+        """Load the protocol. `common` is the configuration of any local replica, and `keys` has their private keys.
 
         Raises `LookupError` if the protocol cannot be loaded.
         """
-        n = config.committee.n
+        config, members, n = common.run, common.members, common.run.committee.n
         self.run = run
         self.config = config
         self.local = frozenset(keys)
@@ -58,7 +59,11 @@ class SharedParts:
         self.members = dict(enumerate(members))
         self.protocol = config.protocol_class()
         self.contract = Contract(config.protocol, self.protocol, n)
-        self.mempool = config.mempool(self.protocol.facts)
+        self.lanes = None if common.clients is None else ReplicatedLanes(n, common.clients)
+        """The replicas' own mempools; None without clients."""
+        self.mempool: Pool = self.lanes or config.mempool(self.protocol.facts)
+        self.rumours = None if common.gossip is None else Rumours(limit=MAX_RUMOURS)
+        """The recent broadcasts; None without gossip."""
         scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
         if config.signatures == "ed25519":
             scheme = _CachingEd25519(keys, members)

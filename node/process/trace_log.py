@@ -6,7 +6,7 @@ belongs to one replica.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -15,6 +15,7 @@ import numpy as np
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
+from quorbit.node.client_mempools import Lanes
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.wire import Envelope
 
@@ -28,8 +29,10 @@ class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
     now_ns: int
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
-        """Pass the recorded event to the observers of `trace`, as an event of `replica`."""
-        raise NotImplementedError
+        """Pass the recorded event to the observers of `trace`, as an event of `replica`.
+
+        The default does nothing, for records that only the launcher reads.
+        """
 
 
 class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=0):
@@ -45,10 +48,15 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
     size_bytes: int | None = None
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
+        self.replay_envelope(trace, replica)
+
+    def replay_envelope(self, trace: Trace, replica: ReplicaId) -> Envelope:
+        """Pass the recorded event to the observers of `trace`, and return the envelope that they were given."""
         envelope = Envelope(replica, self.message, self.to, self.second_copy)
         if self.size_bytes is not None:
             envelope.size_bytes = self.size_bytes
         trace.sent(self.now_ns, envelope, np.array(self.due_ns, dtype=np.int64), self.taken_ns)
+        return envelope
 
 
 class ProposedRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=1):
@@ -164,9 +172,53 @@ class DeliveredRecord(TraceRecord, frozen=True, array_like=True, tag=8):
     lateness_us: tuple[int, ...]
     """For each message, the time from when it was due until it was delivered, measured by the wall clock."""
 
+
+class CarriedRecord(TraceRecord, frozen=True, array_like=True, tag=20):
+    """The record of a client or a replica sending transactions, or a request for them (`Observer.carried`)."""
+
+    to: int | None
+    kind: str
+    size_bytes: int
+    due_ns: tuple[int, ...]
+
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
-        """Do nothing, because observers have no event for late deliveries: lateness only measures the emulator's
-        accuracy."""
+        trace.carried(self.now_ns, replica, self.to, self.kind, self.size_bytes, np.array(self.due_ns, dtype=np.int64))
+
+
+class ReceivedRecord(TraceRecord, frozen=True, array_like=True, tag=21):
+    """The record of a message's arrival (`Observer.received`), in runs with gossip, where senders cannot predict it."""
+
+    due_ns: int
+    sender: ReplicaId
+    signature: bytes
+    """The message's signature, which identifies it among the `SentRecord`s of `sender`."""
+
+
+class CopiesRecord(TraceRecord, frozen=True, array_like=True, tag=22):
+    """The record of a replica sending copies, announcements or a request of a gossiped message to some peers."""
+
+    targets: tuple[int, ...]
+    due_ns: tuple[int, ...]
+    size_bytes: int
+    full: bool
+    """True for copies of the message itself, False for announcements and requests."""
+
+
+class TransactionRecord(TraceRecord, frozen=True, array_like=True, tag=23):
+    """The record of a client's transaction reaching a running replica."""
+
+    entered_ns: int
+    """The time at which the replica had hashed the transaction."""
+    submitted_ns: int
+    size_bytes: int
+    client: int
+    accepted: bool
+    """False if the mempool was full."""
+
+    def append_to(self, lanes: Lanes, replica: int, censored_clients: Collection[int]) -> None:
+        """Add the transaction to the mempool of `replica` in `lanes`."""
+        singled_out = self.client if self.client in censored_clients else 0
+        lanes.append(replica, self.submitted_ns, self.entered_ns, self.size_bytes, singled_out, self.client)
 
 
 def record_decoder(
@@ -194,6 +246,10 @@ def record_decoder(
         | RejectedRecord
         | RestartedRecord
         | DeliveredRecord
+        | CarriedRecord
+        | ReceivedRecord
+        | CopiesRecord
+        | TransactionRecord
     )
     decode: Callable[[bytes], TraceRecord] = msgspec.msgpack.Decoder(records | added if added else records).decode
     return decode
@@ -206,24 +262,25 @@ class BlockLog(Observer):
         self._append = append
         self._encode = msgspec.msgpack.Encoder().encode
 
-    def _write(self, record: TraceRecord) -> None:
+    def write(self, record: TraceRecord) -> None:
+        """Encode `record` and add it to the log."""
         self._append(self._encode(record))
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
-        self._write(ProposedRecord(now_ns, message))
+        self.write(ProposedRecord(now_ns, message))
 
     def held(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._write(HeldRecord(now_ns, block))
+        self.write(HeldRecord(now_ns, block))
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._write(CommittedRecord(now_ns, block))
+        self.write(CommittedRecord(now_ns, block))
 
 
 class TraceLog(BlockLog):
     """An observer that encodes a replica's events as trace records, and passes each to the callback `append`."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        self._write(
+        self.write(
             SentRecord(
                 now_ns,
                 taken_ns,
@@ -235,27 +292,42 @@ class TraceLog(BlockLog):
             )
         )
 
+    def carried(
+        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
+    ) -> None:
+        self.write(CarriedRecord(now_ns, target, kind, size_bytes, tuple(due_ns.tolist())))
+
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
-        self._write(EnteredRecord(now_ns, view, timed_out))
+        self.write(EnteredRecord(now_ns, view, timed_out))
 
     def adopted(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._write(AdoptedRecord(now_ns, block))
+        self.write(AdoptedRecord(now_ns, block))
 
     def speculated(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._write(SpeculatedRecord(now_ns, block))
+        self.write(SpeculatedRecord(now_ns, block))
 
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
     ) -> None:
-        self._write(SettledRecord(now_ns, members, group, block))
+        self.write(SettledRecord(now_ns, members, group, block))
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
-        self._write(RejectedRecord(now_ns, sender, reason))
+        self.write(RejectedRecord(now_ns, sender, reason))
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
-        self._write(RestartedRecord(now_ns))
+        self.write(RestartedRecord(now_ns))
 
     def delivered(self, now_ns: int, lateness_us: Sequence[int]) -> None:
         """Record the lateness, in µs, of the messages delivered since the last such record. Only real-time runs call
         this."""
-        self._write(DeliveredRecord(now_ns, tuple(lateness_us)))
+        self.write(DeliveredRecord(now_ns, tuple(lateness_us)))
+
+
+class ArrivalLog(Observer):
+    """An observer that passes a `ReceivedRecord` to `write` for each message that arrives at a replica."""
+
+    def __init__(self, write: Callable[[TraceRecord], None]) -> None:
+        self._write = write
+
+    def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
+        self._write(ReceivedRecord(now_ns, now_ns, envelope.sender, envelope.message.signature))

@@ -11,6 +11,7 @@ import msgspec
 import numpy as np
 from msgspec.structs import replace
 
+from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_ledger import Ledger
 from quorbit.network.bus import Directions
@@ -18,16 +19,20 @@ from quorbit.node.process.frame_types import UNDECODABLE, Piece
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, decode_counters
 from quorbit.node.process.trace_log import (
+    CarriedRecord,
     CommittedRecord,
+    CopiesRecord,
     DeliveredRecord,
     HeldRecord,
     ProposedRecord,
+    ReceivedRecord,
     RestartedRecord,
     SentRecord,
     StoppedRecord,
     TraceRecord,
 )
 from quorbit.node.trace_observers import Trace
+from quorbit.node.wire import Envelope
 
 MOST_BYTES = 1 << 30
 """Limit on the decompressed size of a node's report. Real reports are far smaller."""
@@ -126,24 +131,35 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
     """
     directions = Directions(len(traces))
     due_ns: dict[int, list[int]] = {replica: [] for replica in traces}
+    # Announcements and requests of gossip can go missing, but a replica that is down loses no message with them.
+    control_ns: dict[int, list[int]] = {replica: [] for replica in traces}
     for replica, records in traces.items():
         for record in records:
-            if isinstance(record, SentRecord):
-                targets = directions.targets(replica, record.to)
-                for target, due in zip(targets.tolist(), record.due_ns, strict=True):
-                    due_ns[target].append(due)
+            if isinstance(record, SentRecord | CarriedRecord | CopiesRecord):
+                kept_ns = control_ns if isinstance(record, CopiesRecord) and not record.full else due_ns
+                for target, due in zip(_targets(record, replica, directions), record.due_ns, strict=True):
+                    if 0 <= due <= end_ns:
+                        kept_ns[target].append(due)
     missing = down = 0
     for replica, records in traces.items():
-        dues = np.array([due for due in due_ns[replica] if 0 <= due <= end_ns], dtype=np.int64)
+        dues = np.array(due_ns[replica], dtype=np.int64)
         began_ns = 0
         for stopped_ns, began_ns in _windows_down(records, end_ns):
             down += int(((stopped_ns <= dues) & (dues < began_ns)).sum())
+        dues = np.append(dues, np.array(control_ns[replica], dtype=np.int64))
         # Count from the last restart only, because a crash can lose the records of earlier deliveries.
         delivered = sum(
             len(record.lateness_us) for record in _records_since_restart(records) if isinstance(record, DeliveredRecord)
         )
         missing += max(0, int((dues >= began_ns).sum()) - delivered)
     return Undelivered(missing, down)
+
+
+def _targets(
+    record: SentRecord[Message] | CarriedRecord | CopiesRecord, sender: int, directions: Directions
+) -> Sequence[int]:
+    """Return the receivers of the message that `sender` has recorded in `record`."""
+    return record.targets if isinstance(record, CopiesRecord) else directions.targets(sender, record.to).tolist()
 
 
 def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple[int, int]]:
@@ -167,15 +183,34 @@ def _records_since_restart(records: Sequence[TraceRecord]) -> Iterator[TraceReco
     return takewhile(lambda record: not isinstance(record, StoppedRecord | RestartedRecord), reversed(records))
 
 
-def replay(traces: Mapping[ReplicaId, Sequence[TraceRecord]], trace: Trace) -> None:
-    """Pass the events in all nodes' `traces` to the observers of `trace`, in time order."""
+def replay(
+    traces: Mapping[ReplicaId, Sequence[TraceRecord]],
+    trace: Trace,
+    count_copies: Callable[[ReplicaId, CopiesRecord], None] = lambda sender, record: None,
+) -> None:
+    """Pass the events in all nodes' `traces` to the observers of `trace`, in time order.
+
+    `count_copies` receives the transmissions of gossip, for which observers have no event.
+    """
     ordered = sorted(
         (record.now_ns, _precedence(record), replica, number)
         for replica, records in traces.items()
         for number, record in enumerate(records)
     )
+    # Observers recognise an arriving message by its envelope.
+    envelopes: dict[tuple[ReplicaId, bytes, ReplicaId | None], Envelope] = {}
     for _, _, replica, number in ordered:
-        traces[replica][number].replay(trace, replica)
+        record = traces[replica][number]
+        if isinstance(record, CopiesRecord):
+            count_copies(replica, record)
+        elif isinstance(record, SentRecord) and trace.observes_received:
+            envelopes[replica, record.message.signature, record.to] = record.replay_envelope(trace, replica)
+        elif isinstance(record, ReceivedRecord):
+            sent = record.sender, record.signature
+            if (envelope := envelopes.get((*sent, replica)) or envelopes.get((*sent, None))) is not None:
+                trace.received(record.due_ns, replica, envelope)
+        else:
+            record.replay(trace, replica)
 
 
 def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> Ledger:

@@ -9,20 +9,20 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from quorbit.atomic_files import scratch_folder
 from quorbit.bounds.contact_timeouts import setup_of
-from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
 from quorbit.launch.brokers import Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.grouping import group_replicas
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
+from quorbit.launch.node_configs import node_configs
 from quorbit.launch.node_process import LocalProcess, NodeProcess, NodeSpec
 from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
@@ -31,7 +31,6 @@ from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import run_name
-from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.world.run_settings import Setup
@@ -151,7 +150,7 @@ class _Run:
         """Start the MQTT broker unless it is an external one, and prepare the nodes. `gather` starts the
         nodes later."""
         self._began_s = time.perf_counter()
-        self._network, self._config = setup.world.network, setup.config
+        self._config = setup.config
         self._options = options
         self._cleanup = cleanup
         self._interruption = interruption
@@ -173,7 +172,10 @@ class _Run:
             by_hand=options.by_hand,
         )
         self._access = open_broker(broker, run, self._grouping.groups, cleanup)
-        self._channel = LauncherChannel(self._access.launcher, run, key, list(self._node_configs()))
+        configs = node_configs(
+            setup, self._members, self._time_scale, self._grouping.simulated, watched=options.watched
+        )
+        self._channel = LauncherChannel(self._access.launcher, run, key, list(configs))
         self._by_hand: dict[int, list[str]] = {}
         """The arguments of `quorbit node` for each replica that the user starts."""
         self._nodes: list[NodeSupervisor] = []
@@ -187,22 +189,6 @@ class _Run:
             process, finished = options.make_process(spec, cleanup), partial(self._have_reported, group)
             self._nodes.append(NodeSupervisor(spec.number, process, finished))
             self._supervisors |= dict.fromkeys(group, self._nodes[-1])
-
-    def _node_configs(self) -> Iterator[NodeConfig]:
-        for i in range(self._n):
-            timetable = self._network.timetable(i)
-            if self._config.conditions.transport is not None:
-                timetable = timetable.with_returns(self._network.delays, i)
-            yield node_config_for(
-                ReplicaId(i),
-                self._config,
-                timetable,
-                self._members,
-                self._down[i],
-                self._time_scale,
-                watched=self._options.watched,
-                simulates_crashes=i in self._grouping.simulated,
-            )
 
     def _have_reported(self, replicas: Sequence[int]) -> bool:
         return all(map(self._channel.has_report, replicas))

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 import msgspec
 
+from quorbit.launch import LaunchError
 from quorbit.launch.collect import ReportAssembler
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
@@ -18,6 +19,7 @@ from quorbit.node.process import topics
 from quorbit.node.process.frame_types import (
     ALL,
     LAUNCHER,
+    MAX_FRAME_BYTES,
     Heartbeat,
     LastWill,
     NodeConfigFrame,
@@ -94,6 +96,12 @@ class LauncherChannel:
             self._signer.sign(replica, NodeConfigFrame(key.public, pack(config)))
             for replica, config in enumerate(configs)
         ]
+        for replica, payload in enumerate(self._configs):
+            if len(payload) > MAX_FRAME_BYTES:
+                raise LaunchError(
+                    f"the delays and client transactions of replica {replica} take {len(payload) / 1e6:.0f} MB, and "
+                    f"a node accepts {MAX_FRAME_BYTES / 1e6:.0f} MB: lower duration_s or client.transactions_per_s"
+                )
 
     async def subscribe(self) -> None:
         """Subscribe to the MQTT topics on which nodes write to the launcher, and to the launcher's last-will topic."""

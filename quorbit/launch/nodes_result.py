@@ -9,21 +9,34 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import msgspec
+import numpy as np
 
-from quorbit.checks.observers import watch_run
+from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
+from quorbit.launch.client_traffic import client_traffic
 from quorbit.launch.collect import ReportAssembler, replay, undelivered, with_stops
 from quorbit.launch.grouping import Grouping
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel_stack import channels
-from quorbit.network.traffic_statistics import RouteCounter
+from quorbit.network.delivery.forwarding import UNDER_WAY
+from quorbit.network.delivery.meter import Meter
+from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, with_endpoint_bytes
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
+from quorbit.node.mempool import Pool
 from quorbit.node.process.frame_types import UNDECODABLE
 from quorbit.node.process.node_counters import Lateness, NodeCounters, total
 from quorbit.node.process.shared_parts import domain
-from quorbit.node.process.trace_log import DeliveredRecord, RestartedRecord, StoppedRecord, TraceRecord, record_decoder
+from quorbit.node.process.trace_log import (
+    CopiesRecord,
+    DeliveredRecord,
+    RestartedRecord,
+    StoppedRecord,
+    TraceRecord,
+    TransactionRecord,
+    record_decoder,
+)
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.trace_observers import Observer, Trace
@@ -31,6 +44,7 @@ from quorbit.node.wire import Envelope
 from quorbit.result.build_result import EngineReport, build_result
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.fault_windows import merge_intervals
+from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
@@ -65,39 +79,60 @@ class Gathered:
 
 
 class _CountTraffic(Observer):
-    """An observer that adds each sent message to the traffic counts of the links on its route."""
+    """An observer that adds each sent message to the traffic counts of the links on its route, and of its
+    sender and receivers."""
 
-    def __init__(self, counter: RouteCounter, n: int) -> None:
+    def __init__(self, counter: RouteCounter, n: int, endpoints: int) -> None:
+        self._n = n
+        self._meter = Meter(endpoints)
         self._counter = counter
         self._directions = Directions(n)
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        targets = self._directions.targets(envelope.sender, envelope.to)
-        self._counter.replay(envelope.sender, targets, due_ns, envelope.size_bytes, now_ns)
+        self._count(envelope.sender, envelope.to, envelope.size_bytes, due_ns, now_ns)
+
+    def carried(
+        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
+    ) -> None:
+        self._count(source, target, size_bytes, due_ns, now_ns)
+
+    def count_copies(self, sender: int, record: CopiesRecord) -> None:
+        """Count the copies of a gossiped message that `sender` has sent."""
+        self._add(sender, np.array(record.targets), np.array(record.due_ns), record.size_bytes, record.now_ns)
+
+    def usage(self) -> NetworkUsage:
+        """Return the traffic counts so far."""
+        return with_endpoint_bytes(self._counter.usage(), self._meter, self._n)
+
+    def _add(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
+        self._counter.replay(source, targets, due_ns, size_bytes, now_ns)
+        self._meter.send(source, size_bytes * len(targets), now_ns)
+        self._meter.came_together[targets] += size_bytes * (due_ns >= 0)
+
+    def _count(self, source: int, target: int | None, size_bytes: int, due_ns: IntArray, now_ns: int) -> None:
+        # A gossiped broadcast has no due times: its copies are counted instead.
+        if UNDER_WAY not in due_ns[:1]:
+            self._add(source, self._directions.targets(source, target), due_ns, size_bytes, now_ns)
 
 
 def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     """Merge the nodes' traces, run the observers and checks on them, and build the run's result."""
-    config, n = setup.config, setup.committee.n
-    scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
-    if config.signatures == "ed25519":
-        scheme = Ed25519({}, gathered.members)
-    mempool, mqtt = config.mempool(setup.facts), setup.scenario.mqtt
-    watch = watch_run(setup, mempool, Notary(scheme, domain(gathered.run)))
+    config, mqtt = setup.config, setup.scenario.mqtt
 
     def emulated_ns(unix_ns: int) -> int:
         return round((unix_ns - gathered.start_unix_ns) / mqtt.time_scale)
 
     traces = _decode_traces(setup, gathered, emulated_ns)
-    network = setup.world.network
-    counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
-    replay(traces, Trace([*watch.observers(), _CountTraffic(counter, n)]))
-    accounts = [total(collection.accounts()) for collection in gathered.collections]
-    account = total(accounts)
     reached_ns = config.duration_ns
     if gathered.partial:
         reached_ns = min(reached_ns, max((records[-1].now_ns for records in traces.values() if records), default=0))
+    clients = client_traffic(setup, traces, reached_ns)
+    mempool: Pool = config.mempool(setup.facts) if clients is None else clients.lanes
+    watch, usage = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
+    accounts = [total(collection.accounts()) for collection in gathered.collections]
+    account = total(accounts if clients is None else [*accounts, clients.counters])
     missed = undelivered(traces, reached_ns)
+    down = missed.down + (0 if clients is None else clients.down)
     lateness = _lateness(traces)
     outages = [(emulated_ns(a) / 1e9, emulated_ns(b) / 1e9) for a, b in [*gathered.outages, *account.outages]]
     return build_result(
@@ -111,17 +146,37 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             wall_s=gathered.wall_s,
             cpu_s=account.cpu_s,
             peak_rss_mb=account.peak_rss_mb,
-            deliveries=lateness.count + missed.down,
+            deliveries=lateness.count + down + (0 if clients is None else clients.delivered),
             verifications=account.verifications,
             work=[each.work for each in accounts],
-            receiver_down=missed.down,
-            carried=replace(counter.usage(), transport=account.transport if config.conditions.transport else None),
+            receiver_down=down,
+            carried=replace(
+                usage,
+                transport=account.transport if config.conditions.transport else None,
+                gossip=account.gossip if Feature.GOSSIP in setup.features else None,
+            ),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
             more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=[*_late_starts(traces, gathered.windows_down), *_simulated_crashes(gathered.grouping)],
             records=list(_kept_records(traces)),
         ),
     )
+
+
+def _observe(
+    setup: Setup, gathered: Gathered, mempool: Pool, traces: Mapping[ReplicaId, Sequence[TraceRecord]]
+) -> tuple[Watch, NetworkUsage]:
+    """Replay the `traces` of replicas and clients to the run's observers; return those, and the traffic counts."""
+    config, network, n = setup.config, setup.world.network, setup.committee.n
+    scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
+    if config.signatures == "ed25519":
+        scheme = Ed25519({}, gathered.members)
+    watch = watch_run(setup, mempool, Notary(scheme, domain(gathered.run)))
+    counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
+    traffic = _CountTraffic(counter, n, len(network.delays.endpoints))
+    observers = [*watch.observers(), *([mempool] if isinstance(mempool, Observer) else []), traffic]
+    replay(traces, Trace(observers), traffic.count_copies)
+    return watch, traffic.usage()
 
 
 def _decode_traces(
@@ -151,13 +206,13 @@ def _simulated_crashes(grouping: Grouping) -> Iterator[str]:
 
 
 def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator[tuple[int, bytes]]:
-    """Yield (replica, encoded event) for each event in the nodes' traces, except `DeliveredRecord` entries.
+    """Yield (replica, encoded event) for each event in the nodes' traces that observers can receive.
 
     They are saved in the result table `records`, because a real-time run cannot be repeated exactly.
     """
     for replica, records in traces.items():
         for record in records:
-            if not isinstance(record, DeliveredRecord):
+            if not isinstance(record, DeliveredRecord | CopiesRecord | TransactionRecord):
                 yield replica, _encode(record)
 
 

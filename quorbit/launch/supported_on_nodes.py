@@ -14,6 +14,7 @@ SUPPORTS: Final = frozenset(
     {
         *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
         *(Feature.STORE_AND_FORWARD, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
+        *(Feature.CLIENTS, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
         *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
     }
@@ -22,9 +23,8 @@ SUPPORTS: Final = frozenset(
 alone."""
 
 _REMEDIES: Final = {
-    "client": "let workload.transactions_per_s stand for clients",
     "network.model": 'use "latency"',
-    "network.dissemination": 'use "unicast"',
+    "network.dissemination": 'use "unicast" or "gossip"',
     "fault.kind": "remove this fault",
 }
 

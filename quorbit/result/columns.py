@@ -70,7 +70,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "weight": "Stake or hash power of the replica, relative to that of the others.",
         "honest": "False if the scenario makes it misbehave at any time.",
         "final_blocks": "Number of blocks on the final chain that it proposed.",
-        "sent_bytes": "Bytes that it sent. This and the next two columns are null for real nodes.",
+        "sent_bytes": "Bytes that it sent. This and the next two columns are null for real nodes before Quorbit 0.3.",
         "peak_bytes_per_s": "Bytes that it sent in its busiest second.",
         "received_bytes": "Bytes that it received.",
     },
@@ -182,7 +182,6 @@ def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -
     import pyarrow as pa
 
     n = setup.committee.n
-    # Real nodes do not count what they send.
     unknown = [None] * n
     return _table(
         "replicas",

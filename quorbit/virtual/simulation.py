@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from itertools import zip_longest
 from multiprocessing import parent_process
 from typing import TYPE_CHECKING
 
@@ -19,7 +18,7 @@ import numpy as np
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.network.spreading.gossip import Gossip
-from quorbit.network.traffic_statistics import NetworkUsage
+from quorbit.network.traffic_statistics import NetworkUsage, with_endpoint_bytes
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S, watched
 from quorbit.result.build_result import EngineReport, build_result
 from quorbit.result.model import Result
@@ -260,15 +259,9 @@ def gc_disabled() -> Iterator[None]:
 def collect_network_usage(machine: Machine, reached_ns: int) -> NetworkUsage:
     """Collect the network's traffic counters for a virtual-time run that ended at `reached_ns`."""
     messaging = machine.messaging
-    usage, meter, n = messaging.delivery.usage(reached_ns), messaging.meter, len(machine.hosts)
     return replace(
-        usage,
+        with_endpoint_bytes(messaging.delivery.usage(reached_ns), messaging.meter, len(machine.hosts)),
         transport=messaging.transport,
         gossip=messaging.dissemination.account if isinstance(messaging.dissemination, Gossip) else None,
-        # After the replicas come the clients.
-        sent_bytes=meter.sent[:n],
-        received_bytes=[came - late for came, late in zip_longest(meter.received, usage.late_bytes, fillvalue=0)][:n],
-        total_sent_bytes=sum(meter.sent),
-        peak_bytes=meter.peaks()[:n].tolist(),
         egress_bytes=messaging.bus.per_proposal,
     )

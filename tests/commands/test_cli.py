@@ -82,11 +82,11 @@ def test_all_mistakes_of_a_scenario_are_shown_at_once(capsys, tiny):
     ]
 
 
-def test_real_nodes_have_no_clients(capsys, tiny, tmp_path):
-    client = ["client.0.at=lab/0", "client.0.transactions_per_s=1"]
-    assert main(["run", tiny, "--bus", "mqtt", "--out", str(tmp_path / "runs" / "one"), "--set", *client]) == 2
+def test_real_nodes_have_no_shreds(capsys, tiny, tmp_path):
+    shreds = "network.dissemination=shreds"
+    assert main(["run", tiny, "--bus", "mqtt", "--out", str(tmp_path / "runs" / "one"), "--set", shreds]) == 2
     assert not (tmp_path / "runs").exists(), "a mistake leaves no folders"
-    assert "client" in (err := capsys.readouterr().err)
+    assert "shreds" in (err := capsys.readouterr().err)
     assert err.count("\n") == 1
     assert "exists in virtual time only" in err
 

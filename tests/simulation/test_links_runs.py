@@ -240,7 +240,6 @@ def test_real_nodes_have_no_links_and_say_so() -> None:
         check_for_nodes(scenario(network))
     assert [line.split(": ")[1] for line in error.value.problems] == [
         'network.model = "links"',
-        'network.dissemination = "gossip"',
         "network.compact.enabled = true",
     ]
     assert all("exists in virtual time only" in line for line in error.value.problems)

@@ -1,0 +1,129 @@
+"""Sends one replica's messages through the MQTT broker, each labelled with its modelled delivery times."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from quorbit.network.arrays import IntArray
+from quorbit.network.clock import Actions, Cargo
+from quorbit.network.delivery.channel import Channel
+from quorbit.network.delivery.forwarding import Forwarding
+from quorbit.node.client_intake import Batch, Request
+from quorbit.node.process.frame_types import ALL
+from quorbit.node.process.node_gossip import NamedRumour
+from quorbit.node.process.parcels import BatchParcel, GossipCopy, Parcel, encode_parcel
+from quorbit.node.process.reliable_stream import ReliableStream
+from quorbit.node.process.trace_log import CopiesRecord, TraceRecord
+from quorbit.node.wire import Envelope, encode
+
+
+class NodeBus(Forwarding):
+    """Forwards a replica's messages to other replicas through the broker.
+
+    Messages are queued until `flush`, so that the replica's state can be saved before they leave.
+    """
+
+    def __init__(
+        self,
+        n: int,
+        channel: Channel,
+        stream: ReliableStream,
+        commit: Callable[[], None],
+        write: Callable[[TraceRecord], None] = lambda record: None,
+        request_flush: Callable[[Callable[[], None]], None] = lambda flush: None,
+    ) -> None:
+        """Create the sender for one of `n` replicas.
+
+        `commit` must make the replica's persisted state and trace records durable, and `write` adds a trace record.
+        `request_flush` is called with the method `flush` whenever a message is added to the empty queue.
+        """
+        self.gossip_handlers: Sequence[object] = ()
+        """The `actions` that gossip passes with each kind of copy, in the order of `GossipCopy.step`."""
+        self._n = n
+        self._channel = channel
+        self._stream = stream
+        self._commit = commit
+        self._write = write
+        self._request_flush = request_flush
+        self._outgoing: list[tuple[int, tuple[int, ...], bytes, bool]] = []
+
+    def carry(
+        self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> IntArray:
+        due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
+        self._queue_copies(source, targets.tolist(), due_ns.tolist(), size_bytes, parcel, actions, now_ns)
+        return due_ns
+
+    def carry_few(
+        self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> list[int]:
+        due_ns = self._channel.carry_few(source, targets, size_bytes, now_ns)
+        self._queue_copies(source, targets, due_ns, size_bytes, parcel, actions, now_ns)
+        return due_ns
+
+    def carry_one(
+        self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> int:
+        due_ns = self._channel.carry_one(source, target, size_bytes, now_ns)
+        self._queue_copies(source, (target,), (due_ns,), size_bytes, parcel, actions, now_ns)
+        return due_ns
+
+    def notify_all(self, parcel: Parcel, now_ns: int) -> None:
+        """Queue `parcel` for all processes, ahead of other messages. It has no modelled delay and is not traffic."""
+        if self._n > 1:
+            self._queue(ALL, (now_ns,) * (self._n - 1), encode_parcel(parcel), True)
+            self._outgoing.insert(0, self._outgoing.pop())
+
+    def flush(self) -> None:
+        """Make the replica's persisted state durable, and then send all queued messages, if there are any."""
+        if not self._outgoing:
+            return
+        self._commit()
+        for outgoing in self._outgoing:
+            self._stream.send(*outgoing)
+        self._outgoing.clear()
+
+    def _queue_copies(
+        self,
+        source: int,
+        targets: Sequence[int],
+        due_ns: Sequence[int],
+        size_bytes: int,
+        parcel: object,
+        actions: object,
+        now_ns: int,
+    ) -> None:
+        """Queue one frame that carries `parcel` to all `targets`, with the time at which it is due at each."""
+        if not targets:
+            return
+        # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
+        # because its sequence number would be missed.
+        if len(targets) == 1:
+            to, stated_ns = targets[0], [max(due_ns[0], -1)]
+        else:
+            to, stated_ns = ALL, [-1] * (self._n - 1)
+            for target, at_ns in zip(targets, due_ns, strict=True):
+                stated_ns[target - (target > source)] = max(at_ns, -1)
+        if isinstance(parcel, Envelope):
+            self._queue(to, tuple(stated_ns), encode(parcel.message), False)
+            return
+        encoded = self._to_parcel(parcel, actions)
+        if isinstance(encoded, GossipCopy):
+            self._write(CopiesRecord(now_ns, tuple(targets), tuple(due_ns), size_bytes, full=encoded.step == 0))
+        self._queue(to, tuple(stated_ns), encode_parcel(encoded), True)
+
+    def _to_parcel(self, parcel: object, actions: object) -> Parcel:
+        """Convert a batch, a request for one, or a copy of gossip to the form in which it is sent."""
+        if isinstance(parcel, Batch):
+            return BatchParcel(*parcel)
+        if isinstance(parcel, Request):
+            return BatchParcel(*parcel.batch, requested=True)
+        assert isinstance(parcel, tuple), "a copy of gossip is (rumour, sender)"
+        rumour: NamedRumour = parcel[0]
+        step = next(step for step, handlers in enumerate(self.gossip_handlers) if handlers is actions)
+        return GossipCopy(step, rumour.origin, rumour.number, rumour.size_bytes, rumour.content)
+
+    def _queue(self, to: int, due_ns: tuple[int, ...], message: bytes, is_parcel: bool) -> None:
+        if not self._outgoing:
+            self._request_flush(self.flush)
+        self._outgoing.append((to, due_ns, message, is_parcel))

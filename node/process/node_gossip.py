@@ -1,0 +1,79 @@
+"""Runs the gossip of virtual time for one replica of a node process."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable
+from itertools import count
+from typing import Final
+
+import msgspec
+
+from quorbit.network.cache import Cache
+from quorbit.network.spreading.dissemination import Medium
+from quorbit.network.spreading.gossip import Gossip, GossipRules, Rumour
+from quorbit.node.client_intake import Batch
+from quorbit.node.process.parcels import BatchParcel, GossipReceipt
+from quorbit.node.wire import Envelope, encode
+
+MAX_RUMOURS: Final = 4096
+"""Number of recent broadcasts that a process remembers. A later copy of an older one would be delivered again."""
+
+
+class GossipConfig(msgspec.Struct, frozen=True):
+    """The settings of gossip that the launcher sends to a node."""
+
+    rules: GossipRules
+    peers: list[list[int]]
+    """Each replica's peers."""
+    validation_ns: int
+
+
+class NamedRumour(Rumour):
+    """A gossiped broadcast, with the name and the encoded content by which other processes recognise it."""
+
+    __slots__ = ("content", "number", "origin")
+
+    def __init__(self, parcel: object, size_bytes: int, members: int, origin: int, number: int) -> None:
+        super().__init__(parcel, size_bytes, members)
+        self.origin = origin
+        self.number = number
+        assert isinstance(parcel, Envelope | Batch), "only protocol messages and batches are broadcast"
+        self.content = encode(parcel.message) if isinstance(parcel, Envelope) else BatchParcel(*parcel)
+
+
+Rumours = Cache[tuple[int, int], NamedRumour]
+"""The recent broadcasts that a process knows, by origin and number."""
+
+
+class NodeGossip(Gossip):
+    """The gossip of one replica, whose peers may be in other processes."""
+
+    def __init__(
+        self,
+        medium: Medium,
+        rules: GossipRules,
+        rng: random.Random,
+        rumours: Rumours,
+        notify: Callable[[GossipReceipt, int], None],
+    ) -> None:
+        """Set up gossip. `notify(receipt, now_ns)` tells all processes at once that the replica has a broadcast."""
+        super().__init__(medium, rules, rng)
+        self.handlers = (self._take_body, self._take_announcement, self._take_request)
+        """For full copies, announcements and requests: the handler of each receiver."""
+        self._rumours = rumours
+        self._notify = notify
+        # Starting from the current time keeps the numbers unique across restarts.
+        self._numbers = count(time.time_ns())
+
+    def _new_rumour(self, source: int, parcel: object, size_bytes: int) -> Rumour:
+        rumour = NamedRumour(parcel, size_bytes, len(self._receivers), source, next(self._numbers))
+        return self._rumours.put((source, rumour.number), rumour)
+
+    def _on_body(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
+        rumour = copy[0]
+        # A peer that sleeps before sending skips the replicas that have received the message meanwhile.
+        if self._rules.sleep_ns and isinstance(rumour, NamedRumour) and not rumour.have[me] and self._up(me):
+            self._notify(GossipReceipt(rumour.origin, rumour.number), now_ns)
+        super()._on_body(me, copy, now_ns)

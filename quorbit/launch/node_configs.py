@@ -1,0 +1,43 @@
+"""Builds the configuration that the launcher sends to each replica of a run on real nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from quorbit.consensus.types import ReplicaId
+from quorbit.launch.client_traffic import client_configs
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.node.process.node_config import NodeConfig, node_config_for
+from quorbit.node.process.node_gossip import GossipConfig
+from quorbit.world.run_settings import Setup
+
+
+def node_configs(
+    setup: Setup, members: tuple[bytes, ...], time_scale: float, simulated: Collection[int], *, watched: bool = False
+) -> Iterator[NodeConfig]:
+    """Yield the configuration of each replica, in replica order.
+
+    `members` holds the public keys of all replicas. The replicas in `simulated` crash inside their processes. With
+    `watched`, replicas report their blocks every second, for a live view.
+    """
+    network, rules, gossip = setup.world.network, setup.messaging, None
+    if isinstance(rules.spreading, GossipRules):
+        peers = [list(some) for some in rules.peers()]
+        gossip = GossipConfig(replace(rules.spreading, peers_file=None), peers, rules.validation_ns)
+    for i, clients in enumerate(client_configs(setup)):
+        timetable = network.timetable(i)
+        if setup.config.conditions.transport is not None:
+            timetable = timetable.with_returns(network.delays, i)
+        yield node_config_for(
+            ReplicaId(i),
+            setup.config,
+            timetable,
+            members,
+            setup.down[i],
+            time_scale,
+            watched=watched,
+            simulates_crashes=i in simulated,
+            gossip=gossip,
+            clients=clients,
+        )

@@ -1,0 +1,90 @@
+"""Runs the code of node processes in this process, on a virtual clock and over a broker without any latency."""
+
+from __future__ import annotations
+
+from functools import partial
+from heapq import heappop, heappush
+from itertools import count
+from pathlib import Path
+
+from quorbit.bounds.contact_timeouts import setup_of
+from quorbit.launch.collect import ReportAssembler
+from quorbit.launch.grouping import Grouping
+from quorbit.launch.node_configs import node_configs
+from quorbit.launch.nodes_result import Gathered, fold_nodes
+from quorbit.node.process import topics
+from quorbit.node.process.dispatcher import Dispatcher
+from quorbit.node.process.frame_types import ALL
+from quorbit.node.process.hosted_replica import HostedReplica, ReplicaAssignment, report_from
+from quorbit.node.process.node_config import pack, unpack
+from quorbit.node.process.replica_runner import ReplicaRunner
+from quorbit.node.process.shared_parts import SharedParts
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.signing import SigningKey
+from quorbit.world.build import build_world
+
+RUN = "00112233445566778899aabb"
+
+
+class InstantNodes:
+    """The node processes of one run, which also serves as their clock and their broker. Needs an event loop."""
+
+    def __init__(self, scenario, groups):
+        self.setup = setup = setup_of(build_world(scenario), load_protocol(scenario.consensus.protocol))
+        self.now_ns = self.passed_ns = 0
+        self.end_ns = setup.config.duration_ns
+        self.frames = 0
+        self.replicas, self.shared, self.dispatchers = {}, {}, {}
+        self._heap, self._serials = [], count()
+        n = setup.committee.n
+        self._keys = [SigningKey(bytes([i]) * 32) for i in range(n)]
+        self._members = tuple(key.public for key in self._keys)
+        self._grouping = Grouping(tuple(groups), frozenset(i for i in range(n) if setup.down[i]))
+        self._configs = [unpack(pack(each)) for each in node_configs(setup, self._members, 1.0, range(n))]
+        for group in groups:
+            self.start(group)
+
+    def start(self, group):
+        """Start the process of the replicas in `group`, or replace it by a new one with the same stores."""
+        self.shared[group] = shared = SharedParts(RUN, self._configs[group[0]], {i: self._keys[i] for i in group})
+        runners = {}
+        for i in group:
+            assignment = ReplicaAssignment(i, self._keys[i], Path(":memory:"))
+            each = self.replicas.setdefault(i, None) or HostedReplica(RUN, assignment, partial(self._publish, i))
+            each.runner = runners[i] = ReplicaRunner(
+                self._configs[i], shared, each.store, each.counters, each.signer, each.publish
+            )
+            self.replicas[i] = each
+            each.runner.start(self)
+        self.dispatchers[group] = Dispatcher(shared, runners, self, self.replicas[group[0]].counters)
+
+    def emulated_ns(self, wall_ns):
+        return wall_ns
+
+    def at(self, due_ns, action, parcel=None):
+        heappush(self._heap, (due_ns, next(self._serials), action, parcel))
+
+    def _publish(self, sender, to, payload):
+        self.frames += 1
+        for group, dispatcher in self.dispatchers.items():
+            if to in group or (to == ALL and group != (sender,)):
+                dispatcher.receive(topics.outgoing(RUN, sender, to), payload)
+
+    def run(self):
+        """Run to the end, and return the result."""
+        while self._heap and self._heap[0][0] <= self.end_ns:
+            due_ns, _, action, parcel = heappop(self._heap)
+            self.now_ns = self.passed_ns = max(self.now_ns, due_ns)
+            action(parcel, due_ns)
+            for shared in self.shared.values():
+                shared.flush()
+        self.passed_ns = self.end_ns
+        collections = [ReportAssembler() for _ in self.replicas]
+        for i, each in self.replicas.items():
+            each.save()
+            collections[i].node_report = report_from(each.store)
+            each.store.close()
+        down = self.setup.down
+        crashes_ns = [[begin_ns for begin_ns, _ in windows] for windows in down]
+        history = [[] for _ in down], crashes_ns, down, {}, [], self._grouping
+        return fold_nodes(self.setup, Gathered("none", RUN, self._members, 1, False, 0.0, collections, *history))

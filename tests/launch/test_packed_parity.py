@@ -1,0 +1,73 @@
+"""Replicas that share node processes give the results of virtual time, with clients, gossip and simulated crashes."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorbit.scenario import make_scenario
+from quorbit.virtual.simulation import simulate
+from tests.launch.instant_nodes import InstantNodes
+
+GROUPS = [(0, 2, 4), (1, 3), (5,)]
+CLIENTS = [
+    {"at": "lab/0", "transactions_per_s": 150, "to": "replica/1"},
+    {"at": "lab/1", "transactions_per_s": 100, "to": "replica/2"},
+]
+CRASH = {"kind": "crash", "target": "replica/2", "window_s": [0.1003, 0.2507]}
+PUSH = {"peers": 3, "push": 3, "lazy": 0}
+PULL = {"peers": 3, "push": 0, "lazy": 3, "heartbeat_ms": 7}
+VIRTUAL_ONLY = {"copies", "egress_mbps", "egress_peak_mbps", "ingress_mbps", "leader_egress_kb"}
+CASES = {
+    "crash": {"fault": [CRASH]},
+    "clients": {"client": CLIENTS, "workload": {"share": "all", "share_interval_ms": 20}},
+    "small mempools, slow hashing and a crash": {
+        "client": CLIENTS,
+        "workload": {"share": "all", "mempool_max_bytes": 4000, "block_max_bytes": 3000, "transaction_bytes": 500},
+        "compute": {"hash_us_per_mb": 100_000},
+        "fault": [CRASH],
+    },
+    "lost batches": {
+        "client": CLIENTS,
+        "workload": {"share": "all", "share_interval_ms": 20},
+        "fault": [{"kind": "outage", "target": "replica/3", "window_s": [0.1, 0.2]}],
+    },
+    "push gossip": {"network": {"dissemination": "gossip", "gossip": PUSH}},
+    "pull gossip with clients and a crash": {
+        "network": {"dissemination": "gossip", "gossip": PULL, "validation_us": 300},
+        "client": CLIENTS,
+        "workload": {"share": "all"},
+        "fault": [CRASH],
+    },
+    "tcp": {"network": {"transport": {"kind": "tcp", "lanes": "by_type"}}, "client": CLIENTS},
+}
+QUICK = {"small mempools, slow hashing and a crash", "pull gossip with clients and a crash"}
+
+
+def scenario(network=None, **tables):
+    return make_scenario(
+        {
+            "duration_s": 0.5,
+            "consensus": {"protocol": "hotstuff", "delta_ms": 30},
+            "committee": [{"on": "laboratory", "count": 6}],
+            "network": {"model": "pairs", "delay_low_ms": 5, "delay_high_ms": 20, **(network or {})},
+            **tables,
+        }
+    )
+
+
+@pytest.mark.parametrize(
+    "case", [case if case in QUICK else pytest.param(case, marks=pytest.mark.validate) for case in CASES]
+)
+async def test_packed_replicas_give_the_results_of_virtual_time(case):
+    made = scenario(**CASES[case])
+    real, ideal = InstantNodes(made, GROUPS).run(), simulate(made)
+    ours, theirs = real.to_dict(), ideal.to_dict()
+    assert real.ok
+    assert (ours["engine"]["undelivered"], ours["engine"]["frames_refused"]) == (0, {})
+    assert ours["consensus"]["committed_blocks"] >= 3
+    assert ours["consensus"] == theirs["consensus"]
+    assert ours["workload"] == theirs["workload"]
+    assert ours["faults"] == theirs["faults"]
+    assert ours["network"] == {key: value for key, value in theirs["network"].items() if key not in VIRTUAL_ONLY}
+    assert real.messages == ideal.messages
+    assert any("simulated inside" in each for each in real.warnings) == (CRASH in CASES[case].get("fault", ()))
