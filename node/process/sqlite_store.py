@@ -13,18 +13,21 @@ import sqlite3
 import sys
 import time
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from quorbit.consensus.replica import Recovered
+from quorbit.node.store import Value
 
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS promises (place INTEGER PRIMARY KEY, key BLOB UNIQUE, type TEXT, value BLOB);
 CREATE TABLE IF NOT EXISTS trace (place INTEGER PRIMARY KEY, records BLOB);
 CREATE TABLE IF NOT EXISTS owner (name TEXT PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS incarnations (number INTEGER PRIMARY KEY, counters BLOB);
+CREATE TABLE IF NOT EXISTS archive (key BLOB PRIMARY KEY, value BLOB);
 """
 _FORMAT: Final = 2
 """The store's format version, kept in SQLite's `user_version`. A store of release 0.1.0 has 0, and the same tables."""
@@ -37,7 +40,7 @@ _decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
 
 
 class SqliteStore:
-    """A SQLite file that holds a replica's persisted state, its trace records, and its process's counters."""
+    """A SQLite file that holds a replica's persisted state, archive and trace records, and its process's counters."""
 
     def __init__(self, file: Path, owner: str = "") -> None:
         """Open or create the store in `file`, and give this start of the process a new, higher `incarnation` number.
@@ -62,6 +65,7 @@ class SqliteStore:
             self._database.close()
             raise ValueError(f"belongs to {first}, not to {owner}")
         self._promises: dict[str | bytes, msgspec.Struct] = {}
+        self._archived: dict[bytes, bytes] = {}
         self._records: list[bytes] = []
         (last,) = self._database.execute("SELECT coalesce(max(number), 0) FROM incarnations").fetchone()
         # Use the current time, so that a node that lost its disk does not reuse old incarnation numbers.
@@ -81,6 +85,17 @@ class SqliteStore:
         self.commit()
         rows = self._database.execute("SELECT key, type, value FROM promises ORDER BY place")
         return {key: msgspec.msgpack.decode(value, type=_known_type(name)) for key, name, value in rows}
+
+    def write(self, key: bytes, value: object) -> None:
+        """Store `value` under `key` in the archive. It becomes durable at the next `commit`."""
+        self._archived[key] = _encode(value)
+
+    def read(self, key: bytes, kind: type[Value]) -> Value | None:
+        """Return the archive's value of type `kind` under `key`, or None if there is none."""
+        value = self._archived.get(key)
+        if value is None:
+            (value,) = self._database.execute("SELECT value FROM archive WHERE key = ?", (key,)).fetchone() or (None,)
+        return None if value is None else _decoder(kind).decode(value)
 
     def append(self, record: bytes) -> None:
         """Add a record to the trace."""
@@ -103,22 +118,30 @@ class SqliteStore:
     def commit(self) -> None:
         """Write all pending values and trace records in one transaction, so that they survive a crash of this
         process."""
-        if not self._promises and not self._records:
+        if not self._promises and not self._records and not self._archived:
             return
         execute = self._database.execute
         execute("BEGIN")
         for key, value in self._promises.items():
             execute(_PUT, (key, f"{type(value).__module__}:{type(value).__qualname__}", _encode(value)))
+        if self._archived:
+            self._database.executemany("INSERT OR REPLACE INTO archive VALUES (?, ?)", self._archived.items())
         if self._records:
             execute("INSERT INTO trace (records) VALUES (?)", (_encode(self._records),))
         execute("COMMIT")
         self._promises.clear()
+        self._archived.clear()
         self._records.clear()
 
     def close(self) -> None:
         """Commit any pending writes and close the database."""
         self.commit()
         self._database.close()
+
+
+@cache
+def _decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
+    return msgspec.msgpack.Decoder(kind)
 
 
 def _known_type(name: str) -> type[msgspec.Struct]:
