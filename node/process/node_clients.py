@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from quorbit.consensus.messages import Block, LanePayload
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import Clock
 from quorbit.node.client_intake import Admission, Intake, Transaction
@@ -49,6 +50,7 @@ class ReplicatedLanes(Lanes):
         self._complete_from = Counter[int]()
         """For each copied lane, the number of the first transaction from which the copy has no gap."""
         self._published = Counter[int]()
+        self._proposing_ns = 0
 
     def unpublished(self, replica: int) -> Iterator[LaneEntries]:
         """Yield the transactions that `replica` has taken in since the last call, for the other processes."""
@@ -70,18 +72,24 @@ class ReplicatedLanes(Lanes):
         if update.first > len(lane):
             # This process was down when they were published. Placeholders keep the numbering.
             self._complete_from[update.lane] = update.first
+            last_ns = lane.entered_ns[-1] if len(lane) else 0
             for _ in range(update.first - len(lane)):
-                lane.append(0, 0, 0)
+                lane.append(last_ns, last_ns, 0)
         for entered_ns, size_bytes in update.entries[len(lane) - update.first :]:
             lane.append(entered_ns, entered_ns, size_bytes)
 
+    def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
+        self._proposing_ns = now_ns
+        return super()._payload(me, now_ns, max_bytes, parent)
+
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
         """Select the oldest transactions that fit into `max_bytes`, among those whose sizes this process knows."""
-        copied = {
-            number: (first, min(end, len(self.lanes[number])))
-            for number, (first, end) in ready.items()
-            if number in self.lanes and self._complete_from[number] <= first < len(self.lanes[number])
-        }
+        copied = {}
+        for number, (first, end) in ready.items():
+            # A message that is delivered late can trigger a proposal that is dated before the newest transactions.
+            entered = self.lanes[number].entered_by(self._proposing_ns) if number in self.lanes else 0
+            if self._complete_from[number] <= first < entered:
+                copied[number] = first, min(end, entered)
         return super()._oldest(copied, max_bytes)
 
 

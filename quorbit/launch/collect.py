@@ -30,6 +30,7 @@ from quorbit.node.process.trace_log import (
     SentRecord,
     StoppedRecord,
     TraceRecord,
+    TransactionRecord,
 )
 from quorbit.node.trace_observers import Trace
 from quorbit.node.wire import Envelope
@@ -75,12 +76,16 @@ class ReportAssembler:
     def records(self, decode: Callable[[bytes], TraceRecord]) -> list[TraceRecord]:
         """Return the node's trace records, each decoded with `decode`. Errors from `decode` are not caught.
 
-        Timestamps are adjusted so that they never decrease.
+        The timestamps of the replica's events are adjusted so that they never decrease.
         """
         if self.node_report is None:
             return []
         records, latest_ns = [], 0
         for record in map(decode, self.node_report.records):
+            if isinstance(record, CarriedRecord | CopiesRecord | ReceivedRecord | TransactionRecord):
+                # Gossip and mempools work outside the replica, so a late node may record them ahead of its events.
+                records.append(record)
+                continue
             if not isinstance(record, DeliveredRecord):
                 # Delivery records have wall-clock times, which may be ahead of a late node's other events.
                 latest_ns = max(latest_ns, record.now_ns)

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from quorbit.network.spreading.gossip import GossipAccount
 from quorbit.network.transport.connections import TransportAccount
 from quorbit.node.cpu import Work
 from quorbit.node.process.node_counters import Lateness, NodeCounters, decode_counters, encode_counters, total
@@ -72,6 +73,7 @@ def test_frames_are_counted_by_why_they_were_refused() -> None:
 
 
 FIRST = NodeCounters(
+    gossip=GossipAccount(1, 2, 3, 4, 5),
     transport=TransportAccount(retransmitted_bytes=1448.0, messages=[3, 1]),
     verifications=10,
     refused={"replayed": 1},
@@ -97,6 +99,7 @@ SECOND = NodeCounters(
 def test_a_total_adds_everything_up_and_takes_the_most_memory() -> None:
     assert total([FIRST, SECOND]) == NodeCounters(
         transport=FIRST.transport,
+        gossip=FIRST.gossip,
         verifications=11,
         refused={"replayed": 3, "malformed": 1},
         affected={0: 5, 2: 4},
