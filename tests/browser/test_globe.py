@@ -297,3 +297,15 @@ def test_a_constellation_alone_is_drawn_without_words_on_runs(open_page: OpenPag
     opened.page.fill("#wanted", "star/00/03")
     opened.page.press("#wanted", "Enter")
     expect(opened.page.locator("#tag")).to_contain_text("sat/star/00/03")
+
+
+def test_a_station_is_labelled_unless_the_earth_hides_it(open_page: OpenPage) -> None:
+    page = globe(open_page, "waits").page
+    labels, seen = page.locator("#labels span:visible"), []
+    page.focus("#globe")
+    for key in ("ArrowUp", "ArrowDown"):
+        for _ in range(30):
+            page.keyboard.press(key)
+        page.evaluate("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
+        seen.append(labels.all_inner_texts())
+    assert sorted(seen) == [["svalbard"], ["troll"]]

@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import numpy as np
 
+from quorbit.bounds.contact_timeouts import SHORT_RUN_NS
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import FULL_IN, HALF_IN
+from quorbit.report.figures.contact_timeline import timeline, timeline_summary
 from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary, links, links_summary
 from quorbit.report.figures.latency_curves import finality, finality_summary, propagation, propagation_summary
 from quorbit.report.figures.message_diagram import messages, messages_summary
@@ -40,6 +42,15 @@ class FigureEntry(NamedTuple):
 
 
 FIGURES: Final[Mapping[str, FigureEntry]] = {
+    "timeline": FigureEntry(
+        "Timeline",
+        "Each pass is a bar in the rows of its satellite and its station. A line follows a block from its proposer to "
+        "each replica that received it by the earliest route. The top row spans each block from proposal to finality.",
+        timeline,
+        lambda result: result.network.storage is not None,
+        timeline_summary,
+        is_informative=lambda result: result.engine.virtual_s > SHORT_RUN_NS / 1e9,
+    ),
     "finality": FigureEntry(
         "Finality",
         "The share of blocks that are final within a given time, at the first, the median and the last replica.",
@@ -105,14 +116,15 @@ def figures_of(result: Result) -> list[str]:
     return [name for name, entry in FIGURES.items() if entry.applies(result)]
 
 
-def figure_svg(result: Result, name: str, **options: Any) -> str:
+def figure_svg(result: Result, name: str, id_suffix: str = "", **options: Any) -> str:
     """Render one figure as reproducible SVG, for an HTML page or a file of its own.
 
-    Its colours are the CSS variables of `figures.css`, so it follows the page's light or dark theme.
+    Its colours are the CSS variables of `figures.css`, so it follows the page's light or dark theme. A second
+    copy on one page needs an `id_suffix`.
     """
     entry = FIGURES[name]
     figure = entry.draw(result, **{"width_in": entry.width_in, **options})
-    return themed_svg(figure, name, entry.title, entry.summary(result))
+    return themed_svg(figure, name + id_suffix, entry.title, entry.summary(result))
 
 
 class Gallery:

@@ -37,6 +37,7 @@ SCRIPTS: Final = (
     "globe.js",
     "timeline.js",
     "panel.js",
+    "labels.js",
     "search.js",
     "address.js",
     "view.js",

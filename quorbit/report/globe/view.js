@@ -25,6 +25,7 @@ class View {
   #last = 0;
   #painted = { lives: "", links: "" };
   #km = new Float32Array();
+  #labels = [];
 
   constructor(globe, scene, calm) {
     this.globe = globe;
@@ -44,6 +45,7 @@ class View {
   take(scene) {
     this.scene = scene;
     this.globe.show(scene);
+    this.#labels = makeLabels(scene);
     this.#live(this.life ? this.life.block : -1);
     $("run-time").max = scene.shown_s;
     say("peak", scene.loads?.length ? rate(scene.columns.load.peak_mbps) : "");
@@ -207,6 +209,7 @@ class View {
     $("block-time").setAttribute("aria-valuetext", lasting(this.block_ms, life.axis.end_ms));
     $("run-time").value = at_s;
     $("run-time").setAttribute("aria-valuetext", inBlock ? `block ${scene.height[life.block]}` : sinceStart(scene, at_s, 1));
+    placeLabels(this.#labels, this.globe, this.#km);
     this.#mark();
   }
 

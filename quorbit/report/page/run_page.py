@@ -34,6 +34,9 @@ if TYPE_CHECKING:
 Part = TypeVar("Part")
 _HERE: Final = Path(__file__).parent
 _STYLES: Final = ("../figures/figures.css", "report.css")
+_OPENING: Final = "timeline"
+"""The figure that comes directly after the answer, if the run has it. Phones get a narrow version of it."""
+_PHONE_IN: Final = 4.0
 
 _PARTS: Final = {
     "light": ("propagation delay", "The lower bound, which the lengths of the routes set."),
@@ -141,6 +144,7 @@ def _header_context(result: Result) -> dict[str, Any]:
         "tone": "bad" if not result.ok or result.invalid else "neutral" if has_stalled(result) else "good",
         "verdict": _verdict(result),
         "passed": f"{count_checks(result)} {describe_long_stall(result)}".strip(),
+        "long_stall": bool(describe_long_stall(result)),
         "violated": bool(safety.violations),
         "violations": other_violations(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
@@ -182,6 +186,8 @@ def _figure(result: Result, name: str) -> dict[str, Any]:
         "caption": entry.caption,
         "half": entry.width_in < FULL_IN,
         "svg": Markup(figure_svg(result, name)),
+        "narrow_svg": Markup(figure_svg(result, name, "-narrow", width_in=_PHONE_IN) if name == _OPENING else ""),
+        "opens": name == _OPENING,
         "controls": Markup(message_picker(result) if name == "messages" else ""),
     }
 
