@@ -8,6 +8,7 @@ link's greatest length, so no message is faster than light.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple
 
@@ -15,6 +16,7 @@ import numpy as np
 
 from quorbit.network.arrays import FAR_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
+from quorbit.network.routes.ground_schedule import GroundSchedule, GroundWindow, assign_antennas, keep_booked
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constants import SECOND_NS
@@ -25,6 +27,10 @@ BEGIN, END = 2, 3
 """Indices of `begin_ns` and `end_ns` in a `Contact` tuple."""
 _SAMPLES_PER_BLOCK: Final = 20_000
 """Maximum number of (pair, instant) combinations whose geometry is computed in one array."""
+_CACHED_TRACK_BYTES: Final = 100_000_000
+"""Limit on the satellite positions that are cached for later searches: a month of 24 satellites."""
+_Periods = tuple[IntArray, FloatArray, IntArray]
+"""Arrays with a row per unbroken period of a link: its two ends, its greatest length, and the (begin, end) times."""
 
 
 class Contact(NamedTuple):
@@ -65,7 +71,13 @@ class ContactFinder:
         rates: LinkRates,
         choices: ReconfigurationSchedule,
         acquisition_ns: int,
+        bookings: Sequence[GroundWindow] | None = None,
     ) -> None:
+        """Prepare the search. If `bookings` is given, ground links exist only during those time windows."""
+        self._stations, self._bookings = topology.stations, bookings
+        self._scheduled = bookings is not None or any(each.antennas is not None for each in self._stations)
+        if self._scheduled:  # antennas are assigned to whole passes, after those have been found
+            topology = topology.serving([replace(each, antennas=None) for each in self._stations])
         self._topology = topology
         self._nodes = nodes
         self._rates = rates
@@ -73,16 +85,18 @@ class ContactFinder:
         self._acquisition_ns = acquisition_ns
         self._standing = topology.lasers_within_limits() if topology.ground.all_in_sight else None
         self._chosen = _ChosenLinks(topology, choices, acquisition_ns)
+        self._track_km = np.empty((len(topology.constellation), 0, 3))
+        """The satellites' positions at the first reconfigurations, indexed by [satellite, time, axis]."""
+        self._periods: dict[int, tuple[_Periods, _Periods]] = {}
 
     def until(self, until_ns: int) -> list[Contact]:
         """Return all contacts (periods in which a link is up) up to `until_ns`, sorted by sending node, receiving node
         and time."""
-        times_ns = np.array([0, *sorted(self._choices.until_ns(until_ns - 1)), until_ns], dtype=np.int64)
-        if self._standing is None:
-            seen = self._chosen.seen(times_ns)
-        else:
-            seen = _find_links_vectorised(self._topology, self._standing, self._acquisition_ns, times_ns)
-        (isl, isl_km, isl_ns), (gsl, gsl_km, gsl_ns) = (_merge_into_contacts(each, times_ns) for each in seen)
+        (isl, isl_km, isl_ns), (gsl, gsl_km, gsl_ns) = self._geometric_periods(until_ns)
+        if self._scheduled:
+            served = self.ground_schedule(until_ns).served
+            rows = np.array([each[:4] for each in served], dtype=np.int64).reshape(-1, 4)
+            gsl, gsl_km, gsl_ns = rows[:, 1:3], np.array([each.longest_km for each in served]), rows[:, [0, 3]]
         links = Links(isl, isl_km, gsl, gsl_km)
         tail, head = self._nodes.edges(links)
         always_ns = np.tile([0, until_ns], (self._nodes.fibres, 1))
@@ -91,16 +105,50 @@ class ContactFinder:
         columns = tail, head, span_ns[:, 0], span_ns[:, 1], delays_ns, ns_per_byte
         return sorted(map(Contact, *(column.tolist() for column in columns)))
 
+    def ground_schedule(self, until_ns: int) -> GroundSchedule:
+        """Return the periods up to `until_ns` in which ground links are in view, booked, and served by an antenna."""
+        pairs, longest_km, span_ns = (each.tolist() for each in self._geometric_periods(until_ns)[1])
+        in_view = booked = [
+            GroundWindow(begin_ns, station, satellite, end_ns, length_km)
+            for (station, satellite), length_km, (begin_ns, end_ns) in zip(pairs, longest_km, span_ns, strict=True)
+        ]
+        if self._bookings is not None:
+            booked = list(keep_booked(in_view, self._bookings, self._choices.interval_ns or 0))
+        return GroundSchedule(in_view, booked, list(assign_antennas(booked, self._stations)))
+
+    def _geometric_periods(self, until_ns: int) -> tuple[_Periods, _Periods]:
+        """Return the periods up to `until_ns` in which geometry allows each inter-satellite and each ground link."""
+        if until_ns not in self._periods:
+            times_ns = np.array([0, *sorted(self._choices.until_ns(until_ns - 1)), until_ns], dtype=np.int64)
+            if self._standing is None:
+                isl, gsl = self._chosen.seen(times_ns)
+            else:
+                track_km = self._tracks_km(times_ns)
+                isl, gsl = _find_links_vectorised(
+                    self._topology, self._standing, self._acquisition_ns, times_ns, track_km
+                )
+            self._periods[until_ns] = _merge_into_contacts(isl, times_ns), _merge_into_contacts(gsl, times_ns)
+        return self._periods[until_ns]
+
+    def _tracks_km(self, times_ns: IntArray) -> FloatArray:
+        """Return the satellites' positions at `times_ns`, which are all reconfigurations and an end time."""
+        known = min(self._track_km.shape[1], len(times_ns) - 1)
+        new_km = self._topology.constellation.tracks_itrs_km(times_ns[known:] / SECOND_NS)
+        track_km = np.concatenate((self._track_km[:, :known], new_km), axis=1)
+        if self._track_km.shape[1] < len(times_ns) - 1 and track_km.nbytes <= _CACHED_TRACK_BYTES:
+            self._track_km = track_km[:, :-1]
+        return track_km
+
 
 def _find_links_vectorised(
-    topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray
+    topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray, track_km: FloatArray
 ) -> tuple[_LinkSteps, _LinkSteps]:
     """Return two tables of the links in each interval between consecutive `times_ns`: inter-satellite and ground links.
 
     Use this fast method only if range and line of sight alone decide which links exist. `standing` lists the satellite
-    pairs that may be linked. `acquisition_ns` is the set-up time of a new inter-satellite link.
+    pairs that may be linked. `acquisition_ns` is the set-up time of a new inter-satellite link. `track_km` has the
+    satellites' positions at `times_ns`.
     """
-    track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
     lasers, ground = [_no_steps()], [_no_steps()]
     permanent = pairs_in(standing, topology.permanent)
     serving = np.flatnonzero(topology.ground.serving(len(track_km)))
@@ -187,7 +235,7 @@ def _concatenate(found: Sequence[_LinkSteps]) -> _LinkSteps:
     return _LinkSteps(*(np.concatenate(column) for column in zip(*found, strict=True)))
 
 
-def _merge_into_contacts(seen: _LinkSteps, times_ns: IntArray) -> tuple[IntArray, FloatArray, IntArray]:
+def _merge_into_contacts(seen: _LinkSteps, times_ns: IntArray) -> _Periods:
     """Merge the consecutive time steps in which a link exists into contacts, which are unbroken periods of that link.
 
     Returns three arrays with a row per contact: the link's two ends, its greatest length, and the (begin, end) times.
@@ -218,17 +266,21 @@ class ContactPlan(NamedTuple):
     """For each member, the delay to other members at the same endpoint."""
     until_ns: int
     """The time until which contacts are known."""
+    complete: bool = False
+    """True if the contacts come from a file that lists none after `until_ns`, so that waiting longer does not help."""
 
 
 def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
     """Return the longest time that a message sent before `until_ns` can spend waiting for links to come up.
 
     `plan` is the schedule of when each link is up. Only messages among the first `members` replicas or clients count.
-    Returns None if some message can never be delivered within the schedule.
+    Returns None if some message can never be delivered within the schedule. If the plan is complete, a message that
+    misses its last route does not count, unless it was sent at the start.
     """
     # Propagation takes under a second and is ignored.
     # Work backwards from the last link change. A message reaches all currently connected nodes at once.
     there = np.unique(plan.members[:members])
+    among = np.ix_(there, there)
     begins, ends = (sorted(plan.contacts, key=itemgetter(place)) for place in (BEGIN, END))
     changes_ns = sorted({0, *(contact.begin_ns for contact in begins), *(contact.end_ns for contact in ends)})
     arrives_ns = np.full((len(plan.names), len(plan.names)), FAR_NS)
@@ -244,7 +296,11 @@ def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | Non
             arrives_ns[np.ix_(together, together)] = begin_ns
         np.fill_diagonal(arrives_ns, begin_ns)
         if begin_ns < until_ns:
-            longest_ns = max(longest_ns, int(arrives_ns[np.ix_(there, there)].max()) - begin_ns)
+            found_ns = arrives_ns[among]
+            latest_ns = (
+                found_ns.max(initial=0, where=found_ns < FAR_NS) if plan.complete and begin_ns else found_ns.max()
+            )
+            longest_ns = max(longest_ns, int(latest_ns) - begin_ns)
     return longest_ns if longest_ns < FAR_NS // 2 else None
 
 

@@ -23,6 +23,7 @@ from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
+from quorbit.network.routes.ground_schedule import GroundSchedule, GroundWindow
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule, grid_ns
 from quorbit.network.routes.isl_cache import CACHE_BYTES, CACHED_STEPS
 from quorbit.network.routes.mesh import LinkClass, Mesh
@@ -57,11 +58,13 @@ class OrbitDelays(DelayMap):
         isl_acquisition_ns: int = 0,
         outages: Sequence[Outage] = (),
         receivers: int | None = None,
+        bookings: Sequence[GroundWindow] | None = None,
     ) -> None:
         """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
         If `receivers` is given, routes are computed only to the first `receivers` endpoints. Raises ValueError for an
-        endpoint that is not in the network, and for an interval that is not positive.
+        endpoint that is not in the network, and for an interval that is not positive. If `bookings` is given, the
+        contact plan has ground links only during those time windows.
         """
         if any(
             interval is not None and interval <= 0 for interval in (update_interval_ns, reconfiguration_interval_ns)
@@ -69,6 +72,7 @@ class OrbitDelays(DelayMap):
             raise ValueError("the update and reconfiguration intervals must be more than 0 ns")
         self.endpoints = tuple(endpoints)
         self.topology = topology
+        self._bookings = bookings
         self._rates = LinkRates() if rates is None else rates
         self._nodes = RoutingNodes(
             topology.constellation.endpoints,
@@ -166,14 +170,20 @@ class OrbitDelays(DelayMap):
             contacts=tuple(self._contact_finder.until(until_ns)),
             within_ns=tuple(self._nodes.within_ns(endpoint) for endpoint in self.endpoints),
             until_ns=until_ns,
+            complete=self._bookings is not None and all(each.end_ns <= until_ns for each in self._bookings),
         )
         return self._contacts[until_ns]
+
+    def ground_schedule(self, until_ns: int) -> GroundSchedule:
+        """Return the periods up to `until_ns` in which ground links are in view, booked, and served by an antenna."""
+        return self._contact_finder.ground_schedule(until_ns)
 
     @cached_property
     def _contact_finder(self) -> ContactFinder:
         choices = self.handover.choices
         foreseen = ReconfigurationSchedule(choices.interval_ns, choices.offset_ns)
-        return ContactFinder(self.topology, self._nodes, self._rates, foreseen, self.handover.acquisition_ns)
+        acquisition_ns = self.handover.acquisition_ns
+        return ContactFinder(self.topology, self._nodes, self._rates, foreseen, acquisition_ns, self._bookings)
 
     def detour_ns(self) -> int | None:
         """Return an upper bound on the delay between any two endpoints at time 0, by routing all pairs through one hub

@@ -243,9 +243,12 @@ def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
 
     The copy has `epoch`, the time at which the shell's angles apply, and `age_s`, the seconds from then to `start`.
     """
-    # An ascending node that is given as a mean local time is also converted to a right ascension.
+    # An ascending node that is given as a mean local time or a longitude is also converted to a right ascension.
     epoch = start if shell.epoch is None else Epoch(shell.epoch)
     shell = replace(shell, epoch=epoch.start, age_s=(start.start - epoch.start).total_seconds())
+    if shell.first_longitude_deg is not None:
+        node_deg = degrees(epoch.sidereal_angle_rad(0.0)) + shell.first_longitude_deg
+        return replace(shell, first_raan_deg=node_deg % 360, first_longitude_deg=None)
     if shell.node_local_time_h is None:
         return shell
     midnight = epoch.start.replace(hour=0, minute=0, second=0, microsecond=0)

@@ -27,6 +27,8 @@ class ParsedElements:
     models: list[Satrec] = field(default_factory=list)
     mistakes: list[tuple[str, str]] = field(default_factory=list)
     warnings: list[tuple[str, str]] = field(default_factory=list)
+    titles: list[str] = field(default_factory=list)
+    """The satellite's name for each model, such as "IRIDIUM 137", or "" if the file gives none."""
 
 
 def epoch_of(satellite: Satrec) -> datetime:

@@ -42,12 +42,14 @@ class ElementSets:
     """The orbital element sets of one TLE or OMM file, in file order.
 
     `names` has the catalogue number of each set's satellite. Uncatalogued satellites often share the number 0 or 99999.
-    The second such satellite is then called 99999-2, and the third 99999-3.
+    The second such satellite is then called 99999-2, and the third 99999-3. `titles` has the names that the file gives
+    to the satellites, such as "IRIDIUM 137", or "" where it gives none.
     """
 
     models: tuple[Satrec, ...]
     names: tuple[str, ...]
     warnings: tuple[str, ...]
+    titles: tuple[str, ...] = ()
 
 
 @cached_by_file
@@ -70,7 +72,7 @@ def read_elements(file: Path) -> ElementSets:
     if not found.models:
         raise ValueError(f"{file}: holds no element set; what is read is {FORMS}")
     names = satellite_names(found.models)
-    return ElementSets(tuple(found.models), names, (*warnings, *_warnings(file, found, names)))
+    return ElementSets(tuple(found.models), names, (*warnings, *_warnings(file, found, names)), tuple(found.titles))
 
 
 def median_epoch(files: Iterable[Path]) -> datetime:

@@ -26,6 +26,9 @@ class GroundStation:
 
     Each uplink or downlink adds `access_delay_ms` to the propagation delay, plus random jitter with mean
     `access_jitter_ms`. Raises ValueError for a value out of range.
+
+    `antennas` limits the number of simultaneous links, and an antenna needs `setup_s` between two passes. `horizon_deg`
+    lists (azimuth, elevation) points of the skyline; a satellite must be above both the skyline and the mask.
     """
 
     name: str
@@ -37,6 +40,9 @@ class GroundStation:
     access_jitter_ms: float = 0.0
     customer: bool = False
     """True if the site has no antenna, and so never links to a satellite."""
+    antennas: int | None = None
+    setup_s: float = 0.0
+    horizon_deg: tuple[tuple[float, float], ...] = ()
 
     def __post_init__(self) -> None:
         limits = {
@@ -81,6 +87,21 @@ def range_and_sine(
     line_km = satellite_itrs_km - station_itrs_km
     range_km = np.sqrt(dots(line_km, line_km))
     return range_km, dots(up, line_km) / range_km
+
+
+def skyline_sine(station: GroundStation, line_km: FloatArray) -> FloatArray:
+    """Return the sine of the skyline's elevation in the direction of each Earth-fixed vector from `station`.
+
+    The skyline is interpolated linearly between the points of `horizon_deg`. Azimuths count clockwise from north.
+    """
+    latitude, longitude = np.radians([station.latitude_deg, station.longitude_deg])
+    east = np.array([-np.sin(longitude), np.cos(longitude), 0.0])
+    north = np.array([-np.sin(latitude) * np.cos(longitude), -np.sin(latitude) * np.sin(longitude), np.cos(latitude)])
+    azimuth_deg = np.degrees(np.arctan2(line_km @ east, line_km @ north)) % 360
+    points = sorted(station.horizon_deg, key=lambda point: point[0])  # stable: two points at one azimuth make a step
+    (first_deg, first_height_deg), (last_deg, last_height_deg) = points[0], points[-1]
+    around = np.array([(last_deg - 360, last_height_deg), *points, (first_deg + 360, first_height_deg)])
+    return np.asarray(np.sin(np.radians(np.interp(azimuth_deg, *around.T))))
 
 
 def above_horizon(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray) -> IntArray:

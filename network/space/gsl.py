@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.space.ground import GroundStation, above_horizon, positions_itrs_km, range_and_sine, up_vectors
+from quorbit.network.space.ground import (
+    GroundStation,
+    above_horizon,
+    positions_itrs_km,
+    range_and_sine,
+    skyline_sine,
+    up_vectors,
+)
 from quorbit.network.space.isl import NO_PAIRS
 from quorbit.network.space.terminals import grant_terminals
 
@@ -79,11 +86,15 @@ class GroundSegment:
         self.up = up_vectors(stations)
         self._lowest_sine = np.sin(np.radians([station.elevation_mask_deg for station in stations]))
         self._customer = np.array([station.customer for station in stations], dtype=np.bool_)
+        self._with_skyline = {index: station for index, station in enumerate(stations) if station.horizon_deg}
+        most = len(constellation) if self._rule.everything else policy.best
+        self._most_links = np.array([min(most, station.antennas or most) for station in stations], dtype=np.int64)
+        self._limited = any(station.antennas is not None for station in stations)
 
     @property
     def all_in_sight(self) -> bool:
         """True if stations link to every satellite that they see."""
-        return self._rule.everything and self._policy.terminals is None
+        return self._rule.everything and self._policy.terminals is None and not self._limited
 
     def in_sight(self, station: int, track_km: FloatArray) -> tuple[BoolArray, FloatArray]:
         """Return two arrays with an entry per position in `track_km`: whether `station` sees a satellite there, and the
@@ -92,7 +103,7 @@ class GroundSegment:
         `track_km` has Earth-fixed (x, y, z) rows.
         """
         range_km, sine = range_and_sine(self.position_km[station], self.up[station], track_km)
-        seen: BoolArray = self._margin(range_km, sine, np.array(station)) >= 0.0
+        seen: BoolArray = self._margin(track_km, range_km, sine, np.array(station)) >= 0.0
         return seen, range_km
 
     def links(self, at_s: float, satellite_km: FloatArray) -> IntArray:
@@ -108,12 +119,11 @@ class GroundSegment:
         if self._policy.terminals is None:
             order = np.lexsort((satellite, sight.range_km, cost, station))
             rank = np.arange(len(order)) - np.searchsorted(station, station)
-            order = order[rank < self._policy.best]
+            order = order[rank < self._most_links[station]]
         else:
             order = np.lexsort((satellite, station, sight.range_km, cost))
             stations, satellites = len(self.position_km), len(satellite_km)
-            dishes = satellites if self._rule.everything else self._policy.best
-            room = np.repeat([dishes, self._policy.terminals], [stations, satellites])
+            room = np.concatenate((self._most_links, np.full(satellites, self._policy.terminals)))
             nodes = np.column_stack((station, stations + satellite))
             order = order[grant_terminals(nodes[order], room)]
         return np.asarray(sight.pairs[np.sort(order)])
@@ -126,11 +136,11 @@ class GroundSegment:
         """
         left_s = np.full(len(pairs), LONGEST_PASS_S)
         still = np.arange(len(pairs))
-        before = self._margin(*self._range_and_sine_at(pairs, at_s), pairs[:, 0])
+        before = self._margin_at(pairs, at_s)
         for step in range(1, round(LONGEST_PASS_S / LOOK_AHEAD_S) + 1):
             if not len(still):
                 break
-            now = self._margin(*self._range_and_sine_at(pairs[still], at_s + step * LOOK_AHEAD_S), pairs[still, 0])
+            now = self._margin_at(pairs[still], at_s + step * LOOK_AHEAD_S)
             sets = ~(now >= 0.0)
             # If SGP4 fails for a satellite, its pass ends at the previous step.
             share = np.nan_to_num(before[sets] / (before[sets] - now[sets]))
@@ -167,14 +177,17 @@ class GroundSegment:
         A negative value means that the satellite is out of view.
         """
         range_km, sine = range_and_sine(self.position_km[station], self.up[station], satellite_km)
-        return self._margin(range_km, sine, np.full(len(satellite_km), station))
+        return self._margin(satellite_km, range_km, sine, np.full(len(satellite_km), station))
 
-    def _range_and_sine_at(self, pairs: IntArray, at_s: float) -> tuple[FloatArray, FloatArray]:
+    def _margin_at(self, pairs: IntArray, at_s: float) -> FloatArray:
         station, satellite = pairs.T
         position_km = self._constellation.positions_itrs_km(at_s)[satellite]
-        return range_and_sine(self.position_km[station], self.up[station], position_km)
+        range_km, sine = range_and_sine(self.position_km[station], self.up[station], position_km)
+        return self._margin(position_km, range_km, sine, station)
 
-    def _margin(self, range_km: FloatArray, sine: FloatArray, station: IntArray) -> FloatArray:
+    def _margin(
+        self, satellite_km: FloatArray, range_km: FloatArray, sine: FloatArray, station: IntArray
+    ) -> FloatArray:
         """Return, for each station-satellite pair, a signed measure of how far the satellite is inside the station's
         view.
 
@@ -182,8 +195,19 @@ class GroundSegment:
         """
         sine = np.where(self._customer[station], -1.0, sine)
         if self._policy.max_range_km is None:
-            return sine - self._lowest_sine[station]
+            return sine - self._lowest_sines(satellite_km, station)
         return np.minimum(1.0 - range_km / self._policy.max_range_km, sine)
+
+    def _lowest_sines(self, satellite_km: FloatArray, station: IntArray) -> FloatArray:
+        """Return, for each station-satellite pair, the sine of the lowest usable elevation towards the satellite."""
+        if not self._with_skyline:
+            return self._lowest_sine[station]
+        station = np.broadcast_to(station, len(satellite_km))
+        lowest = self._lowest_sine[station]
+        for index, own in self._with_skyline.items():
+            rows = station == index
+            lowest[rows] = np.fmax(lowest[rows], skyline_sine(own, satellite_km[rows] - self.position_km[index]))
+        return lowest
 
     def _sight(self, satellite_km: FloatArray) -> _VisiblePairs:
         if self._chosen is not None:
@@ -210,9 +234,10 @@ class GroundSegment:
         pairs[:, 0] = block[pairs[:, 0]]
         pairs = pairs[~self._customer[pairs[:, 0]]]
         station, satellite = pairs.T
-        range_km, sine = range_and_sine(self.position_km[station], self.up[station], satellite_km[satellite])
+        there_km = satellite_km[satellite]
+        range_km, sine = range_and_sine(self.position_km[station], self.up[station], there_km)
         if self._policy.max_range_km is None:
-            visible = sine >= self._lowest_sine[station]
+            visible = sine >= self._lowest_sines(there_km, station)
         else:
             visible = (range_km <= self._policy.max_range_km) & (sine >= 0.0)
         return pairs[visible], range_km[visible], sine[visible]

@@ -95,6 +95,7 @@ def read_omm(records: Iterable[tuple[str, Record | None]]) -> ParsedElements:
         found.mistakes.extend((place, what) for what in wrong)
         if model is not None:
             found.models.append(model)
+            found.titles.append(str(record.get("OBJECT_NAME", record.get("TLE0", ""))).removeprefix("0 "))
     return found
 
 

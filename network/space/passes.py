@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from math import ceil
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import BoolArray, FloatArray
-from quorbit.network.space.constellation import BATCH_SIZE, Constellation
+from quorbit.network.arrays import BoolArray, FloatArray, IntArray
+from quorbit.network.space.constellation import BATCH_SIZE, Constellation, Propagator
+from quorbit.network.space.ground import range_and_sine
 from quorbit.network.space.gsl import GroundSegment
 
 STEP_S: Final = 240.0
@@ -28,6 +29,9 @@ POSITIONS_PER_BLOCK: Final = 1_000_000
 
 _BISECTIONS: Final = 10
 """Number of bisection steps that locate a rise or set, which gives 0.02 s."""
+
+_PEAK_SAMPLES, _PEAK_ROUNDS = 17, 4
+"""Samples per round, and rounds, of the search for a pass's highest point. They locate it to 0.1 s in a low orbit."""
 
 _MAX_ACCELERATION_KM_S2: Final = 0.012
 """Upper bound on a satellite's acceleration in the rotating Earth-fixed frame."""
@@ -50,28 +54,84 @@ class Coverage:
     """Longest time with no satellite in view, or 0 if there is no gap."""
 
 
+class Pass(NamedTuple):
+    """One period in which a satellite is in view of a station, cut to the time span that was searched."""
+
+    rise_s: float
+    station: int
+    satellite: int
+    set_s: float
+    max_elevation_deg: float
+
+
+class _Crossings(NamedTuple):
+    """The times at which satellites come into view of one station or leave it, with an entry per event."""
+
+    satellite: IntArray
+    at_s: FloatArray
+    rising: BoolArray
+    """True for a rise. A satellite that is in view at the start rises at time 0."""
+
+
 def coverages(constellation: Constellation, ground: GroundSegment, until_s: float) -> list[Coverage]:
     """Compute the coverage of each ground station from the start until `until_s`."""
     if not len(ground.position_km):
         return []
-    steps = max(1, ceil(until_s / STEP_S))
-    times_s = np.linspace(0.0, until_s, steps + 1)
-    serving = ground.serving(len(constellation))
-    seen_first = np.zeros(len(ground.position_km), dtype=np.int64)
-    rises: list[list[FloatArray]] = [[] for _ in seen_first]
-    sets: list[list[FloatArray]] = [[] for _ in seen_first]
-    for block, satellites, position_km, velocity_km_s in _blocks(constellation, times_s):
-        ours = serving[satellites]
-        arcs = _Arcs(times_s[block], position_km[ours], velocity_km_s[ours])
-        for station in range(len(seen_first)):
-            up_s, down_s, first = arcs.crossings(ground, station)
-            rises[station].append(up_s)
-            sets[station].append(down_s)
-            seen_first[station] += first if block.start == 0 else 0
     return [
-        _coverage(until_s, int(first), np.concatenate(up_s), np.concatenate(down_s))
-        for first, up_s, down_s in zip(seen_first, rises, sets, strict=True)
+        _coverage(until_s, int((at_s == 0).sum()), at_s[rising & (at_s > 0)], at_s[~rising])
+        for _, at_s, rising in _find_crossings(constellation, ground, until_s)
     ]
+
+
+def find_passes(constellation: Constellation, ground: GroundSegment, until_s: float) -> list[Pass]:
+    """Find all passes over the ground stations from the start until `until_s`, in order of rise time."""
+    spans: dict[int, list[tuple[float, int, float]]] = {}
+    for station, crossings in enumerate(_find_crossings(constellation, ground, until_s)):
+        risen_s: dict[int, float] = {}
+        for satellite, at_s, rising in sorted(zip(*(column.tolist() for column in crossings), strict=True)):
+            if rising:
+                risen_s[satellite] = at_s
+            elif satellite in risen_s:
+                spans.setdefault(satellite, []).append((risen_s.pop(satellite), station, at_s))
+        for satellite, at_s in risen_s.items():
+            spans.setdefault(satellite, []).append((at_s, station, until_s))
+    return sorted(
+        Pass(rise_s, station, satellite, set_s, highest_deg)
+        for satellite, own in spans.items()
+        for (rise_s, station, set_s), highest_deg in zip(
+            own, _max_elevations_deg(constellation.subset(np.array([satellite])), ground, own), strict=True
+        )
+    )
+
+
+def _max_elevations_deg(
+    satellite: Propagator, ground: GroundSegment, spans: list[tuple[float, int, float]]
+) -> list[float]:
+    """Return the greatest elevation of one satellite in each of `spans`, which are (rise, station, set)."""
+    low_s, station, high_s = (np.array(column) for column in zip(*spans, strict=True))
+    rows, each = np.arange(len(spans)), np.repeat(station, _PEAK_SAMPLES)
+    for _ in range(_PEAK_ROUNDS):
+        times_s = np.linspace(low_s, high_s, _PEAK_SAMPLES, axis=1)
+        track_km = satellite.tracks_itrs_km(times_s.ravel())[0]
+        sine = range_and_sine(ground.position_km[each], ground.up[each], track_km)[1].reshape(times_s.shape)
+        best = np.nan_to_num(sine, nan=-1.0).argmax(axis=1)
+        low_s, high_s = times_s[rows, np.maximum(best - 1, 0)], times_s[rows, np.minimum(best + 1, _PEAK_SAMPLES - 1)]
+    highest_deg: list[float] = np.degrees(np.arcsin(np.clip(sine[rows, best], -1, 1))).tolist()
+    return highest_deg
+
+
+def _find_crossings(constellation: Constellation, ground: GroundSegment, until_s: float) -> list[_Crossings]:
+    """Find the rises and sets of satellites at each ground station from the start until `until_s`."""
+    times_s = np.linspace(0.0, until_s, max(1, ceil(until_s / STEP_S)) + 1)
+    serving = ground.serving(len(constellation))
+    found: list[list[_Crossings]] = [[] for _ in ground.position_km]
+    for block, satellites, position_km, velocity_km_s in _blocks(constellation, times_s):
+        ours = np.flatnonzero(serving[satellites])
+        arcs = _Arcs(times_s[block], position_km[ours], velocity_km_s[ours])
+        for station, parts in enumerate(found):
+            crossings = arcs.crossings(ground, station)
+            parts.append(crossings._replace(satellite=satellites.start + ours[crossings.satellite]))
+    return [_Crossings(*(np.concatenate(column) for column in zip(*parts, strict=True))) for parts in found]
 
 
 def _blocks(constellation: Constellation, times_s: FloatArray) -> Iterator[tuple[slice, slice, FloatArray, FloatArray]]:
@@ -104,9 +164,8 @@ class _Arcs:
         self._lowest_km = np.sqrt(np.fmin.reduce(x * x + y * y + z * z, axis=1)) - self._bulge_km
         """Lower bound on each satellite's distance from the Earth's centre."""
 
-    def crossings(self, ground: GroundSegment, station: int) -> tuple[FloatArray, FloatArray, int]:
-        """Return the rise times and set times of satellites at `station`, and the number in view at the first
-        sample."""
+    def crossings(self, ground: GroundSegment, station: int) -> _Crossings:
+        """Find the rises and sets of these satellites at `station`."""
         height_km = self._position_km @ ground.up[station] - ground.up[station] @ ground.position_km[station]
         reach_km = np.fmax(height_km[:, :-1], height_km[:, 1:]) + self._bulge_km
         satellite, step = np.nonzero(reach_km >= ground.least_height_km(station, self._lowest_km)[:, None])
@@ -124,7 +183,12 @@ class _Arcs:
             passed = (ground.margin(_interpolate(middle[:, None], self._step_s, *ends), station) >= 0) == rising
             low, high = np.where(passed, low, middle), np.where(passed, middle, high)
         at_s = self._times_s[step[arc]] + high * self._step_s
-        return at_s[rising], at_s[~rising], int(seen[0, step == 0].sum())
+        first = satellite[seen[0] & (self._times_s[step] == 0)]
+        return _Crossings(
+            np.concatenate((first, satellite[arc])),
+            np.concatenate((np.zeros(len(first)), at_s)),
+            np.concatenate((np.ones(len(first), dtype=np.bool_), rising)),
+        )
 
 
 def _interpolate(

@@ -42,7 +42,7 @@ _ALONE: Final = {
 
 def read_tle(text: str) -> ParsedElements:
     """Parse all TLEs in `text`, in order."""
-    found = ParsedElements()
+    found, rows = ParsedElements(), ["", *text.splitlines()]
     for number, lines in _pair_lines(text):
         if len(lines) < 2:
             found.mistakes.append((str(number[0]), _ALONE[lines[0][0]]))
@@ -51,6 +51,8 @@ def read_tle(text: str) -> ParsedElements:
         found.mistakes.extend((str(number[line]), what) for line, what in wrong)
         if model is not None:
             found.models.append(model)
+            above = rows[number[0] - 1].strip(_AROUND)
+            found.titles.append("" if number[0] == number[1] or element_line(above) else above.removeprefix("0 "))
     return found
 
 

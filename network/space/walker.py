@@ -49,6 +49,7 @@ class WalkerShell:
       full circle.
     - `node_local_time_h`: the mean local time at which plane 0 crosses the equator northwards. It replaces
       `first_raan_deg`.
+    - `first_longitude_deg`: the longitude of plane 0's ascending node at the epoch. It replaces `first_raan_deg`.
     - `epoch`: the time at which the planes and satellites have the given angles; by default the start of the run.
     - `age_s`: the time from `epoch` to the start of the run. `Constellation` fills in this field and a missing `epoch`.
 
@@ -67,6 +68,7 @@ class WalkerShell:
     node_local_time_h: float | None = None
     epoch: datetime | None = None
     age_s: float = 0.0
+    first_longitude_deg: float | None = None
 
     def __post_init__(self) -> None:
         if self.planes < 1 or self.satellites_per_plane < 1:

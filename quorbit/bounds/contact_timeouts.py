@@ -5,6 +5,7 @@ The settings are the assumed maximum message delay Δ, the view timeout and the 
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from math import floor
@@ -28,6 +29,7 @@ from quorbit.world.contact_waits import (
     always_linked,
     contacts_until,
     describe_disconnected_replicas,
+    early_end_warning,
     longest_wait_s,
     median_pass_s,
     wait_horizon_ns,
@@ -76,6 +78,7 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     warnings = (
         *world.warnings,
         *_warn_if_too_short(world, consensus.timeout_ms),
+        *early_end_warning(world),
         *_warn_of_few_blocks(scenario, consensus, protocol),
     )
     warnings += tuple(_warn_of_lost_contacts(scenario, found))
@@ -206,12 +209,20 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
     return found
 
 
+def timing_span_ns(world: World) -> int:
+    """Return the time until which contacts influence the derived timing settings; 0 without store-and-forward."""
+    if world.network.contacts is None:
+        return 0
+    return wait_horizon_ns(world) + max(DAY_NS, MAX_DECISION_STEPS * (longest_wait_s(world) or 0) * SECOND_NS)
+
+
 def slowest_decision_s(
     world: World, protocol: type[Replica], facts: ProtocolFacts, longest_wait_s: float
 ) -> float | None:
     """Estimate the longest time from a proposal until a quorum commits it, in an idle store-and-forward network.
 
-    Return None if some proposal is never committed.
+    Return None if some proposal is never committed. If the contacts come from a file, proposals that are too late for
+    its last contacts do not count.
     """
     # The estimate is within a factor of `TIMEOUT_MARGIN` of the true maximum, unless the search exhausts
     # `SEARCH_BUDGET`.
@@ -230,6 +241,12 @@ def slowest_decision_s(
 
     count = first_views(committee)[-1] + 1
     views = np.arange(0, count, 1 + count * committee.n // SEARCH_BUDGET)
+    if plan.complete or contacts_until(world, over_ns + DAY_NS).complete:
+
+        def too_late(start_ns: int) -> bool:
+            return bool(committed_ns(views, np.full(len(views), start_ns)).max() >= FAR // 2)
+
+        ends_ns = ends_ns[: max(1, bisect_left(ends_ns.tolist(), True, key=too_late))]
     longest_ns = _search_longest_ns(committed_ns, ends_ns.astype(np.int64), views, SEARCH_BUDGET // committee.n)
     return longest_ns / SECOND_NS if longest_ns < FAR // 2 else None
 

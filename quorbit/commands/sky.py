@@ -19,6 +19,7 @@ from quorbit.commands.sky_options import (
     Domains,
     Export,
     GraphFile,
+    PassFile,
     SpreadFrom,
     View,
     ViewFile,
@@ -54,6 +55,7 @@ def sky(
     seed: Seed = None,
     sets: Sets = None,
     as_json: AsJson = False,
+    passes: PassFile = None,
 ) -> int:
     """Show the network: satellites, links, routes, delays."""
     at_s = _seconds_of(at or ())
@@ -63,6 +65,8 @@ def sky(
         raise typer.BadParameter("goes with one time --at alone", param_hint="--domains" if domains else "--data")
     if view and (domains or data or spread_from or between or delays or graph or export or as_json):
         raise typer.BadParameter("goes with --at, --out and --open alone", param_hint="--view")
+    if passes and (view or domains or data or spread_from or between or delays or graph or export or as_json):
+        raise typer.BadParameter("goes with --at alone", param_hint="--passes")
     if (out or show) and not view:
         raise typer.BadParameter("goes with --view", param_hint="--out" if out else "--open")
     from quorbit.scenario.load import load_scenario, with_cities
@@ -80,6 +84,11 @@ def sky(
         from quorbit.commands.sky_exports import write_view
 
         write_view(out or Path("sky.html"), loaded, at_s, show)
+    elif passes:
+        from quorbit.commands.sky_passes import write_passes
+
+        _check_span(loaded, max(last_s, loaded.duration_s), delays=False)
+        write_passes(passes, loaded, at_s)
     elif domains or data:
         from quorbit.commands.sky_domains import show_domains
 

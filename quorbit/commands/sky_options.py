@@ -32,6 +32,12 @@ GraphFile = Annotated[
     Path | None,
     typer.Option(metavar="FILE", help="Write satellites, stations and links as GraphML, with their positions."),
 ]
+PassFile = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE", help="Write the passes over ground stations as CSV, or all contacts for ION (.ionrc)."
+    ),
+]
 Domains = Annotated[
     bool,
     typer.Option("--domains", help="Show how many planes, shells or operators must fail before no quorum is left."),

@@ -61,15 +61,25 @@ def _with_geometry(scenario: Scenario) -> Iterator[Assumption]:
         text = "; ".join(rates)
         yield Assumption("Link rates", f"{text[0].upper()}{text[1:]}.", "network")
     if scenario.shell and stations:
-        yield Assumption("Antennas", _describe_antennas(scenario), "network.gsl_policy")
+        key = "ground_station.antennas" if network.gsl_policy == "all" else "network.gsl_policy"
+        yield Assumption("Antennas", _describe_antennas(scenario), key)
+    if network.bookings is not None:
+        yield Assumption("Passes", f"Only the passes booked in {network.bookings.name} are used.", "network.bookings")
     yield Assumption("Queues", _describe_queues(scenario), "network.model")
 
 
 def _describe_antennas(scenario: Scenario) -> str:
     network = scenario.network
-    if network.gsl_policy == "all":
-        return "Each ground station links to all satellites in view at once, as if it had unlimited antennas."
-    return f"Each ground station links to at most {network.gsl_best} of the satellites in view at once."
+    most = math.inf if network.gsl_policy == "all" else network.gsl_best
+    limits = sorted({min(most, station.antennas or most) for station in scenario.ground_station})
+    if math.isinf(limits[0]):
+        which = "in view" if network.bookings is None else "that are booked"
+        return f"Each ground station links to all satellites {which} at once, as if it had unlimited antennas."
+    count = " or ".join("all" if math.isinf(limit) else str(limit) for limit in limits)
+    text = f"Each ground station links to at most {count} of the satellites in view at once."
+    if setups_s := [station.setup_s for station in scenario.ground_station if station.setup_s]:
+        text += f" An antenna needs {_format_range('ground_station.setup_s', setups_s)} between passes."
+    return text
 
 
 def _describe_queues(scenario: Scenario) -> str:

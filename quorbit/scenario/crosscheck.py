@@ -18,6 +18,7 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
+from quorbit.scenario.booking_files import read_bookings
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.check_application import check_application
 from quorbit.scenario.check_clients import check_batches, check_client, check_workload
@@ -30,7 +31,7 @@ from quorbit.scenario.data_files import read_peers, read_regions, read_rtts
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import PLACES, Places
-from quorbit.scenario.network_keys import Elements, Shell, Walker
+from quorbit.scenario.network_keys import Elements, GroundStationTable, Shell, Walker
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -51,6 +52,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_terrestrial,
         check_customers,
         check_store_and_forward,
+        check_bookings,
         check_dissemination,
         check_transport,
         check_references,
@@ -71,6 +73,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         ("shell", check_walker),
         ("shell", check_links_to),
         ("shell", check_elements),
+        ("ground_station", check_station),
         ("committee", check_committee_table),
         ("client", check_client),
         ("fault", check_fault),
@@ -138,6 +141,9 @@ def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
         yield Mistake((*path, "inclination_deg"), text, shell.inclination_deg)
     if shell.node_local_time is not None and shell.first_raan_deg:
         yield Mistake((*path, "node_local_time"), "takes the place of first_raan_deg; give one", shell.node_local_time)
+    if shell.first_longitude_deg is not None and (shell.first_raan_deg or shell.node_local_time is not None):
+        text = f"takes the place of {'first_raan_deg' if shell.first_raan_deg else 'node_local_time'}; give one"
+        yield Mistake((*path, "first_longitude_deg"), text, shell.first_longitude_deg)
     if shell.plane_spacing_deg is not None and shell.plane_spacing_deg * shell.planes > 360:
         text = f"must be at most {360 / shell.planes:g}, or {shell.planes} planes go round more than once"
         yield Mistake((*path, "plane_spacing_deg"), text, shell.plane_spacing_deg)
@@ -317,6 +323,44 @@ def check_store_and_forward(places: Places) -> Iterator[Mistake]:
             if block.on == "terrestrial":
                 text = "uses only fibre, and never satellites; use hybrid = true"
                 yield Mistake(("committee", number, "on"), text, block.on)
+
+
+def check_bookings(places: Places) -> Iterator[Mistake]:
+    """Check that the table in `network.bookings` can be parsed, and that nothing else chooses the ground links."""
+    network, path = places.draft.network, ("network", "bookings")
+    if network.bookings is None:
+        return
+    needs = {
+        'orbits: at least one [[shell]] and one [[ground_station]], and model = "latency"': (
+            network.laboratory or not places.draft.shell or not places.station_names
+        ),
+        "store_and_forward = true, so that messages wait for the booked passes": not network.store_and_forward,
+        'gsl_policy = "all" and no gsl_terminals: the bookings choose the links': (
+            network.gsl_policy != "all" or network.gsl_terminals is not None
+        ),
+        "a finite reconfiguration_interval_s, at which passes are found": isinf(network.reconfiguration_interval_s),
+    }
+    if missing := next((need for need, is_missing in needs.items() if is_missing), None):
+        yield Mistake(path, f"needs {missing}", network.bookings.name)
+    yield from _check_data_file(read_bookings, network.bookings, path)
+
+
+def check_station(places: Places, station: GroundStationTable, path: KeyPath) -> Iterator[Mistake]:
+    """Check that the network uses a ground station's antennas, set-up time and horizon, if the station has them."""
+    network = places.draft.network
+    given = [key for key in ("antennas", "setup_s", "horizon_deg") if getattr(station, key) is not None]
+    if network.laboratory or not places.draft.shell:
+        text = 'needs orbits: at least one [[shell]], and model = "latency" or "links"'
+        yield from (Mistake((*path, key), text) for key in given)
+        return
+    if station.setup_s and not network.store_and_forward:
+        text = "needs network.store_and_forward = true; without it, links change at once at each reconfiguration"
+        yield Mistake((*path, "setup_s"), text, station.setup_s)
+    elif station.setup_s and station.antennas is None:
+        text = "needs antennas, such as antennas = 1; with unlimited antennas one is always ready"
+        yield Mistake((*path, "setup_s"), text, station.setup_s)
+    if station.horizon_deg is not None and network.gsl_max_range_km is not None:
+        yield Mistake((*path, "horizon_deg"), "is replaced by network.gsl_max_range_km; give one")
 
 
 def check_dissemination(places: Places) -> Iterator[Mistake]:

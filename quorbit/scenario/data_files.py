@@ -7,7 +7,7 @@ Delays are returned as integer nanoseconds. An invalid file raises a `TableError
 import math
 import re
 from array import array
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -79,6 +79,8 @@ _STATION_COLUMNS: Final = (
         units=METRES,
     ),
     Column("elevation_mask_deg", _MASK_NAMES, ("elevation",), perhaps=("elevation",), units=DEGREES),
+    Column("antennas", fallbacks=("number of antennas", "antenna count")),
+    Column("setup_s", also=("setup time",), units={**SECONDS, "min": 60}),
     Column("access_delay_ms", units=MILLISECONDS),
     Column("access_jitter_ms", units=MILLISECONDS),
     *(_rate_column(direction) for direction in _RATES.values()),
@@ -193,13 +195,18 @@ def _parse_size_bytes(table: TableFile, cell: str) -> int:
     return int(number) if number.is_integer() else -1
 
 
-def read_stations(path: Path) -> StationRows:
+def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
     """Read a file of ground stations with the columns name, latitude_deg, longitude_deg and optional others.
 
-    Values are not validated here: a cell that is not a number stays a string.
+    Values are not validated here: a cell that is not a number stays a string. The columns in `unused` do not apply to
+    the scenario, and are reported as not read.
     """
     table = TableFile(path)
-    header = table.header(_STATION_COLUMNS, _STATION_LAYOUTS)
+    header = table.header([column for column in _STATION_COLUMNS if column.name not in unused], _STATION_LAYOUTS)
+    if (place := header.places.get("antennas")) is not None:
+        # A station list may describe its antennas under this name instead of counting them.
+        cells = ["".join(cells[place : place + 1]) for line, cells in table.rows() if line > header.line]
+        header = header if any(map(table.is_number, cells)) else header.only(header.places.keys() - {"antennas"})
     rows = [
         (line, {name: cells[place] for name, place in header.places.items() if place < len(cells) and cells[place]})
         for line, cells in table.below(header)

@@ -23,7 +23,7 @@ from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
-from quorbit.scenario.network_keys import GroundStationTable
+from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
 from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.programs import expand_scenario_folder
@@ -122,6 +122,7 @@ def _build(
     mistakes = [*convert_duration(tables, protocol), *expand_cities(tables, folder)]
     station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
     sources = Sources(sources.name, lines, placed, station_lines, warnings)
+    _fill_in_masks(tables)
     _add_named_cities(tables)
     _normalise_station_names(tables)
     reader = Reader(folder, to_run)
@@ -212,7 +213,7 @@ def _read_station_table(
     if not isinstance(file, str) or not isinstance(stations, list):
         return {}, (), []  # `Reader` reports the wrong type
     try:
-        read = read_stations(existing_file(Path(file), {"folder": folder}))
+        read = read_stations(existing_file(Path(file), {"folder": folder}), _unused_station_columns(tables))
     except TableError as error:
         return {}, (), [Mistake(("ground_stations",), f"line {error.line} {error.text}", file)]
     except ValueError:
@@ -223,6 +224,23 @@ def _read_station_table(
     }
     tables["ground_station"] = [*stations, *(table for _, table in read.tables)]
     return lines, read.warnings, []
+
+
+def _unused_station_columns(tables: dict[str, object]) -> tuple[str, ...]:
+    """Return the columns of a station file that do not apply to the scenario's network."""
+    # Several scenarios may share one file, so these columns get a warning where the keys would be refused.
+    network = tables.get("network")
+    network = network if isinstance(network, dict) else {}
+    if not tables.get("shell") or network.get("model") in LABORATORY_MODELS:
+        return "antennas", "setup_s"
+    return () if network.get("store_and_forward") else ("setup_s",)
+
+
+def _fill_in_masks(tables: dict[str, object]) -> None:
+    """Replace the default elevation mask by 0 degrees for each station that has a horizon."""
+    for station in _tables(tables, "ground_station"):
+        if "horizon_deg" in station:
+            station.setdefault("elevation_mask_deg", 0.0)
 
 
 def _add_named_cities(tables: dict[str, object]) -> None:

@@ -38,6 +38,7 @@ from quorbit.scenario.quantities import (
     Gigabits,
     Grazing,
     HopTime,
+    Horizon,
     Inclination,
     Instant,
     Integer,
@@ -142,6 +143,9 @@ class Walker(ShellKeys):
     `start`: another start then only turns the Earth and the Sun under the same arrangement."""
     first_raan_deg: Annotated[Angle, Label("First ascending node")] = 0.0
     """Right ascension in degrees of the ascending node of plane 0."""
+    first_longitude_deg: Annotated[Longitude | None, Label("First longitude")] = None
+    """Longitude in degrees, east positive, over which satellite 0 of plane 0 crosses the equator at `epoch`, in place
+    of `first_raan_deg`. A geostationary satellite stays there."""
     node_local_time: Annotated[LocalTime | None, Label("Local time of the node")] = None
     """Mean solar time at which plane 0 crosses the equator northwards at `epoch`, such as "18:00", in place of
     `first_raan_deg`. A sun-synchronous plane keeps it."""
@@ -260,6 +264,15 @@ class GroundStationTable(Table):
     """Height in metres above the ellipsoid."""
     elevation_mask_deg: Annotated[Elevation, Label("Elevation mask")] = 25.0
     """Minimum elevation in degrees above the horizon at which the station uses a satellite."""
+    horizon_deg: Annotated[Horizon | None, Label("Horizon")] = None
+    """Skyline as [azimuth, elevation] pairs in degrees, clockwise from north, with straight lines between them. It
+    replaces the default of `elevation_mask_deg`; if both are given, a satellite must be above both."""
+    antennas: Annotated[Count | None, Label("Antennas", counts="antennas")] = None
+    """Number of satellites that the station links to at once; unlimited when left out. With `store_and_forward`, an
+    antenna serves passes first come, first served, and stays with a satellite until its pass ends. Otherwise the
+    station takes the best satellites under `network.gsl_policy` at each reconfiguration; under "all", the nearest."""
+    setup_s: Annotated[Instant | None, Label("Antenna set-up time")] = None
+    """Time in seconds that an antenna needs between two passes. It needs `antennas` and `store_and_forward`."""
     access_delay_ms: Annotated[AccessTime | None, Label("Access delay")] = None
     """Access delay in ms of this station's links to satellites. When left out, it is `network.access_delay_ms`."""
     access_jitter_ms: Annotated[AccessTime | None, Label("Access jitter")] = None
@@ -417,6 +430,9 @@ class Network(_WithDeclared):
     """If true, a message without a route waits at a satellite or a station, and travels on at the next contact. The
     longest wait is then the default of `consensus.delta_ms`. The first view lasts a little longer than the slowest
     decision, and there is one block per pass."""
+    bookings: Annotated[DataFile | None, Label("Booked passes")] = None
+    """Table of booked passes, with the columns station, satellite, start and end, as UTC times or seconds from the
+    start. Under `store_and_forward`, ground links then exist only during these passes."""
     storage_mb: Annotated[Megabytes, Label("Relay storage")] = inf
     """Storage in MB at each satellite or station for messages that wait under `store_and_forward`. A message that does
     not fit is dropped. inf means no limit."""

@@ -20,7 +20,9 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 _DIGITS = 10
 """A number with this many digits or more is not treated as an array index."""
 _BARE_WORD = re.compile(r"[^\s\"'\[\]{}=,#]+")
-FILE_KEYS = frozenset({"file", "isl", "terrestrial", "ground_stations", "trace", "regions_file", "peers_file"})
+FILE_KEYS = frozenset(
+    {"file", "isl", "terrestrial", "ground_stations", "trace", "regions_file", "peers_file", "bookings"}
+)
 """Keys that can name a file."""
 
 

@@ -326,6 +326,12 @@ Longitude = Annotated[
     AfterValidator(lambda east_deg: round(east_deg - 360, 12) if east_deg > 180 else east_deg),
 ]
 Elevation = Annotated[float, Strict(), Field(ge=0, lt=90), Allowed("from 0 to less than 90 degrees")]
+_Azimuth = Annotated[float, Strict(), Field(ge=0, le=360)]
+Horizon = Annotated[
+    tuple[tuple[_Azimuth, Annotated[float, Strict(), Field(ge=-90, le=90)]], ...],
+    Field(min_length=1),
+    Allowed("a list of [azimuth, elevation] pairs in degrees, azimuths from 0 to 360, such as [[0, 5], [90, 12]]", ""),
+]
 PolarCutoff = Annotated[float, Strict(), Field(gt=0, le=90), Allowed("more than 0 and at most 90 degrees")]
 Angle = Annotated[float, Strict(), Field(ge=-360, le=360), Allowed("between -360 and 360 degrees")]
 StationAltitude = Annotated[

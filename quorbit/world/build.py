@@ -32,6 +32,7 @@ from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.quantities import unknown_name_message
+from quorbit.world.bookings import booking_warnings
 from quorbit.world.fault_targets import Directory, Target, victims_of
 from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
@@ -275,7 +276,9 @@ def build_world(
     begin("finding routes")
     warnings = [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += (*topology.warnings, *_unused_mask_warning(scenario)) if topology else ()
-    if not warn or (members and network_model_of(scenario, whole_plan).contacts is not None):
+    network = network_model_of(scenario, whole_plan)
+    warnings += booking_warnings(scenario, network.orbits) if warn else ()
+    if not warn or (members and network.contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
         # Flooding needs no routes, and computing all of them can take longer than the run.

@@ -6,6 +6,7 @@ A contact is a period in which a link exists.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import lru_cache
 from math import ceil
 from statistics import median
 from typing import TYPE_CHECKING, Final
@@ -17,6 +18,7 @@ from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import ContactPlan, longest_wait_ns
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.quantities import seconds
+from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.world.build import World
@@ -25,6 +27,8 @@ LONGEST_DAYS: Final = 32
 """Maximum number of days of contacts to search for a route between every pair of replicas."""
 MOST_NAMED: Final = 3
 """Number of replicas that a message lists by name; the rest are counted."""
+
+_cached_wait_ns = lru_cache(maxsize=8)(longest_wait_ns)
 
 
 def contacts_until(world: World, until_ns: int) -> ContactPlan:
@@ -50,25 +54,54 @@ def always_linked(world: World, until_ns: int) -> bool:
 
 def longest_wait_s(world: World) -> int | None:
     """Return the longest delivery time between replicas, rounded up to seconds, or None if some pair has no route
-    within a month."""
+    within a month.
+
+    If the contacts come from a file, a message that is sent after its last route has closed does not count.
+    """
+    found_ns = _search_waits(world)[1]
+    return None if found_ns is None else ceil(found_ns / SECOND_NS) + 1
+
+
+def _search_waits(world: World) -> tuple[ContactPlan, int | None]:
+    """Extend the contact plan until it delivers all messages between replicas, and return it with the longest wait."""
     over_ns, days = wait_horizon_ns(world), 1
-    while days <= LONGEST_DAYS:
+    while True:
         plan = contacts_until(world, over_ns + days * DAY_NS)
-        found_ns = longest_wait_ns(plan, len(world.plan.endpoints), over_ns)
-        if found_ns is not None:
-            return ceil(found_ns / SECOND_NS) + 1
+        found_ns = _cached_wait_ns(plan, len(world.plan.endpoints), over_ns)
+        if found_ns is not None or plan.complete or days >= LONGEST_DAYS:
+            return plan, found_ns
         days *= 2
-    return None
+
+
+def early_end_warning(world: World) -> Iterator[str]:
+    """Yield a warning if the contacts of a file leave a replica without any link well before the run ends."""
+    plan, longest_ns = _search_waits(world)
+    if not plan.complete or longest_ns is None:
+        return
+    last_ns = dict.fromkeys(plan.members[: len(world.plan.endpoints)], 0)
+    for contact in plan.contacts:
+        if contact.tail in last_ns:
+            last_ns[contact.tail] = max(last_ns[contact.tail], contact.end_ns)
+    early = sorted(
+        (end_ns, node) for node, end_ns in last_ns.items() if end_ns + longest_ns < world.network.duration_ns
+    )
+    if early and len(last_ns) > 1:
+        (end_ns, node), more = early[0], f", and {len(early) - 1:,} more replicas' too" if len(early) > 1 else ""
+        yield (
+            f"the contacts of {plan.names[node]} end after {format_duration(end_ns / SECOND_NS)}, before the run does"
+            f"{more}; later messages never arrive, so list more contacts or shorten duration_s"
+        )
 
 
 def describe_disconnected_replicas(world: World) -> str:
     """Return a message that names the replicas with no route between them within a month, or "" if there are none."""
-    plan = contacts_until(world, wait_horizon_ns(world) + LONGEST_DAYS * DAY_NS)
+    plan = _search_waits(world)[0]
+    sent_ns = 0 if plan.complete else wait_horizon_ns(world)
     names, graph = world.plan.endpoints, ContactGraph(plan.contacts, len(plan.names))
     nodes = np.array(plan.members[: len(names)])
     apart = np.ones((len(names), len(names)), dtype=np.bool_)
     for replica, node in enumerate(nodes.tolist()):
-        apart[replica] = ~np.isin(nodes, list(graph.arrivals(node, wait_horizon_ns(world), booked=False)))
+        apart[replica] = ~np.isin(nodes, list(graph.arrivals(node, sent_ns, booked=False)))
     pairs = np.argwhere(apart)
     if not len(pairs):
         return ""
@@ -81,7 +114,8 @@ def describe_disconnected_replicas(world: World) -> str:
         one, other = pairs[0]
         more = f", nor between {len(pairs) - 1:,} other pairs" if len(pairs) > 1 else ""
         whom = f"from {names[one]} to {names[other]}{more}"
-    return f"no message gets {whom} within a month, however long it waits"
+    when = "over the contacts in the file" if plan.complete else "within a month"
+    return f"no message gets {whom} {when}, however long it waits"
 
 
 def median_pass_s(world: World) -> float:

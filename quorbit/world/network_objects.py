@@ -28,6 +28,7 @@ from quorbit.scenario import Shell as ShellTable
 from quorbit.scenario.data_files import read_regions, read_rtts
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, milliseconds, seconds
+from quorbit.world.bookings import bookings_of
 from quorbit.world.replica_placement import region_indices
 
 
@@ -47,6 +48,7 @@ def shell_of(table: ShellTable) -> Shell:
         plane_spacing_deg=table.plane_spacing_deg,
         node_local_time_h=None if table.node_local_time is None else _parse_hours(table.node_local_time),
         epoch=table.epoch,
+        first_longitude_deg=table.first_longitude_deg,
     )
 
 
@@ -105,6 +107,9 @@ def stations_of(scenario: Scenario) -> list[GroundStation]:
             network.access_delay_ms if table.access_delay_ms is None else table.access_delay_ms,
             network.access_jitter_ms if table.access_jitter_ms is None else table.access_jitter_ms,
             customer=table.customer,
+            antennas=table.antennas,
+            setup_s=table.setup_s or 0.0,
+            horizon_deg=table.horizon_deg or (),
         )
         for table in scenario.ground_station
     ]
@@ -293,6 +298,7 @@ def _orbit_delay_map(
     wired = network.hybrid or any(member.startswith("net/") for member in members)
     fibre = Fibre(terrestrial_delays_ns(scenario, stations), network.hybrid) if wired else None
     waits_ns = [round(network.isl_wait_us_at(network.isl_rate_of(table)) * 1e3) for table in scenario.shell]
+    bookings = bookings_of(scenario, topology.constellation, [station.name for station in stations])
     return OrbitDelays(
         members,
         topology if stations == topology.stations else topology.serving(stations),
@@ -307,6 +313,7 @@ def _orbit_delay_map(
         isl_acquisition_ns=round(network.isl_acquisition_s * SECOND_NS),
         outages=outages,
         receivers=receivers,
+        bookings=None if bookings is None else bookings.windows,
     )
 
 

@@ -62,6 +62,7 @@ _USES = (
     (r"network\.isl_burst_mb", [(ORBIT, "network.isl_busy=0.5")]),
     (r"network\.gsl_best", [(ORBIT, "network.gsl_policy=best")]),
     (r"network\.(storage_mb|message_lifetime_s)", [(ORBIT, *_WAITING)]),
+    (r"ground_station\.0\.(antennas|setup_s)", [(ORBIT, "ground_station.0.antennas=1", *_WAITING)]),
     (r"network\.(mtu_bytes|.sl_buffer_mb)", [(ORBIT, _LINKS)]),
     (r"network\.terrestrial_rate_gbps", [(ORBIT, "network.hybrid=true", *more) for more in ((), (_LINKS,))]),
     (r".*_rate_[gm]bps.*", [(ORBIT,), (ORBIT, _LINKS), (ORBIT, *_WAITING)]),

@@ -1,0 +1,205 @@
+"""Parsing of time windows in data files: a start and an end, each in seconds or as a date and time."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from datetime import UTC, datetime, timedelta
+from functools import cached_property
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, Protocol, TypeVar
+
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.table_columns import SECONDS, Column, Header
+from quorbit.network.table_files import TableError, TableFile
+from quorbit.scenario.quantities import MAX_TIME_S
+
+# STK calls a UTC date "UTCG", and seconds since the start of its scenario "EpSec".
+_TIME_UNITS: Final = {**SECONDS, "min": 60, "h": 3600, **dict.fromkeys(("utc", "utcg", "gmt", "z", "epsec"), 1)}
+
+
+def _time_column(name: str, *words: str) -> Column:
+    names = tuple(f"{word}{suffix}" for word in words for suffix in ("", " time", " date", " datetime"))
+    return Column(name, fallbacks=names, units=_TIME_UNITS, needed=True)
+
+
+START: Final = _time_column("start_s", "start", "begin", "aos", "rise")
+END: Final = _time_column("end_s", "end", "stop", "los", "set", "until")
+DURATION: Final = Column("duration_s", units=_TIME_UNITS)
+"""A column that repeats what the start and the end say."""
+
+_UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_LAST_UNIX_S: Final = 8e9
+"""The year 2223. Later times do not fit into 64-bit nanoseconds."""
+_MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_ZONE: Final = r"(?P<zone>z|utcg?|gmt|[-+][\d:]+)?"
+_CLOCK: Final = rf"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(?P<half>[ap]m)? ?{_ZONE}"
+_DATES: Final = tuple(
+    re.compile(rf"{date},?(?: +|[-t_:/]){_CLOCK}", re.IGNORECASE)
+    for date in (
+        r"(?P<day>\d\d?)[- ](?P<month>[a-z]{3,9})[- ](?P<year>\d{4})",
+        r"(?P<year>\d{4})[-/.](?P<month>\d\d?|[a-z]{3})[-/.](?P<day>\d\d?)",
+        r"(?P<month>[a-z]{3,9}) (?P<day>\d\d?),? (?P<year>\d{4})",
+        r"(?P<day>\d\d?)\.(?P<month>\d\d?)\.(?P<year>\d{4})",
+        r"(?P<year>\d{4})[-/:](?P<day_of_year>\d{3})",
+    )
+)
+_SLASHED: Final = re.compile(r"(\d\d?)[-/](\d\d?)[-/](\d{4}|\d\d)(?=[ ,T])")
+"""Matches a date that may have the day or the month first."""
+_ISO: Final = re.compile(r"\d{4}-?\d\d-?\d\d(?:[T ]\d|$)")
+_SPREADSHEET_DAYS: Final = (30_000, 80_000)
+"""Range of the day numbers by which spreadsheets store the dates from 1982 to 2119."""
+
+
+def unix_ns(moment: datetime) -> int:
+    """Convert a date and time to nanoseconds since 1970. A value without a time zone is taken as UTC."""
+    since = (moment if moment.tzinfo else moment.replace(tzinfo=UTC)) - _UNIX_EPOCH
+    return (since.days * 86_400 + since.seconds) * SECOND_NS + since.microseconds * 1000
+
+
+def datetime_of(time_ns: int) -> datetime:
+    """Convert nanoseconds since 1970 to a date and time in UTC."""
+    return _UNIX_EPOCH + timedelta(microseconds=time_ns // 1000)
+
+
+def format_timestamp(time_ns: int) -> str:
+    """Format nanoseconds since 1970 in ISO 8601, with as many decimals as needed: 2026-03-20T00:04:13.5Z."""
+    return f"{datetime_of(time_ns):%Y-%m-%dT%H:%M:%S.%f}".rstrip("0").removesuffix(".") + "Z"
+
+
+def parse_timestamp_ns(text: str) -> int:
+    """Parse a date and time into nanoseconds since 1970. Raises ValueError.
+
+    The formats include ISO 8601, STK's "20 Mar 2026 00:04:13.500", ION's "2026/03/20-00:04:13" and the day of the year,
+    "2026-079T00:04:13". A time without an offset is UTC.
+    """
+    if _ISO.match(text):
+        try:
+            return unix_ns(datetime.fromisoformat(text))
+        except ValueError:
+            pass
+    found = next((match for pattern in _DATES if (match := pattern.fullmatch(text))), None)
+    if found is None:
+        raise ValueError(text)
+    parts = found.groupdict()
+    if "day_of_year" in parts:
+        day = datetime(int(parts["year"]), 1, 1) + timedelta(int(parts["day_of_year"]) - 1)
+        if day.year != int(parts["year"]):
+            raise ValueError(text)
+    else:
+        month = int(parts["month"]) if parts["month"].isdecimal() else _MONTHS.index(parts["month"][:3].lower()) + 1
+        day = datetime(int(parts["year"]), month, int(parts["day"]))
+    hour = int(parts["hour"]) % 12 + 12 * (parts["half"].lower() == "pm") if parts["half"] else int(parts["hour"])
+    offset = parts["zone"] if (parts["zone"] or "z")[0] in "+-" else ""
+    return unix_ns(datetime.fromisoformat(f"{day.date()}T{hour:02d}{parts['rest']}{offset}"))
+
+
+class WindowReader:
+    """Reads the start and the end of each row of a table, in nanoseconds.
+
+    All times of a table are of one kind. If `absolute` is true they count from 1970, and otherwise from the start of
+    the run. A number of seconds that is too large for a run is a Unix time.
+    """
+
+    def __init__(self, table: TableFile, header: Header) -> None:
+        self.absolute: bool | None = None
+        self._table = table
+        self._header = header
+        self._places = header.places[START.name], header.places[END.name]
+        self._parsed: dict[str, int] = {}
+
+    def read(self, line: int, cells: Sequence[str]) -> tuple[int, int]:
+        """Return the start and the end of one row. Raises TableError if they are invalid or in the wrong order."""
+        first, last = self._places
+        begin_ns, end_ns = self._time_ns(line, first, cells[first]), self._time_ns(line, last, cells[last])
+        if end_ns <= begin_ns:
+            text = f'ends at "{cells[last]}", which must be later than its start, "{cells[first]}"'
+            raise TableError(self._table.file, line, text)
+        return begin_ns, end_ns
+
+    def check_seconds(self, windows: Sequence[Window]) -> None:
+        """Raise TableError if the times that were read as seconds look like a spreadsheet's day numbers."""
+        low_ns, high_ns = (days * SECOND_NS for days in _SPREADSHEET_DAYS)
+        if windows and all(low_ns < each.begin_ns < high_ns and each.end_ns - each.begin_ns < 1e8 for each in windows):
+            text = "has times that look like a spreadsheet's day numbers; format them as 2026-03-20 00:04:13"
+            raise TableError(self._table.file, windows[0].line, text)
+
+    def _time_ns(self, line: int, place: int, cell: str) -> int:
+        if cell in self._parsed:
+            return self._parsed[cell]
+        name = self._header.names[place]
+        try:
+            time_ns, absolute = self._parse(line, name, cell)
+        except TableError:
+            raise
+        except (ValueError, OverflowError):
+            wanted = "seconds from the start, 0 or more, or a date and time such as 2026-03-20T00:04:13Z"
+            raise self._table.refusal(line, name, cell, wanted) from None
+        if self.absolute not in (None, absolute):
+            kind = "a date and time" if self.absolute else "seconds from the start"
+            raise self._table.refusal(line, name, cell, f"{kind}, like the times before it")
+        self.absolute, self._parsed[cell] = absolute, time_ns
+        return time_ns
+
+    def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
+        if ":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell):
+            time_s = self._table.quantity(cell, _TIME_UNITS)
+            if not (math.isfinite(time_s) and 0 <= time_s < _LAST_UNIX_S):
+                raise ValueError(cell)
+            return round(time_s * 1e6) * 1000 if time_s >= MAX_TIME_S else round(time_s * 1e9), time_s >= MAX_TIME_S
+        if slashed := _SLASHED.match(cell):
+            one, other, year = slashed.groups()
+            if self._day_first is None and int(one) != int(other):
+                text = f'{name} "{cell}" may have the day or the month first; write dates as 2026-03-20'
+                raise TableError(self._table.file, line, text)
+            day, month = (one, other) if self._day_first else (other, one)
+            cell = f"{year if len(year) > 2 else f'20{year}'}/{month}/{day}{cell[slashed.end() :]}"
+        time_ns = parse_timestamp_ns(cell)
+        if not 0 <= time_ns < _LAST_UNIX_S * SECOND_NS:
+            raise ValueError(cell)
+        return time_ns, True
+
+    @cached_property
+    def _day_first(self) -> bool | None:
+        """Whether dates such as 03/04/2026 have the day first; None if no number above 12 in the table shows it."""
+        for _, cells in self._table.rows():
+            for slashed in filter(None, map(_SLASHED.match, cells)):
+                if max(int(slashed[1]), int(slashed[2])) > len(_MONTHS):
+                    return int(slashed[1]) > len(_MONTHS)
+        return None
+
+
+class Window(Protocol):
+    """A period of time that was read from a line of a file."""
+
+    @property
+    def line(self) -> int: ...
+    @property
+    def begin_ns(self) -> int: ...
+    @property
+    def end_ns(self) -> int: ...
+
+
+_Window = TypeVar("_Window", bound=Window)
+
+
+def check_overlaps(
+    file: Path, windows: Iterable[_Window], link: Callable[[_Window], Hashable], describe: Callable[[_Window], str]
+) -> None:
+    """Raise TableError if two time windows of the same link overlap.
+
+    `link` identifies the link of a window. `describe` names a window in the message, as in "contact from 1 to 2".
+    """
+    by_link: dict[Hashable, list[_Window]] = {}
+    for window in windows:
+        by_link.setdefault(link(window), []).append(window)
+    for same in by_link.values():
+        same.sort(key=lambda window: window.begin_ns)
+        for one, other in pairwise(same):
+            if other.begin_ns < one.end_ns:
+                overlap_s = (min(one.end_ns, other.end_ns) - other.begin_ns) / SECOND_NS
+                text = f"has a {describe(other)} that overlaps the one on line {min(one.line, other.line)}"
+                remedy = "merge the two, or remove one"
+                raise TableError(file, max(one.line, other.line), f"{text} by {overlap_s:g} s; {remedy}")

@@ -1,0 +1,188 @@
+"""Matches the rows of `network.bookings` to a scenario's stations and satellites, and compares them with the orbits."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from quorbit.network.model import DAY_NS
+from quorbit.network.routes.ground_schedule import GroundWindow
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.space.constellation import Constellation, ElementShell
+from quorbit.network.space.elements import read_elements
+from quorbit.network.space.ground import GroundStation
+from quorbit.network.table_files import TableError
+from quorbit.scenario.booking_files import read_bookings
+from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.place_names import place_key
+from quorbit.scenario.quantities import seconds, unknown_name_message
+from quorbit.scenario.time_windows import check_overlaps, format_timestamp, unix_ns
+
+if TYPE_CHECKING:
+    from quorbit.network.routes.orbit_delays import OrbitDelays
+    from quorbit.scenario import Scenario
+
+_MOST_LINES: Final = 10
+"""Number of line numbers that a warning lists; the rest are counted."""
+_STK_CLASSES: Final = ("Facility/", "Place/", "Satellite/")
+
+
+@dataclass(frozen=True)
+class Bookings:
+    """The booked passes of a scenario, with times from its start, and warnings about rows that are not used."""
+
+    windows: tuple[GroundWindow, ...]
+    warnings: tuple[str, ...]
+
+
+def bookings_of(scenario: Scenario, constellation: Constellation, stations: Sequence[str]) -> Bookings | None:
+    """Read a scenario's booked passes, or return None if it has no such file. Raises ScenarioError.
+
+    The result refers to a station by its index in `stations`.
+    """
+    file = scenario.network.bookings
+    if file is None:
+        return None
+    try:
+        return _match_bookings(scenario, file, constellation, stations)
+    except TableError as error:
+        text = f"line {error.line} {error.text}"
+        raise scenario.error([Mistake(("network", "bookings"), text, file.name)]) from None
+
+
+def _match_bookings(scenario: Scenario, file: Path, constellation: Constellation, stations: Sequence[str]) -> Bookings:
+    read, start_ns = read_bookings(file), unix_ns(constellation.start)
+    origin_ns = start_ns if read.absolute else 0
+    station_of, satellite_of = _station_indices(scenario, stations), _satellite_indices(constellation)
+    keys = {name: _key(name) for name in {name for row in read.rows for name in (row.station, row.satellite)}}
+    windows, unknown = [], dict[tuple[str, str], list[int]]()
+    for line, station, satellite, begin_ns, end_ns in read.rows:
+        if keys[station] not in station_of and keys[satellite] in station_of:
+            station, satellite = satellite, station
+        if keys[station] not in station_of:
+            unknown.setdefault(("station", station), []).append(line)
+        elif keys[satellite] not in satellite_of:
+            unknown.setdefault(("satellite", satellite), []).append(line)
+        else:
+            ends = station_of[keys[station]], satellite_of[keys[satellite]]
+            windows.append(GroundWindow(begin_ns - origin_ns, *ends, end_ns - origin_ns, line=line))
+    notes = [(unknown[name], _unknown_name(*name, stations, constellation)) for name in list(unknown)[:_MOST_LINES]]
+    if not windows:
+        raise TableError(file, notes[0][0][0], f"cannot be used, nor can any other: {notes[0][1]}")
+    check_overlaps(
+        file,
+        windows,
+        lambda each: (each.station, each.satellite),
+        lambda each: f"booking of {constellation.endpoints[each.satellite]} at {stations[each.station]}",
+    )
+    if not any(each.end_ns > 0 and each.begin_ns < max(seconds(scenario.duration_s), DAY_NS) for each in windows):
+        first = min(windows)
+        begins, start = format_timestamp(start_ns + first.begin_ns), format_timestamp(start_ns)
+        text = f"has the first booking, at {begins}, and none lies within the run from {start}; set start to that day"
+        raise TableError(file, first.line, text)
+    warnings = [_warning(file, lines, f"is not used: {why}") for lines, why in notes]
+    if len(unknown) > len(notes):
+        warnings.append(f"{file}: the bookings of {len(unknown) - len(notes):,} more unknown names are not used")
+    return Bookings(tuple(windows), (*read.warnings, *warnings))
+
+
+def _key(name: str) -> str:
+    """Normalise the name of a station or satellite in a table of bookings, for comparison."""
+    for prefix in ("gs/", *_STK_CLASSES):
+        name = name.removeprefix(prefix)
+    return place_key(name.lstrip("0") if name.isdecimal() else name)
+
+
+def _station_indices(scenario: Scenario, stations: Sequence[str]) -> dict[str, int]:
+    """Map the normalised name and the `id` of each ground station to its index in `stations`."""
+    indices = {name: index for index, name in enumerate(stations)}
+    by_id = {_key(each.id): indices[each.name] for each in scenario.ground_station if each.id and each.name in indices}
+    return by_id | {_key(name): index for name, index in indices.items()}
+
+
+def _satellite_indices(constellation: Constellation) -> dict[str, int]:
+    """Map each normalised name that belongs to exactly one satellite to the index of that satellite.
+
+    A satellite is named by its endpoint, with or without "sat/" and the shell, or by the name in its element set.
+    """
+    titles = {
+        f"sat/{shell.name}/{number}": title
+        for shell in constellation.shells
+        if isinstance(shell, ElementShell)
+        for number, title in zip(read_elements(shell.file).names, read_elements(shell.file).titles, strict=True)
+        if title
+    }
+    named = [
+        (key, index)
+        for index, endpoint in enumerate(constellation.endpoints)
+        for key in {
+            _key(name) for name in (*(endpoint.split("/", cut)[-1] for cut in range(3)), titles.get(endpoint, endpoint))
+        }
+    ]
+    counts = Counter(key for key, _ in named)
+    return {key: index for key, index in named if counts[key] == 1}
+
+
+def _unknown_name(kind: str, name: str, stations: Sequence[str], constellation: Constellation) -> str:
+    if kind == "station":
+        return unknown_name_message(name, "ground station", stations)
+    return f'"{name}" does not name one satellite; write an endpoint, such as {constellation.endpoints[0]}'
+
+
+def _warning(file: Path, lines: Sequence[int], text: str) -> str:
+    """Format a warning about the booking on the first of `lines`, and list the other lines to which it applies."""
+    first, *others = lines
+    listed = ", ".join(map(str, others[:_MOST_LINES]))
+    more = f" and {len(others) - _MOST_LINES:,} more" if len(others) > _MOST_LINES else ""
+    likewise = f" (also line{'s' * (len(others) > 1)} {listed}{more})" if others else ""
+    return f"{file}:{first}: the booking {text}{likewise}"
+
+
+def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator[str]:
+    """Yield warnings about bookings with unknown names, outside the satellite's passes, or without a free antenna."""
+    file = scenario.network.bookings
+    if file is None or orbits is None:
+        return
+    constellation, stations = orbits.topology.constellation, orbits.topology.stations
+    bookings = bookings_of(scenario, constellation, [station.name for station in stations])
+    assert bookings is not None, "the scenario has a file of bookings"
+    yield from bookings.warnings
+    # Timeouts are derived from contacts up to about a day after the run. Later bookings hardly matter.
+    until_ns = max(seconds(scenario.duration_s), DAY_NS) + DAY_NS
+    schedule, step_ns = orbits.ground_schedule(until_ns), seconds(scenario.network.reconfiguration_interval_s)
+    in_view_ns, served_ns = _durations_ns(schedule.booked), _durations_ns(schedule.served)
+    problems: dict[str, list[tuple[int, str]]] = {}
+    for number, booking in enumerate(bookings.windows):
+        if 0 < booking.end_ns <= until_ns:
+            station, wanted_ns = stations[booking.station], booking.end_ns - max(booking.begin_ns, 0)
+            link = f"of {constellation.endpoints[booking.satellite]} at {station.name}"
+            for kind, text in _losses(station, wanted_ns, in_view_ns[number], served_ns[number], step_ns):
+                problems.setdefault(kind, []).append((booking.line, f"{link} {text}"))
+    for same in problems.values():
+        yield _warning(file, [line for line, _ in same], same[0][1])
+
+
+def _losses(
+    station: GroundStation, wanted_ns: int, in_view_ns: int, served_ns: int, tolerance_ns: int
+) -> Iterator[tuple[str, str]]:
+    """Yield (kind of problem, description) for each reason why a booking gets less time than it asks for."""
+    mask = "the horizon" if station.horizon_deg else f"elevation_mask_deg = {station.elevation_mask_deg:g}"
+    if not in_view_ns:
+        yield "outside", f"is outside every pass above {mask}, and is not used"
+    elif wanted_ns - in_view_ns > tolerance_ns:
+        yield "longer", f"is cut by {(wanted_ns - in_view_ns) / SECOND_NS:.0f} s to the pass above {mask}"
+    if served_ns < in_view_ns:
+        lost = f"loses its first {(in_view_ns - served_ns) / SECOND_NS:g} s" if served_ns else "is not used"
+        limits = f"antennas = {station.antennas} and setup_s = {station.setup_s:g}"
+        yield "busy", f"{lost}, because with {limits} no antenna is free"
+
+
+def _durations_ns(windows: Iterable[GroundWindow]) -> Mapping[int, int]:
+    """Add up the durations of the time windows that belong to each booking, by the booking's index."""
+    total_ns: Counter[int] = Counter()
+    for window in windows:
+        total_ns[window.booking] += window.end_ns - window.begin_ns
+    return total_ns
