@@ -34,7 +34,7 @@ def write_passes(file: Path, scenario: Scenario, at_s: Sequence[float]) -> None:
     if file.suffix.lower() in (".json", ".xlsx"):
         raise typer.BadParameter(f"{file}: must end in .csv for a table, or in .ionrc for ION", param_hint="--passes")
     with ProgressLine("building the network") as line:
-        world = build_world(scenario, line.begin, to_run=False, warn=scenario.network.store_and_forward)
+        world = build_world(scenario, line.begin, to_run=False, warn=scenario.network.bookings is not None)
         if not world.plan.endpoints and world.constellation is not None:
             world = world.over(world.plan_between(world.stations or world.constellation.endpoints[:1]))
             needed_s = max(scenario.duration_s, DAY_S)
@@ -72,9 +72,7 @@ def _table(world: World, until_s: float) -> list[Sequence[object]]:
 
 def _ion_plan(world: World, until_s: float) -> ContactPlan:
     if world.network.contacts is None:
-        text = (
-            "a plan for ION lists the contacts of a store-and-forward network; add --set network.store_and_forward=true"
-        )
+        text = "a plan for ION lists the contacts of a store-and-forward network; set store_and_forward = true in [network]"
         raise typer.BadParameter(text, param_hint="--passes")
     plan = contacts_until(world, seconds(until_s))
     # A contact that outlasts the run keeps the delay that it has in the run, so that the file gives the same run.

@@ -349,8 +349,9 @@ def check_station(places: Places, station: GroundStationTable, path: KeyPath) ->
     """Check that the network uses a ground station's antennas, set-up time and horizon, if the station has them."""
     network = places.draft.network
     given = [key for key in ("antennas", "setup_s", "horizon_deg") if getattr(station, key) is not None]
-    if network.laboratory or not places.draft.shell:
+    if station.customer or network.laboratory or not places.draft.shell:
         text = 'needs orbits: at least one [[shell]], and model = "latency" or "links"'
+        text = "does not go with customer = true, as a customer has no antenna" if station.customer else text
         yield from (Mistake((*path, key), text) for key in given)
         return
     if station.setup_s and not network.store_and_forward:

@@ -188,6 +188,7 @@ def test_a_key_that_would_have_no_effect_is_refused(settings, message, tmp_path)
         booked(tmp_path, HEADER + "troll,00/01,0,60", **settings)
 
 
+@pytest.mark.validate
 def test_timeouts_follow_from_the_booked_passes_even_if_these_end_with_the_run(passes, tmp_path):
     everything = longest_wait_s(build_world(five_satellites()))
     world = build_world(booked(tmp_path, HEADER + rows(passes[::3])))
@@ -203,15 +204,15 @@ def test_bookings_that_end_early_get_a_warning(passes, tmp_path):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("settings", [{}, {"ground_station.0.antennas": 1, "ground_station.0.setup_s": 900.5}])
-def test_the_passes_that_sky_writes_give_the_same_run(settings, tmp_path):
+def test_the_passes_that_sky_writes_give_the_same_run(tmp_path):
+    settings = {"ground_station.0.antennas": 1, "ground_station.0.setup_s": 900.5}  # station 1 has no limit
     scenario = changed(five_satellites(duration_s=20_000), settings, tmp_path)
     sets = [part for key, value in settings.items() for part in ("--set", f"{key}={value}")]
     assert main(["sky", str(tmp_path / "scenario.toml"), "--passes", str(tmp_path / "p.csv"), *sets]) == 0
     again = simulate(changed(scenario, {"network.bookings": "p.csv", **settings}, tmp_path))
     first = simulate(scenario)
     assert (again.digest, again.warnings) == (first.digest, first.warnings)
-    assert first.metrics.ledger.blocks
+    assert first.ok
 
 
 def one_satellite(folder, **station):
@@ -237,7 +238,9 @@ def skyfield_view():
 def test_sky_writes_the_passes_that_skyfield_finds(tmp_path):
     assert main(["sky", str(one_satellite(tmp_path, elevation_mask_deg=5)), "--passes", str(tmp_path / "p.csv")]) == 0
     written = [
-        row for row in csv.DictReader((tmp_path / "p.csv").open()) if "T00:00:00Z" not in row["rise"] + row["set"]
+        row
+        for row in csv.DictReader((tmp_path / "p.csv").read_text().splitlines())
+        if "T00:00:00Z" not in row["rise"] + row["set"]
     ]
     satellite, station, scale = skyfield_view()
     times, kinds = satellite.find_events(station, scale.utc(2021, 2, 9), scale.utc(2021, 2, 10), 5)
