@@ -72,7 +72,7 @@ def _table(world: World, until_s: float) -> list[Sequence[object]]:
 
 def _ion_plan(world: World, until_s: float) -> ContactPlan:
     if world.network.contacts is None:
-        text = "a plan for ION lists the contacts of a store-and-forward network; set store_and_forward = true in [network]"
+        text = "a contact plan for ION needs store_and_forward = true in [network]"
         raise typer.BadParameter(text, param_hint="--passes")
     plan = contacts_until(world, seconds(until_s))
     # A contact that outlasts the run keeps the delay that it has in the run, so that the file gives the same run.
