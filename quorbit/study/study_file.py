@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import msgspec
 
 from quorbit.example_menu import shipped_study
 from quorbit.network.json_and_toml import parse_toml
 from quorbit.network.text_files import read_text
+from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design import VARIANT
 from quorbit.study.findings import AxisScale
 from quorbit.study.metric import Metric
@@ -62,6 +65,23 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         return {heading: variants for heading, variants in ({VARIANT: loose} | sets).items() if variants}
 
 
+_FORMS: Final = {
+    "scenario": "a file or the name of an example, in quotes",
+    "vary": 'a list such as ["committee.count=4,16", "consensus.protocol=pbft,hotstuff"]',
+    "set": 'a list such as ["duration_s=10"]',
+    "metrics": 'a list such as ["consensus.finality_ms.p50"]',
+    "repeat": "an integer, at least 1",
+    "over": 'a list such as ["start", "leader"]',
+    "variants": 'a table of lists, such as "Slow links" = ["network.isl_rate_gbps=1"]',
+    "until": "a percentage above 0, without its sign",
+    **dict.fromkeys(("question", "metric", "x"), "text in quotes"),
+    **dict.fromkeys(("labels", "columns"), "a table of texts"),
+    **dict.fromkeys(("saturate", "worlds"), "true or false"),
+    **dict.fromkeys(("x_scale", "y_scale"), '"auto", "linear" or "log"'),
+}
+"""The form that each key of `[study]` must have, for error messages."""
+
+
 def read_study(file: Path) -> Study:
     """Read a study from a file, or a bundled study by name. A scenario file gives a default study of that scenario.
 
@@ -77,10 +97,23 @@ def read_study(file: Path) -> Study:
         check_over(study.over)
         for metric in filter(None, (study.metric, *study.metrics, *study.columns.values())):
             Metric(metric)
-    except (msgspec.ValidationError, ValueError) as error:
+    except msgspec.ValidationError as error:
+        raise ValueError(f"{file}: [study]: {_explain_mistake(error, tables['study'])}") from None
+    except ValueError as error:
         raise ValueError(f"{file}: [study]: {error}") from None
     beside = file.parent / study.scenario
     return msgspec.structs.replace(study, scenario=str(beside)) if beside.is_file() else study
+
+
+def _explain_mistake(error: msgspec.ValidationError, table: Any) -> str:
+    """Reword a validation error of the `[study]` table as a sentence with the key, its value and the expected form."""
+    if not isinstance(table, dict):
+        return "must be a single table"
+    if unknown := [key for key in table if key not in _FORMS]:
+        return unknown_name_message(unknown[0], "key", list(_FORMS))
+    if (found := re.search(r"at `\$\.(\w+)", str(error))) is None:
+        return f"scenario is missing; it must be {_FORMS['scenario']}"
+    return f"{found[1]} = {json.dumps(table[found[1]], ensure_ascii=False, default=str)}: must be {_FORMS[found[1]]}"
 
 
 def unread_warnings(file: Path) -> list[str]:
