@@ -59,6 +59,16 @@ class Entered(msgspec.Struct, frozen=True):
     timed_out: bool = False
 
 
+class Proposed(msgspec.Struct, frozen=True):
+    """A report that the replica has proposed this new block, before any message carries the block.
+
+    Only a replica that reports `Held`, `Adopted` or `Committed` before it sends the block needs this. Sending a message
+    that proposes a block reports the proposal too.
+    """
+
+    block: Block
+
+
 class Held(msgspec.Struct, frozen=True):
     """A report that the replica has this complete, valid block and all its ancestors; used to measure propagation."""
 
@@ -118,4 +128,5 @@ class Rejected(msgspec.Struct, frozen=True):
 
 Request = Persist | Send | Broadcast | SetTimer | CancelTimer
 Fact = Entered | Held | Adopted | Speculated | Committed | Settled | Rejected
-Effect = Request | Fact
+Effect = Request | Fact | Proposed
+"""`Proposed` is listed apart from the other facts, because it is recorded for Byzantine replicas too."""

@@ -274,6 +274,15 @@ class Proposal(Message, frozen=True, array_like=True, tag=True):
         return self.block.payload.size_bytes
 
 
+class UnsentProposal(Message, frozen=True, array_like=True, tag=True):
+    """A stand-in for the proposal of a block that a replica has reported with `Proposed`. Only observers see it."""
+
+    block: Block
+
+    def proposes(self) -> Block:
+        return self.block
+
+
 class TimeoutVote(Message, frozen=True, array_like=True, tag=True):
     """The signed part of a `Timeout`: the view that timed out, and the view of the sender's highest certificate."""
 

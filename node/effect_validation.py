@@ -20,6 +20,7 @@ from quorbit.consensus.effects import (
     Entered,
     Held,
     Persist,
+    Proposed,
     Rejected,
     Send,
     SetTimer,
@@ -54,7 +55,7 @@ class EffectValidator:
                 return _fault_in_fields(effect) or _fault_in_delay(effect.delay_ns)
             case Entered():
                 return _fault_in_fields(effect) or _fault_in_view(effect.view)
-            case Held() | Adopted() | Speculated() | Committed() | Settled():
+            case Proposed() | Held() | Adopted() | Speculated() | Committed() | Settled():
                 return _fault_in_block(effect.block)
             case CancelTimer() | Rejected():
                 return _fault_in_fields(effect)

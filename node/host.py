@@ -34,6 +34,7 @@ from quorbit.consensus.effects import (
     Entered,
     Held,
     Persist,
+    Proposed,
     Reason,
     Rejected,
     Send,
@@ -41,7 +42,7 @@ from quorbit.consensus.effects import (
     Settled,
     Speculated,
 )
-from quorbit.consensus.messages import Message
+from quorbit.consensus.messages import Message, UnsentProposal
 from quorbit.consensus.replica import NOTHING, StateMachine
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.bus import Bus
@@ -148,6 +149,7 @@ class Host:
             SetTimer: self._set_timer,
             CancelTimer: self._cancel_timer,
             Entered: self._record_view,
+            Proposed: self._record_proposed,
             Held: self._record_held,
             Adopted: self._record_adopted,
             Speculated: self._record_speculated,
@@ -308,6 +310,8 @@ class Host:
         return answer
 
     def _wrap_exception(self, event: Event, error: BaseException) -> ProtocolError:
+        if isinstance(error, BreachError):
+            return self.blame(event, str(error))
         return self.blame(event, f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at")
 
     def _resume_self_messages(self, _: object, due_ns: int) -> None:
@@ -451,6 +455,9 @@ class Host:
 
     def _record_view(self, fact: Entered) -> None:
         self._trace.entered(self._now_ns, self.me, fact.view, fact.timed_out)
+
+    def _record_proposed(self, fact: Proposed) -> None:
+        self._trace.proposed(self._now_ns, self.me, fact.block, UnsentProposal(fact.block))
 
     def _record_held(self, fact: Held) -> None:
         self._trace.held(self._now_ns, self.me, fact.block)

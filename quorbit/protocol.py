@@ -8,7 +8,8 @@ It receives events and emits effects. `docs/writing-a-protocol.md` walks through
   `NotarizingReplica` with its `NotarizingPromise`, for protocols like Simplex;
 - a replica's inputs: `Seat` when it is made, `Recovered` when it starts;
 - effects (`Effect`) that are requests: `Send`, `Broadcast`, `Persist`, `SetTimer`, `CancelTimer`;
-- effects that are facts, for metrics and checks: `Entered`, `Held`, `Adopted`, `Speculated`, `Committed`, `Rejected`
+- effects that are facts, for metrics and checks: `Entered`, `Proposed`, `Held`, `Adopted`, `Speculated`, `Committed`,
+  `Rejected`
   and `Reason`;
 - blocks: `Block`, `GENESIS`, `AnyPayload`, `Payload`;
 - messages: `Message`, the base of your own; `Proposal`, `Vote`, `Timeout`, `Fetch`, `Ancestors`;
@@ -34,6 +35,7 @@ from quorbit.consensus.effects import (
     Entered,
     Held,
     Persist,
+    Proposed,
     Reason,
     Rejected,
     Send,
@@ -115,6 +117,7 @@ __all__ = [
     "Persist",
     "PlaneByPlane",
     "Proposal",
+    "Proposed",
     "ProposalPace",
     "ProtocolFacts",
     "QuorumCertificate",

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from quorbit.consensus.byzantine.twins_schedule import RoundTracker
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part
-from quorbit.consensus.effects import Broadcast, CancelTimer, Effect, Fact, Persist, Send, SetTimer
+from quorbit.consensus.effects import Broadcast, CancelTimer, Effect, Fact, Persist, Proposed, Send, SetTimer
 from quorbit.consensus.messages import AnyPayload, Block, Message, Payload
 from quorbit.consensus.replica import Payloads, Recovered
 from quorbit.consensus.types import ReplicaId
@@ -128,6 +128,8 @@ class Twins(Byzantine):
                 said.append(SetTimer(self._timer + _SECOND + effect.timer, effect.delay_ns))
             elif isinstance(effect, CancelTimer):
                 said.append(CancelTimer(self._timer + _SECOND + effect.timer))
+            elif isinstance(effect, Proposed):
+                said.append(effect)
             else:
                 assert isinstance(effect, Persist | Fact), "nothing else can be asked for"
         return said

@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 import numpy as np
 
-from quorbit.consensus.messages import Block, Message
+from quorbit.consensus.messages import Block, Message, UnsentProposal
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.node.client_mempools import Lanes
@@ -236,7 +236,7 @@ def record_decoder(
     proposed: Any = ProposedRecord
     records = (
         sent[some]
-        | proposed[some]
+        | proposed[some | UnsentProposal]
         | EnteredRecord
         | HeldRecord
         | AdoptedRecord

@@ -227,7 +227,7 @@ class Ledger(Observer):
         if row is None:
             raise BreachError(
                 f"refers to block {block_id.hex()[:8]}, which was never proposed; a message that proposes a block "
-                "must return it from proposes()"
+                "must return it from proposes(), or the replica must emit Proposed first"
             )
         return (row + 1) * self.n + replica
 
