@@ -1,5 +1,5 @@
 """The protocol registry. It loads a protocol by built-in name, by `"package.module:Class"`, or through the entry-point
-group `quorbit.protocols`."""
+group `quorbit.protocols`. For the name of a replica program, it starts that program."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ import msgspec
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import ProtocolFacts, Replica
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, intercept_exits
+from quorbit.node.external.command import CommandName
+from quorbit.node.external.protocol import protocol_of_command, was_started
 from quorbit.node.protocol_source import (
     Source,
     find_other_version,
@@ -71,6 +73,8 @@ def protocol_of(name: str, folder: Path | None) -> type[Replica]:
     Raises `LookupError` if the name is unknown or the class is not a complete protocol. Also raises it if this process
     has already loaded different code under the same module name.
     """
+    if isinstance(name, CommandName):
+        return protocol_of_command(name.command)
     path = _path(name, folder)
     protocol = _load(name, path, folder)
     check_one_version(f"protocol {name!r}", path, folder)
@@ -114,12 +118,18 @@ def load_protocol(name: str) -> type[Replica]:
 
     Raises `LookupError`, with a one-sentence message, if the name is unknown or the class is not a complete protocol.
     """
+    if isinstance(name, CommandName):
+        if name.stored and not was_started(name.command):
+            raise LookupError(f"protocol {name!r} is the program of a stored run, and was not started")
+        return protocol_of_command(name.command)
     return _load(name, _path(name), None)
 
 
 def needs_import(name: str, folder: Path | None) -> bool:
     """Return True if loading the protocol `name` could run third-party code: it is neither built in nor
     imported yet."""
+    if isinstance(name, CommandName):
+        return not was_started(name.command)
     try:
         path = _path(name, folder)
     except LookupError:
@@ -131,6 +141,8 @@ def is_kept_in(name: str, folder: Path) -> bool:
     """Return True if `folder` holds a copy of the protocol `name` that was stored with a run."""
     if name in PROTOCOLS or not is_kept(folder):
         return False
+    if isinstance(name, CommandName):
+        return True
     paths = [name] if ":" in name else [entry.value for entry in _kept_entries(folder) if entry.name == name]
     return any(module_file(folder, path.partition(":")[0]) is not None for path in paths)
 
@@ -173,8 +185,11 @@ def _describe_search(module: str, class_name: str) -> str:
 def files_of(name: str) -> list[Path]:
     """List a protocol's source files: its module, and the modules of the same folder that it imports.
 
-    For a built-in protocol, only its own module is listed.
+    For a built-in protocol, only its own module is listed. For a replica program nothing is, because the scenario has
+    the hash of its files.
     """
+    if isinstance(name, CommandName):
+        return []
     protocol = load_protocol(name)
     if (source := loaded_source(_path(name).partition(":")[0])) is not None:
         return sorted(file for file, _ in source.files.values())
@@ -199,9 +214,9 @@ def source_of(name: str, folder: Path | None) -> Source | None:
 def entry_point_of(name: str) -> str | None:
     """Return the `"package.module:Class"` to which the entry point `name` refers.
 
-    Returns None if `name` is a built-in protocol or already has that form.
+    Returns None if `name` is a built-in protocol or a replica program, or already has that form.
     """
-    return None if ":" in name or name in PROTOCOLS else _path(name)
+    return None if ":" in name or name in PROTOCOLS or isinstance(name, CommandName) else _path(name)
 
 
 def _entries() -> list[EntryPoint]:

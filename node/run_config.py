@@ -30,6 +30,7 @@ from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.cpu import Cpu
+from quorbit.node.external.command import Command, CommandName
 from quorbit.node.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 from quorbit.node.protocol_registry import protocol_of
 from quorbit.node.random_streams import numpy_random, python_random
@@ -46,6 +47,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The name of a built-in protocol, or "package.module:Class"."""
     protocol_folder: str | None = None
     """A folder to search for the protocol's module if it is not on the import path."""
+    command: Command | None = None
+    """The program that implements the protocol; None for a protocol in Python."""
     parameters: dict[str, Any]
     """The protocol's own parameters, as the scenario gives them."""
     committee: Committee
@@ -137,7 +140,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def protocol_class(self) -> type[Replica]:
         """Load the protocol's class. Raises `LookupError`, with a message for the user, if that fails."""
-        return protocol_of(self.protocol, None if self.protocol_folder is None else Path(self.protocol_folder))
+        name = self.protocol if self.command is None else CommandName(self.protocol, self.command)
+        return protocol_of(name, None if self.protocol_folder is None else Path(self.protocol_folder))
 
     def spawner(
         self,

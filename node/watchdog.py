@@ -12,18 +12,27 @@ import signal
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
 from quorbit.node import contract
 from quorbit.node.applications.execution import ApplicationCaller
 from quorbit.node.contract import ProtocolError
+from quorbit.node.handler_timeout import HANDLER_TIMEOUT_S, TIMEOUT_VARIABLE, OverdueError, patience_s
 from quorbit.node.host import Host
 
-TIMEOUT_VARIABLE = "QUORBIT_PATIENCE_S"
-"""Name of the environment variable that sets how long a handler may take, in seconds."""
-HANDLER_TIMEOUT_S = 10.0
+__all__ = [
+    "HANDLER_TIMEOUT_S",
+    "TIMEOUT_VARIABLE",
+    "OverdueError",
+    "give_up",
+    "interrupt",
+    "patience_s",
+    "wakeable",
+    "watched",
+]
+
 _TICKS = 10
 """Number of polls per handler timeout. However long the process is suspended, that counts as only one poll."""
 _SHORTEST_TICK_S = 0.01
@@ -39,24 +48,6 @@ def give_up(sentence: str) -> None:
     """
     print(sentence, file=sys.stderr, flush=True)
     contract.end_process(2)
-
-
-class OverdueError(BaseException):
-    """Raised inside a handler that does not return. As a `BaseException`, it bypasses the handler's `except
-    Exception`."""
-
-
-def patience_s(environment: Mapping[str, str]) -> float:
-    """Return the wall-clock limit for one handler, from `QUORBIT_PATIENCE_S`. Raises `ValueError` unless it is
-    positive."""
-    text = environment.get(TIMEOUT_VARIABLE, str(HANDLER_TIMEOUT_S))
-    try:
-        patience = float(text)
-    except ValueError:
-        patience = 0.0
-    if not patience > 0:
-        raise ValueError(f"{TIMEOUT_VARIABLE}={text}: must be a number of seconds, more than 0")
-    return patience
 
 
 @contextmanager

@@ -22,6 +22,7 @@ from quorbit.commands.terminal import (
     print_table,
     report_user_errors,
     uninterrupted,
+    warn,
 )
 from quorbit.escaping import command_line
 
@@ -39,7 +40,7 @@ def fuzz(
         str | None,
         typer.Argument(
             metavar="PROTOCOL",
-            help='Name of a protocol, or "package.module:Class".',
+            help='Name of a protocol, "package.module:Class", or a scenario file that names the protocol.',
             autocompletion=complete_protocol,
         ),
     ] = None,
@@ -85,11 +86,24 @@ def fuzz(
     _check_length(minutes, {"--runs": runs, "--twins": twins, "--steps": steps})
     if engine and steps is not None:
         raise typer.BadParameter("cannot be used with --engine, which plays no step schedules", param_hint="--steps")
+    if protocol is not None and protocol.endswith(".toml"):
+        protocol = _protocol_of_scenario(Path(protocol))
     if engine:
         return _fuzz_engine(protocol, seed, runs, minutes, out, as_json)
     if protocol is None:
         raise typer.BadParameter("missing; name a protocol, or use --engine", param_hint="PROTOCOL")
     return _fuzz_protocol(protocol, seed, runs, minutes, twins, steps, out, as_json)
+
+
+def _protocol_of_scenario(file: Path) -> str:
+    """Load a scenario, and return the name of its protocol. Raises ScenarioError."""
+    from quorbit.scenario import load_scenario
+
+    consensus = load_scenario(file, to_run=False).consensus
+    if consensus.command is None and consensus.protocol_folder is not None:
+        sys.path.append(str(consensus.protocol_folder))  # worker processes import the protocol by its name alone
+    warn([f"{file}: fuzz draws its own values in place of consensus.parameters"] if consensus.parameters else [])
+    return consensus.protocol
 
 
 def _check_length(minutes: float | None, counts: Mapping[str, int | None]) -> None:
@@ -118,7 +132,7 @@ def _fuzz_protocol(
     The first failure is shrunk to a small example and saved in the folder `out`.
     """
     from quorbit.commands.fuzz_findings import campaign_table, first_failure, protocol_report
-    from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, run_campaign
+    from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, find_hidden_randomness, run_campaign
     from quorbit.fuzz.twins.enumeration import has_schedules
 
     replica = _load_fuzzable(protocol)
@@ -126,6 +140,8 @@ def _fuzz_protocol(
     if steps is None and runs is not None:
         steps = STEPS_PER_SCENARIO * runs
     check_writable(out, "--out")
+    if (nondeterminism := find_hidden_randomness(protocol, seed)) is not None:
+        return _report_nondeterminism(protocol, nondeterminism, as_json)
     seconds = None if minutes is None else 60 * minutes
     with _show_progress(runs, minutes) as watch:
         campaign = run_campaign(
@@ -149,6 +165,14 @@ def _fuzz_protocol(
             print(f"a run of the same {what}, {found['scenario']}, does not fail: is it random?", file=sys.stderr)
         return FAILED
     return _exit_code(campaign)
+
+
+def _report_nondeterminism(protocol: str, sentence: str, as_json: bool) -> int:
+    """Report that a replica program is not deterministic, and return the exit code of a failure."""
+    if as_json:
+        print_json({"protocol": protocol, "failure": {"checks": ["determinism"], "sentences": [sentence]}})
+    print(f"{protocol} FAILED: {sentence}", file=sys.stderr)
+    return FAILED
 
 
 def _fuzz_engine(

@@ -10,6 +10,7 @@ import tomli_w
 
 from quorbit.atomic_files import write_atomically
 from quorbit.commands.step_scripts import SUFFIX
+from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.fuzz.campaign import Campaign, shrink_scenario, shrink_schedule, shrink_stall
 from quorbit.fuzz.draw import Tables
 from quorbit.fuzz.search import Stall
@@ -19,7 +20,10 @@ from quorbit.fuzz.steps.script import format_script
 from quorbit.fuzz.trial import FEATURES, Trial
 from quorbit.fuzz.twins.checks import FEATURES as TWINS_FEATURES
 from quorbit.fuzz.twins.checks import Outcome
-from quorbit.fuzz.twins.enumeration import AIMED_ROUNDS, ROUNDS, Enumeration, space_of
+from quorbit.fuzz.twins.enumeration import AIMED_ROUNDS, ROUNDS, Enumeration, has_schedules, space_of
+from quorbit.node.external.command import command_of, protocol_keys
+from quorbit.node.external.protocol import why_inapplicable
+from quorbit.node.external.translation import Opaque
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.number_format import counted
 
@@ -109,6 +113,7 @@ def _scenario_text(campaign: Campaign, tables: Tables, trial: Trial) -> str:
         "question": f"What breaks {campaign.protocol}? Found by quorbit fuzz, seed {campaign.seed}, and shrunk.",
         "expectation": " ".join("; ".join(trial.sentences).split()),
     }
+    tables = {**tables, "consensus": tables["consensus"] | protocol_keys(tables["consensus"]["protocol"])}
     text = tomli_w.dumps({**texts, **{key: value for key, value in tables.items() if value != {}}})
     for _ in range(2):  # lists of names, times and groups read best on one line
         text = _SHORT_LIST.sub(lambda found: f"[{' '.join(found[1].split())}]", text)
@@ -129,6 +134,7 @@ def protocol_report(campaign: Campaign) -> dict[str, object]:
         "twins": _of_schedules(campaign.twins, ROUNDS),
         "aimed": _of_schedules(campaign.aimed, AIMED_ROUNDS),
         "search": {"runs": campaign.search.runs, "slowest": campaign.search.slowest},
+        "not_applicable": _inapplicable(campaign.protocol),
     }
 
 
@@ -163,6 +169,7 @@ def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "G
     title = Text.assemble((f"fuzz {campaign.protocol}", "bold"), f", seed {campaign.seed}")
     schedules = campaign.twins.schedules + campaign.aimed.schedules
     parts: list[RenderableType] = [title, *([] if campaign.failed else [_nothing_failed(campaign, schedules)])]
+    parts += [Text(f"Not applicable: {what}: {why}.") for what, why in _inapplicable(campaign.protocol).items()]
     if campaign.steps.schedules:
         parts += ["", _step_table(campaign)]
     if schedules:
@@ -172,6 +179,26 @@ def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "G
     if campaign.runs:
         parts += ["", _scenario_table(campaign, features)]
     return Group(*parts)
+
+
+def _inapplicable(name: str) -> dict[str, str]:
+    """Return the attacks that cannot apply to the replica program `name`, each with the reason. The result is empty for
+    a protocol in Python."""
+    if command_of(name) is None:
+        return {}
+    protocol = load_protocol(name)
+    if protocol.facts.crashes_only:
+        return {"Byzantine replicas and Twins schedules": "the protocol tolerates only crashes"}
+    behaviours: dict[str, list[str]] = {}
+    for behaviour in BEHAVIOURS:
+        if (why := why_inapplicable(behaviour, protocol)) is not None:
+            behaviours.setdefault(why, []).append(behaviour)
+    found = {", ".join(names): why for why, names in behaviours.items()}
+    if not has_schedules(protocol):
+        found["Twins schedules"] = "the program's facts have no timeout_deltas"
+    if Opaque in protocol.messages:
+        found['forging of fields in the bodies of "own" messages'] = "Quorbit cannot read them"
+    return found
 
 
 def _nothing_failed(campaign: Campaign, schedules: int) -> str:

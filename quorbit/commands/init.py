@@ -1,4 +1,4 @@
-"""`quorbit init`: writes a starter protocol or application with its scenario and test into a folder."""
+"""`quorbit init`: writes a starter protocol or application with its scenario into a folder."""
 
 import os
 from importlib.resources import files
@@ -24,16 +24,43 @@ APPLICATION_FILES = {
     "test_my_application.py": "what it promises",
 }
 """The same for `--application`. These files are in the subfolder `application`."""
+_SHARED = {"scenario.toml": "a run of it in orbit", "README.md": "how to run, fuzz and compare it"}
+LANGUAGES = {
+    "python": FILES,
+    "javascript": {
+        "replica.js": "the protocol's rules",
+        "chain.js": "stores and fetches blocks",
+        "quorbit.js": "exchanges JSON lines with Quorbit",
+        **_SHARED,
+    },
+    "go": {
+        "replica.go": "the protocol's rules",
+        "chain.go": "stores and fetches blocks",
+        "quorbit.go": "exchanges JSON lines with Quorbit",
+        "go.mod": "the module, which needs no other",
+        **_SHARED,
+    },
+}
+"""The files of each language's starter. Those not in Python are in a subfolder with the language's name."""
 
 
 def init(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="Folder to write to. It is created if necessary.")],
     application: Annotated[bool, typer.Option("--application", help="Write an application, not a protocol.")] = False,
+    language: Annotated[str, typer.Option(metavar="|".join(LANGUAGES), help="Language of the protocol.")] = "python",
 ) -> int:
-    """Write a starter protocol or application, its scenario and its test."""
-    starter, names, page = files("quorbit.starter"), FILES, "writing-a-protocol"
+    """Write a starter protocol or application, and its scenario."""
+    if language not in LANGUAGES:
+        raise typer.BadParameter(f"{language}: must be one of {', '.join(LANGUAGES)}", param_hint="--language")
+    if application and language != "python":
+        raise typer.BadParameter(f"{language}: applications are in Python; leave it out", param_hint="--language")
+    starter, names, page = files("quorbit.starter"), LANGUAGES[language], "writing-a-protocol"
+    test = command_line("pytest", folder)
     if application:
         starter, names, page = starter / "application", APPLICATION_FILES, "applications"
+    elif language != "python":
+        starter, page = starter / language, "any-language"
+        test = command_line("quorbit", "fuzz", folder / "scenario.toml", "--minutes", "1")
     there = [str(folder / name) for name in names if os.path.lexists(folder / name)]
     if there:
         exist = "exists" if len(there) == 1 else "exist"
@@ -43,7 +70,6 @@ def init(
             (unfinished / name).write_bytes(starter.joinpath(name).read_bytes())
     for name, what in names.items():
         print(f"{folder / name!s:<32} {what}")
-    run, test = command_line("quorbit", "run", folder / "scenario.toml"), command_line("pytest", folder)
-    print(f"\nnext: {run}, {test}")
-    print(f"docs/{page}.md in Quorbit's repository explains it line by line")
+    print(f"\nnext: {command_line('quorbit', 'run', folder / 'scenario.toml')}, {test}")
+    print(f"docs/{page}.md in Quorbit's repository explains it{' line by line' * (language == 'python')}")
     return DONE

@@ -1,4 +1,4 @@
-"""`quorbit schema`: prints the JSON Schema of scenarios and results, for editors and other programs."""
+"""`quorbit schema`: prints the JSON Schema of scenarios, of results and of the lines of replica programs."""
 
 from typing import Annotated
 
@@ -8,9 +8,11 @@ from quorbit.commands.terminal import DONE
 
 
 def schema(
-    which: Annotated[str | None, typer.Argument(metavar="[scenario|result]", help="Print only this schema.")] = None,
+    which: Annotated[
+        str | None, typer.Argument(metavar="[scenario|result|replica]", help="Print only this schema.")
+    ] = None,
 ) -> int:
-    """Print the JSON Schema of scenarios and results."""
+    """Print the JSON Schema of scenarios, results and replicas."""
     from quorbit.result.schema import SCHEMAS, schema_text
 
     if which not in (None, *SCHEMAS):

@@ -17,6 +17,7 @@ from quorbit.atomic_files import write_atomically
 from quorbit.commands.options import ArtefactsFolder, AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import NodesTable, ProgressLine
 from quorbit.commands.run_folder import link_latest, run_folder
+from quorbit.commands.saved_lines import saving_lines
 from quorbit.commands.step_scripts import is_script, run_script
 from quorbit.commands.terminal import (
     FAILED,
@@ -76,23 +77,21 @@ def run(
     live: Annotated[
         bool, typer.Option("--live", help="Show the globe in a browser during the run, and write the report.")
     ] = False,
+    save_lines: Annotated[
+        Path | None, typer.Option(metavar="DIR", help="Save the lines exchanged with consensus.command, for a replay.")
+    ] = None,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Print all measurements and checks.")] = False,
     as_json: AsJson = False,
 ) -> int:
     """Run a scenario, print a summary, store the result."""
     # Check all input before the run starts.
-    if bus not in ("virtual", "mqtt"):
-        raise typer.BadParameter(f"{bus}: must be virtual or mqtt", param_hint="--bus")
-    if bus == "mqtt" and (why := why_no_nodes()) is not None:
-        raise typer.BadParameter(why, param_hint="--bus")
-    if broker is not None:
-        _check_broker(broker)
+    _check_bus(bus, broker, save_lines)
     if bus != "mqtt":
         _refuse_mqtt(
             broker=broker, time_scale=time_scale, processes=processes, by_hand=by_hand, password_file=password_file
         )
     if is_script(scenario):
-        return run_script(scenario, out, as_json, seed=seed, set=sets, bus=bus == "mqtt", live=live)
+        return run_script(scenario, out, as_json, save_lines, seed=seed, set=sets, bus=bus == "mqtt", live=live)
     from quorbit.scenario import load_scenario
 
     mqtt = {"mqtt.broker": broker, "mqtt.time_scale": time_scale}
@@ -105,8 +104,21 @@ def run(
         if bus == "mqtt":
             result = _run_nodes(loaded, processes, frozenset(by_hand or ()), password_file, begin_live)
         else:
-            result = _simulate_with_progress(loaded, begin_live)
+            with saving_lines(save_lines, loaded.consensus.protocol):
+                result = _simulate_with_progress(loaded, begin_live)
         return _print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
+
+
+def _check_bus(bus: str, broker: str | None, save_lines: Path | None) -> None:
+    """Raise BadParameter if the value of `--bus` or `--broker` is invalid, or if the bus cannot save lines."""
+    if bus not in ("virtual", "mqtt"):
+        raise typer.BadParameter(f"{bus}: must be virtual or mqtt", param_hint="--bus")
+    if bus == "mqtt" and (why := why_no_nodes()) is not None:
+        raise typer.BadParameter(why, param_hint="--bus")
+    if broker is not None:
+        _check_broker(broker)
+    if bus == "mqtt" and save_lines is not None:
+        raise typer.BadParameter("works in virtual time only; leave out --bus mqtt", param_hint="--save-lines")
 
 
 def _check_broker(broker: str) -> None:

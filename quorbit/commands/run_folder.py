@@ -99,14 +99,17 @@ def read_run(folder: Path) -> "Result":
 
 
 def load_run_protocol(result: "Result") -> None:
-    """Import a stored run's protocol and application, after printing which files will run. Raises ScenarioError."""
+    """Load a stored run's protocol and application, after printing which code will run. Raises ScenarioError."""
     from quorbit.node.applications.registry import application_needs_import, load_application
+    from quorbit.node.external.command import command_of
     from quorbit.node.protocol_registry import file_to_import, needs_import
     from quorbit.scenario import ScenarioError
     from quorbit.scenario.check_protocol import load_scenario_protocol
 
     name, folder = result.scenario.consensus.protocol, result.scenario.consensus.protocol_folder
-    if needs_import(name, folder) and (file := file_to_import(name, folder)) is not None:
+    if (command := command_of(name)) is not None:
+        print(f"running the program of this run: {str(command)!r} in {command.folder!r}", file=sys.stderr, flush=True)
+    elif needs_import(name, folder) and (file := file_to_import(name, folder)) is not None:
         print(f"running the protocol of this run: {str(file)!r}", file=sys.stderr, flush=True)
     try:
         load_scenario_protocol(result.scenario)

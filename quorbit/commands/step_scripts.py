@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import typer
 
+from quorbit.commands.saved_lines import saving_lines
 from quorbit.commands.terminal import DONE, FAILED, print_json, print_table, warn
 from quorbit.escaping import command_line
 
@@ -24,11 +25,11 @@ def is_script(file: Path) -> bool:
     return file.name.endswith(SUFFIX)
 
 
-def run_script(file: Path, out: Path | None, as_json: bool, **unused: object) -> int:
+def run_script(file: Path, out: Path | None, as_json: bool, save_lines: Path | None = None, **unused: object) -> int:
     """Replay the fuzzer's script in `file`, print whether any check failed, and return the exit code."""
     from rich.text import Text
 
-    excerpt, trial = play_script(file, **unused)
+    excerpt, trial = play_script(file, save_lines, **unused)
     warn([] if out is None else [f"nothing is written to {out}: a script of steps has no artefacts"])
     if as_json:
         print_json({"ok": not trial.failed, "checks": trial.failed, "sentences": trial.sentences})
@@ -39,10 +40,11 @@ def run_script(file: Path, out: Path | None, as_json: bool, **unused: object) ->
     return FAILED if trial.failed else DONE
 
 
-def play_script(file: Path, **unused: object) -> "tuple[Excerpt, Trial]":
+def play_script(file: Path, save_lines: Path | None = None, **unused: object) -> "tuple[Excerpt, Trial]":
     """Replay the fuzzer's script in `file`, and return the event log and the outcome of the checks.
 
-    `unused` holds the command-line options that do not apply to scripts. Raises BadParameter if any of them is set.
+    `save_lines` is a folder for the lines of a replica program. `unused` holds the command-line options that do not
+    apply to scripts. Raises BadParameter if any of them is set.
     """
     from quorbit.fuzz.steps.cluster import check_script
     from quorbit.fuzz.steps.replay import describe
@@ -59,4 +61,5 @@ def play_script(file: Path, **unused: object) -> "tuple[Excerpt, Trial]":
         raise typer.BadParameter(f"{file} cannot be read: {error.strerror}") from None
     except (ValueError, LookupError) as error:
         raise typer.BadParameter(f"{file}: {error}") from None
-    return describe(script)
+    with saving_lines(save_lines, script.protocol):
+        return describe(script)

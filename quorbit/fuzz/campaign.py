@@ -28,8 +28,10 @@ from quorbit.fuzz.twins.enumeration import AIMED_BATCH, BATCH, Enumeration, play
 from quorbit.fuzz.twins.to_scenario import schedule_tables
 from quorbit.launch.worker_process import begin_worker, pool_size, shield_children_from_ctrl_c
 from quorbit.node.contract import ProtocolError
+from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario import ScenarioError
+from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.virtual.repeatability import find_nondeterminism
 
 TASK_SHARES = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
 """The proportions in which the tasks of the strategies are interleaved. Every strategy has a task at the start. Step
@@ -41,6 +43,8 @@ STEPS_PER_SCENARIO = 20
 SHRINKING_DELIVERIES = 200_000
 """Limit on the total message deliveries spent on shrinking a scenario. Unlike a time limit, it is the same on every
 machine."""
+REPEATED_SCENARIOS = 4
+"""Number of scenarios that a replica program runs twice before its campaign."""
 SEARCH_BATCH = 50
 """Number of runs of the liveness search in one task. Each run may build on the earlier runs of its task."""
 
@@ -164,6 +168,17 @@ def run_campaign(
         except BrokenProcessPool:
             sentence = f"{protocol}: a process of the campaign has ended; the protocol ended it, or used up all memory"
             raise ProtocolError(sentence) from None
+
+
+def find_hidden_randomness(protocol: str, seed: int) -> str | None:
+    """Run a replica program twice on the first scenarios of a campaign, and describe the first line that differs.
+
+    Returns None if no line differs, or if the protocol is written in Python.
+    """
+    if command_of(protocol) is None:
+        return None
+    scenarios = (make_scenario(draw_for_campaign(protocol, seed, number)) for number in range(REPEATED_SCENARIOS))
+    return find_nondeterminism(scenarios)
 
 
 def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:

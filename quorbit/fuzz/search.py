@@ -115,7 +115,13 @@ def play_search(name: str, seed: int, begin: int, end: int) -> Search:
     """
     protocol, rng, seen = load_protocol(name), python_random(seed, f"fuzz/{name}/search/{begin}"), Search()
     pool: list[tuple[float, Tables]] = []
-    beside_silence = cache(lambda text: _play(json.loads(text), protocol))
+
+    @cache
+    def beside_silence(text: str) -> ShortRun:
+        tables = json.loads(text)
+        tables["consensus"]["protocol"] = name  # JSON keeps only the text of a program's name
+        return _play(tables, protocol)
+
     for number in range(begin, end):
         fresh = len(pool) < POOL or rng.random() < NEW
         tables = (

@@ -44,6 +44,7 @@ from quorbit.network.arrays import BoolArray
 from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.client_mempools import Lanes
 from quorbit.node.cpu import Work
+from quorbit.node.external.protocol import why_inapplicable
 from quorbit.node.mempool import Pool
 from quorbit.result.columns import (
     arrivals_table,
@@ -141,7 +142,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         warnings=[
             *setup_warnings(setup),
             *account.warnings,
-            *_warn_of_idle_faults(account),
+            *_warn_of_idle_faults(setup, account),
             *refusal_warnings(workload.dropped, workload.submitted),
             *_warn_of_stall(setup, metrics, workload),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects),
@@ -249,11 +250,13 @@ def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArr
     return recovery(metrics, honest, begin_ns, end_ns[0]) if end_ns and end_ns[0] < metrics.duration_ns else None
 
 
-def _warn_of_idle_faults(account: EngineReport) -> Iterator[str]:
+def _warn_of_idle_faults(setup: Setup, account: EngineReport) -> Iterator[str]:
     """Yield a warning for each fault that began but had no effect on the run."""
     for fault in account.begun:
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it affected no target"
+        elif not fault.count and fault.behaviour and (why := why_inapplicable(fault.behaviour, setup.protocol)):
+            yield f"fault {fault.name} is not applicable and changed nothing: {why}"
         elif not fault.count and FAULTS[fault.kind].stops_nodes and not fault.mistake:
             yield f"fault {fault.name} changed nothing: its target was down because of another fault"
         elif not fault.count and not fault.mistake:

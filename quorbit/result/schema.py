@@ -12,6 +12,7 @@ import msgspec
 from quorbit.measure.result_structs import OR_INF, SIGNED, AtMost, Beside, Better, OutOf, ReportPart, Source, Unit
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.network.key_declarations import field_docstrings
+from quorbit.node.external.lines import replica_schema
 from quorbit.result.columns import COLUMNS
 from quorbit.result.model import TABLES, Result
 from quorbit.scenario.reference import JsonSchema, scenario_schema
@@ -193,7 +194,7 @@ def _schema_of(kind: object) -> JsonSchema:
     return {"type": "object"}
 
 
-SCHEMAS: Final = {"scenario": scenario_schema, "result": result_schema}
+SCHEMAS: Final = {"scenario": scenario_schema, "result": result_schema, "replica": replica_schema}
 """The schemas that `quorbit schema` prints, by name."""
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import stat
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorbit.node.applications.registry import application_source
+from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import ENTRY_POINT_GROUP, entry_point_of, files_of, is_kept_in, source_of
 from quorbit.node.protocol_source import KEPT, Source
 from quorbit.scenario.models import Scenario
@@ -14,6 +17,8 @@ from quorbit.scenario.models import Scenario
 SCENARIO_FILE: Final = "scenario.toml"
 PROTOCOL_FOLDER: Final = "protocol"
 """Name of the folder next to the scenario file that holds the source of a user's protocol and application."""
+_EXECUTABLE: Final = (b"#!", b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
+"""The first bytes of scripts, and of binaries for Linux and macOS."""
 
 
 class Portable(NamedTuple):
@@ -61,6 +66,8 @@ class Portable(NamedTuple):
             file = folder / name
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(content)
+            if name.startswith(f"{PROTOCOL_FOLDER}/") and content.startswith(_EXECUTABLE):
+                file.chmod(file.stat().st_mode | stat.S_IXUSR)
         folder.mkdir(parents=True, exist_ok=True)
         written = folder / SCENARIO_FILE
         written.write_text(self.text, encoding="utf-8")
@@ -73,6 +80,11 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):
         return folder, _kept_files(folder)
+    if isinstance(name, CommandName):
+        if name.stored or folder is None:
+            return None
+        own = {path: file for path, file in name.command.files().items() if not os.path.isabs(path)}
+        return folder, {path: file.read_bytes() for path, file in own.items()} | _as_package(name)
     source = source_of(name, folder)
     return None if source is None else (source.root, _modules(source) | _as_package(name))
 

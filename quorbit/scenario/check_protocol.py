@@ -16,6 +16,7 @@ from typing import Final, Literal, get_args, get_origin
 import msgspec
 
 from quorbit.consensus.replica import Lottery, ProtocolFacts, Replica
+from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol, protocol_names, protocol_of
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.mistakes import Mistake, ScenarioError
@@ -93,6 +94,8 @@ def check_protocol(places: Places) -> Iterator[Mistake]:
 
 
 def _name_mistake(name: str, folder: Path | None) -> str | None:
+    if isinstance(name, CommandName):
+        return None
     # Try built-in protocols first: reading all entry points takes longer than all other checks.
     if name in PROTOCOLS or re.fullmatch(r"[\w.]+:\w+", name) or name in (menu := tuple(protocol_names(folder))):
         return None
@@ -135,7 +138,7 @@ def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:
 
     Return None if `key` is not a time, or if a user's protocol declares it.
     """
-    owner = next(each for each in model.__mro__ if key in inspect.get_annotations(each))
+    owner = next((each for each in model.__mro__ if key in inspect.get_annotations(each)), model)
     if not owner.__module__.startswith("quorbit.consensus."):
         return None
     return {"s": MAX_TIME_S, "ms": MAX_TIME_S * 1e3, "deltas": MAX_TIME_S * 1e3}.get(key.rpartition("_")[2])

@@ -14,6 +14,7 @@ from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES
 from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_code_folders, try_load_protocol
 from quorbit.scenario.cities import cities_among, expand_cities
+from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
 from quorbit.scenario.crosscheck import cross_check
@@ -77,7 +78,9 @@ def stored_scenario(path: Path) -> Scenario:
     except ValueError:
         raise ScenarioError([f"{path}: is incomplete or damaged"]) from None
     _fill_in_rates(tables)
-    return Reader(path.parent, stored=True).scenario(tables)
+    scenario = Reader(path.parent, stored=True).scenario(tables)
+    bind_stored_command(scenario)
+    return scenario
 
 
 def make_scenario(
@@ -110,6 +113,7 @@ def _build(
     expand_all_shells(_tables(tables, "committee"), shells)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
+    command = resolve_command(tables, folder, placed)
     fill_in_code_folders(tables, folder)
     for program in _tables(tables, "program"):
         expand_scenario_folder(program, folder)
@@ -119,14 +123,15 @@ def _build(
     fill_in_access(tables)
     _fill_in_rates(tables)
     duration_blocks = tables.get("duration_blocks")
-    mistakes = [*convert_duration(tables, protocol), *expand_cities(tables, folder)]
+    mistakes = [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
     station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
-    sources = Sources(sources.name, lines, placed, station_lines, warnings)
+    sources = Sources(sources.name, lines, placed, station_lines, (*warnings, *command.warnings))
     _fill_in_masks(tables)
     _add_named_cities(tables)
     _normalise_station_names(tables)
     reader = Reader(folder, to_run)
     draft = reader.scenario(tables)
+    command.bind(draft)
     if "ground_stations" in tables:
         # The station file was invalid and has been reported, so skip the checks that need the list of stations.
         draft.__dict__.pop("ground_station", None)
@@ -174,7 +179,7 @@ def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
 
 
 def station_warnings(scenario: Scenario) -> tuple[str, ...]:
-    """Return the warnings that were collected while loading the scenario's file of ground stations."""
+    """Return the warnings that were collected while loading the scenario's ground stations and its program."""
     return scenario._sources.warnings
 
 

@@ -25,7 +25,7 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.labels import Label, find_label
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.network_keys import GroundStationTable, Network, Shell
-from quorbit.scenario.programs import Program
+from quorbit.scenario.programs import Program, Words
 from quorbit.scenario.quantities import (
     AS_INTEGER,
     Allowed,
@@ -87,10 +87,19 @@ class Consensus(Table):
     """The protocol and its assumptions about the network."""
 
     protocol: Annotated[Text, Label("Protocol", values=_PROTOCOL_NAMES)] = "hotstuff"
-    """Protocol that orders the blocks: a name from `quorbit protocols`, or "package.module:Class"."""
+    """Protocol that orders the blocks: a name from `quorbit protocols`, or "package.module:Class". With `command`, it
+    is the name that the program gives itself."""
+    command: Annotated[Words | None, Label("Replica command")] = None
+    """Program that implements the protocol, with its arguments, such as ["node", "replica.js"]. It exchanges JSON lines
+    with Quorbit in virtual time; `quorbit init DIR --language go` writes an example."""
+    command_files: Annotated[Words | None, Label("Program files")] = None
+    """Glob patterns of the program's files, such as ["*.go", "go.mod"], besides those that `command` names. They are
+    hashed, and copied into the run's folder."""
+    command_hash: Annotated[Text | None, Label("Program hash")] = None
+    """Hash of the program's files, by which studies recognise their earlier runs. Loading fills it in."""
     protocol_folder: Annotated[Folder | None, Label("Protocol folder")] = None
-    """Folder that holds the module of "package.module:Class", for a module that Python does not find itself. When left
-    out, it is the scenario's own folder."""
+    """Folder that holds the module of "package.module:Class", for a module that Python does not find itself, or in
+    which `command` runs. When left out, it is the scenario's own folder."""
     delta_ms: Annotated[TimeoutMs, Label("Assumed delay bound Δ")] = 500.0
     """Δ, the longest message delay in ms that the protocol assumes."""
     timeout_ms: Annotated[TimeoutMs | None, Label("View timeout")] = None

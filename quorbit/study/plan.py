@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
+from quorbit.node.external.command import Command, command_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.study.analysis import analyse, name_columns, note_programs
+from quorbit.study.caveats import Caveat
 from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
 from quorbit.study.findings import Findings
@@ -25,6 +28,10 @@ from quorbit.study.study_file import Study, read_study, unread_warnings
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import design_of
+from quorbit.virtual.repeatability import find_nondeterminism
+
+_MOST_REPEATED: Final = 4
+"""Maximum number of variants in which one replica program is checked for determinism."""
 
 
 @dataclass(frozen=True)
@@ -39,6 +46,8 @@ class Plan:
     """Warnings about options and settings that have no effect."""
     knees: Mapping[str, Knee] | None = None
     """The maximum throughput found for each curve of a saturation study; None until that search has run."""
+    notes: Sequence[Caveat] = ()
+    """Caveats that were found before the runs."""
 
     @property
     def metric(self) -> str:
@@ -49,7 +58,7 @@ class Plan:
         """Compute the study's findings from the results of its runs. `command` is the command line that repeats it."""
         study, sweep = self.study, self.sweep
         columns = {**name_columns(study.metrics), **study.columns}
-        notes = note_programs(sweep.variants.values())
+        notes = [*note_programs(sweep.variants.values()), *self.notes]
         scenarios = {variant: scenario.toml() for variant, scenario in sweep.variants.items()}
         findings = msgspec.structs.replace(
             analyse(rows, self.metric, sweep.over, self.design, columns, x=study.x, notes=notes),
@@ -65,6 +74,25 @@ class Plan:
         )
         return findings if self.knees is None else add_knees(findings, self.knees, rows)
 
+    def with_determinism_checked(self) -> Plan:
+        """Run each replica program of the study twice, and return a plan with a caveat for each that is not
+        deterministic."""
+        programs: dict[Command, dict[str, Scenario]] = {}
+        for scenario in self.sweep.variants.values():
+            if (command := command_of(scenario.consensus.protocol)) is not None:
+                # Other faults and parameters may reach other code in the program.
+                programs.setdefault(command, {}).setdefault(
+                    repr((scenario.fault, scenario.consensus.parameters)), scenario
+                )
+        sentences = (find_nondeterminism(islice(each.values(), _MOST_REPEATED)) for each in programs.values())
+        clause = "a program is not deterministic"
+        notes = [
+            Caveat("programs", [], clause, f"Runs cannot be repeated. {each}.", marked=False)
+            for each in sentences
+            if each
+        ]
+        return replace(self, notes=notes)
+
     def with_loads(self, run: Callable[[Sequence[Job]], Sequence[Row]]) -> Plan:
         """Search for each variant's maximum sustainable load, and return a plan that tests loads around that maximum.
 
@@ -77,7 +105,7 @@ class Plan:
         study = msgspec.structs.replace(
             self.study, metric=self.study.metric or next(iter(self.study.metrics), LATENCY), x=THROUGHPUT
         )
-        return Plan(self.name, study, sweep, design, self.warnings, knees)
+        return Plan(self.name, study, sweep, design, self.warnings, knees, self.notes)
 
 
 def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:

@@ -14,6 +14,7 @@ import msgspec
 
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
+from quorbit.node.external.process import ProgramError, StartError
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.stored_format import StoredFormat
@@ -143,7 +144,9 @@ def error_row(job: Job, why: str, *, outside: bool) -> Row:
 def _is_outside(error: BaseException) -> bool:
     """Return True if the machine caused an error, as with lack of memory, rather than the scenario or the protocol."""
     if isinstance(error, ProtocolError):
-        return isinstance(error.__cause__, MemoryError)
+        return isinstance(error.__cause__, MemoryError | StartError)
+    if isinstance(error, ScenarioError) and isinstance(error.__cause__, LookupError):
+        return isinstance(error.__cause__.__cause__, ProgramError)  # it had started when the study was planned
     return isinstance(error, (MemoryError, NoMemoryError, OSError))
 
 

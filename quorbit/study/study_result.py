@@ -156,7 +156,7 @@ def run_study(
         list(run_missing_jobs([[job] for job in jobs], rows, execute))
         return rows.of(jobs)
 
-    plan = plan.with_loads(run)
+    plan = plan.with_determinism_checked().with_loads(run)
     groups = [plan.sweep.jobs(number) for number in range(1, plan.study.repeat + 1)]
     for _ in run_missing_jobs(groups, rows, execute):
         pass

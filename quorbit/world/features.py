@@ -155,6 +155,7 @@ ALL_ENGINES: Final = (
     _keys("", "title question expectation seed start duration_s duration_blocks times_from")
     | _keys("", "constellation ground_stations")
     | _keys("consensus", "protocol protocol_folder delta_ms timeout_ms first_leader quorum parameters")
+    | _keys("consensus", "command command_files command_hash")
     | _keys("committee", "on select count offset weight")
     | _keys("shell", "name pattern file operator planes satellites_per_plane phasing altitude_km inclination_deg")
     | _keys("shell", "epoch first_raan_deg node_local_time plane_spacing_deg seam isl isl_per_satellite isl_rate_gbps")

@@ -18,6 +18,7 @@ from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultSpec, Strike
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.node.cpu import Cpu
+from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
 from quorbit.scenario.mistakes import ScenarioError
@@ -112,7 +113,8 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
     scenario = world.scenario
     timeout_ms, folder = scenario.consensus.timeout_ms, scenario.consensus.protocol_folder
     return RunConfig(
-        protocol=scenario.consensus.protocol,
+        protocol=str(scenario.consensus.protocol),
+        command=command_of(scenario.consensus.protocol),
         protocol_folder=None if folder is None else str(folder),
         parameters=scenario.consensus.parameters,
         committee=committee_of(world, protocol),

@@ -10,6 +10,8 @@ import msgspec
 import tomli_w
 
 from quorbit.fuzz.steps.mutations import CHANGE
+from quorbit.node.external.command import protocol_keys
+from quorbit.scenario.command_keys import resolve_command
 
 _STEP: Final = re.compile(
     r"(?P<verb>fire|restart|crash|stop|lead) (?P<replica>\d{1,6})"
@@ -93,7 +95,8 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 def format_script(script: Script, comment: str) -> str:
     """Return `script` as the text of a TOML file, with `comment` at the top."""
-    tables = msgspec.to_builtins(script) | {"steps": [*map(str, script.steps)]}
+    tables = msgspec.to_builtins(msgspec.structs.replace(script, protocol=str(script.protocol)))
+    tables = protocol_keys(script.protocol) | tables | {"steps": [*map(str, script.steps)]}
     return "".join(f"# {' '.join(line.split())}\n" for line in comment.splitlines()) + tomli_w.dumps(tables)
 
 
@@ -103,10 +106,29 @@ def read_script(file: Path) -> Script:
     try:
         tables = msgspec.toml.decode(file.read_bytes())
         steps = msgspec.convert(tables.pop("steps", []), list[str])
-        script = msgspec.structs.replace(msgspec.convert(tables, Script), steps=tuple(map(Step.parse, steps)))
+        program = _start_program(tables, file.parent)
+        script = msgspec.convert(tables, Script)
+        script = msgspec.structs.replace(
+            script, protocol=program or script.protocol, steps=tuple(map(Step.parse, steps))
+        )
     except msgspec.MsgspecError as error:
         raise ValueError(str(error)) from None
     named = [script.byzantine or 0, *(each for step in script.steps for each in (step.replica, step.sender))]
     if strangers := [each for each in named if not 0 <= each < script.replicas]:
         raise ValueError(f"there is no replica {strangers[0]}: use 0 to {script.replicas - 1}, or raise replicas")
     return script
+
+
+def _start_program(tables: dict[str, Any], folder: Path) -> str | None:
+    """Start the replica program that a script's `tables` name, remove its keys, and return the protocol's name.
+
+    Returns None if the script has no `command`. Raises `ValueError` if the program cannot be used.
+    """
+    if "command" not in tables:
+        return None
+    keys = {key: tables.pop(key) for key in ("command", "command_files", "protocol_folder") if key in tables}
+    resolved = resolve_command({"consensus": keys}, folder, ())
+    if resolved.name is None:
+        why = "; ".join(each.text for each in resolved.mistakes)
+        raise ValueError(f"command: {why or 'must be a list of texts, and protocol_folder must be a folder'}")
+    return resolved.name

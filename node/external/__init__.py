@@ -1,0 +1,1 @@
+"""Replicas that run in another program, written in any language. Quorbit exchanges JSON lines with that program."""

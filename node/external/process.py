@@ -1,0 +1,273 @@
+"""The process of a replica program: starting it, exchanging lines with it, and ending it with all its children."""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import subprocess
+import sys
+import time
+import weakref
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Final, NoReturn
+
+import msgspec
+
+from quorbit.node.contract import BreachError
+from quorbit.node.external.command import Command
+from quorbit.node.external.lines import FORMAT, HelloEvent
+from quorbit.node.handler_timeout import TIMEOUT_VARIABLE, OverdueError, patience_s
+
+MAX_LINE_BYTES: Final = 16 * 2**20
+START_TIMEOUTS: Final = 12
+"""The time allowed for the first answer, in handler timeouts. The command may have to compile the program first."""
+MAX_PROCESSES: Final = 4
+"""The number of different programs that are kept running between runs."""
+HELLO: Final = msgspec.json.encode(HelloEvent(format=FORMAT)) + b"\n"
+_READ_BYTES: Final = 2**16
+_STDERR_BYTES: Final = 8192
+_STDERR_SHOWN: Final = 600
+_POLL_MS: Final = 250
+_EXIT_WAIT_S: Final = 1.0
+_GUARD: Final = ("/bin/sh", "-c", "read line; kill -s KILL 0")
+"""A process that kills its process group once its input closes, which happens however Quorbit ends."""
+
+Recorder = Callable[[bytes, bool], object]
+"""A function that receives each exchanged line, and True if the program wrote that line."""
+
+
+class ProgramError(BreachError):
+    """A replica program has failed or has broken the format. The text is a clause that begins with "the program"."""
+
+
+class StartError(ProgramError):
+    """A replica program could not be started, for a reason that does not depend on the scenario."""
+
+
+class ProgramProcess:
+    """A running replica program. It holds any number of replicas, each identified by a seat number."""
+
+    def __init__(self, command: Command, record: Recorder | None = None) -> None:
+        """Start the program and greet it. `record` receives every line. Raises `ProgramError`."""
+        self.failure: str | None = None
+        """The error that ended the program; None while it runs."""
+        self.free_seats: list[int] = []
+        self._seats = 0
+        self._record = record
+        self._stderr = b""
+        with ExitStack() as cleanup:
+            self._process = _spawn(command, cleanup)
+            self.stop = weakref.finalize(self, cleanup.pop_all().close)
+            """Kill the program and its children. This also happens once the object is unused, and at exit."""
+        assert self._process.stdin and self._process.stdout and self._process.stderr  # noqa: PT018
+        pipes = self._process.stdin, self._process.stdout, self._process.stderr
+        self._input, self._output, self._errors = (pipe.fileno() for pipe in pipes)
+        os.set_blocking(self._input, False)
+        os.set_blocking(self._errors, False)
+        self._poller = select.poll()
+        self._poller.register(self._output, select.POLLIN)
+        self._poller.register(self._errors, select.POLLIN)
+        self.greeting = self.exchange(HELLO, START_TIMEOUTS * handler_timeout_s())
+        """The program's answer to `hello`."""
+
+    def take_seat(self) -> int:
+        """Return a seat number that no replica uses. Append it to `free_seats` when its replica is discarded."""
+        if self.free_seats:
+            return self.free_seats.pop()
+        self._seats += 1
+        return self._seats - 1
+
+    def exchange(self, line: bytes, timeout_s: float | None = None) -> bytes:
+        """Write one line to the program and return the line that it answers. Raises `ProgramError`.
+
+        Without `timeout_s`, the caller's watchdog must limit the wait.
+        """
+        if self.failure is not None:
+            raise ProgramError(self.failure)
+        if self._record is not None:
+            self._record(line, False)
+        try:
+            answer = self._write_and_read(line, None if timeout_s is None else time.monotonic() + timeout_s)
+        except (OverdueError, TimeoutError):
+            within = "in time" if timeout_s is None else f"within {timeout_s:g} s"
+            self.fail(
+                f"has not returned a complete line {within}; it must flush stdout ({TIMEOUT_VARIABLE} sets the limit)"
+            )
+        except BaseException:
+            # After an interruption, the next answer would belong to this line.
+            self.failure = self.failure or "the program was interrupted"
+            self.stop()
+            raise
+        if self._record is not None:
+            self._record(answer, True)
+        return answer
+
+    def fail(self, fault: str) -> NoReturn:
+        """End the program, and raise a `ProgramError` with the clause `fault` and the end of the program's stderr."""
+        self._read_stderr()
+        self.stop()
+        self.failure = f"the program {fault}; {_describe_stderr(self._stderr)}"
+        raise ProgramError(self.failure) from None
+
+    def _write_and_read(self, line: bytes, deadline_s: float | None) -> bytes:
+        unsent, answer = self._write(line), b""
+        while True:
+            # A line that exceeds the pipe's buffer is rare, so the rest is simply retried after a millisecond.
+            for pipe, _ in self._poller.poll(1 if unsent else _POLL_MS):
+                if pipe == self._errors:
+                    self._read_stderr()
+                    continue
+                part = os.read(pipe, _READ_BYTES)
+                answer += part
+                if (end := part.find(b"\n")) >= 0:
+                    if end + 1 < len(part) or unsent:
+                        self.fail(f"printed more than one line in answer, {quote(answer)}, but logs belong on stderr")
+                    return answer
+                if not part:
+                    self._fail_at_exit()
+                if len(answer) > MAX_LINE_BYTES:
+                    self.fail(f"printed a line of more than {MAX_LINE_BYTES >> 20} MiB, {quote(answer)}")
+            if unsent:
+                unsent = self._write(unsent)
+            if deadline_s is not None and time.monotonic() > deadline_s:
+                raise TimeoutError
+
+    def _write(self, data: bytes) -> bytes:
+        """Write as much of `data` as the pipe to the program takes now, and return the rest."""
+        try:
+            return data[os.write(self._input, data) :]
+        except BlockingIOError:
+            return data
+        except BrokenPipeError:
+            self._fail_at_exit()
+
+    def _read_stderr(self) -> None:
+        """Read the available part of the program's stderr, and keep its end."""
+        if not self.stop.alive:
+            return
+        with suppress(BlockingIOError, KeyError):
+            if part := os.read(self._errors, 16 * _READ_BYTES):
+                self._stderr = (self._stderr + part)[-_STDERR_BYTES:]
+            else:
+                self._poller.unregister(self._errors)
+
+    def _fail_at_exit(self) -> NoReturn:
+        try:
+            code = self._process.wait(_EXIT_WAIT_S)
+        except subprocess.TimeoutExpired:
+            self.fail("closed its stdin or stdout")
+        self.fail(f"exited with code {code}" if code >= 0 else f"was killed by signal {-code}")
+
+
+def handler_timeout_s() -> float:
+    """Return the time in seconds that a program may take for one answer. Raises `StartError` if its setting is
+    invalid."""
+    try:
+        return patience_s(os.environ)
+    except ValueError as error:
+        raise StartError(f"the program was not started: {error}") from None
+
+
+def quote(line: bytes) -> str:
+    """Return the beginning of a program's output in quotes, with control characters escaped."""
+    text = line[:400].decode(errors="replace").rstrip("\n")
+    return repr(text if len(text) <= 100 else f"{text[:100]}…")
+
+
+def _describe_stderr(stderr: bytes) -> str:
+    """Format the end of a program's stderr as a clause on one line."""
+    lines = [line for line in stderr.decode(errors="replace").splitlines() if line.strip()]
+    # Indented lines are usually the frames of a stack trace, which would push out its message.
+    text = " | ".join([line for line in lines if not line[0].isspace()] or lines)
+    text = "".join(each if each.isprintable() else " " for each in text)
+    return (
+        f"its stderr ends: {'…' * (len(text) > _STDERR_SHOWN)}{text[-_STDERR_SHOWN:]}"
+        if text
+        else "its stderr is empty"
+    )
+
+
+def _spawn(command: Command, cleanup: ExitStack) -> subprocess.Popen[bytes]:
+    """Start a program in a new process group, which `cleanup` kills when it is closed. Raises `StartError`."""
+    if sys.platform == "win32":
+        raise StartError("the program needs Linux or macOS; on Windows, use WSL")
+    pipe, nothing = subprocess.PIPE, subprocess.DEVNULL
+    try:
+        if command.hashed() != command:
+            raise StartError(f"the program's files in {command.folder} have changed since the scenario was read")
+        guard = subprocess.Popen(_GUARD, stdin=pipe, stdout=nothing, stderr=nothing, process_group=0)
+        processes = [guard]
+        cleanup.callback(_end_group, processes, os.getpid())
+        processes.append(
+            subprocess.Popen(
+                command.words, 0, stdin=pipe, stdout=pipe, stderr=pipe, cwd=command.folder, process_group=guard.pid
+            )
+        )
+    except (OSError, ValueError) as error:
+        why = getattr(error, "strerror", None) or error
+        local = os.sep not in command.words[0] and os.path.isfile(os.path.join(command.folder, command.words[0]))
+        remedy = f'write "./{command.words[0]}"' if local else "install or build it, and make it executable"
+        raise StartError(f"the program cannot be started in {command.folder} ({why}); {remedy}") from None
+    return processes[-1]
+
+
+def _end_group(processes: list[subprocess.Popen[bytes]], owner: int) -> None:
+    """Kill the process group that the first of `processes` leads, and close the pipes to all of them.
+
+    A forked child of the process `owner` only closes its copies of the pipes.
+    """
+    if os.getpid() == owner:
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(processes[0].pid, signal.SIGKILL)
+    for process in processes:
+        for pipe in filter(None, (process.stdin, process.stdout, process.stderr)):
+            pipe.close()
+        if os.getpid() == owner:
+            process.kill()  # in case it has left the group
+        process.wait()  # returns at once in a forked child
+
+
+_running: Final[dict[Command, ProgramProcess]] = {}
+"""The programs that are kept for the next run, least recently used first."""
+_started: Final[weakref.WeakSet[ProgramProcess]] = weakref.WeakSet()
+_recorders: Final[list[Recorder]] = []
+
+
+def running_process(command: Command) -> ProgramProcess:
+    """Return the running process of a program, starting it if necessary. Raises `ProgramError`."""
+    process = _running.pop(command, None)
+    if process is None or process.failure is not None:
+        process = ProgramProcess(command, _recorders[-1] if _recorders else None)
+        _started.add(process)
+    _running[command] = process
+    if len(_running) > MAX_PROCESSES:
+        del _running[next(iter(_running))]
+    return process
+
+
+@contextmanager
+def recording(record: Recorder) -> Iterator[None]:
+    """Within this context, run programs in fresh processes, and pass each exchanged line to `record`."""
+    _running.clear()
+    _recorders.append(record)
+    try:
+        yield
+    finally:
+        _recorders.pop()
+        for process in _running.values():
+            process.stop()
+        _running.clear()
+
+
+def _release_after_fork() -> None:
+    """Close a forked child's copies of the pipes to its parent's programs, so that those end with the parent."""
+    for process in list(_started):
+        process.failure = "the program belongs to another process"
+        process.stop()
+    _running.clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_release_after_fork)

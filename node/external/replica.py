@@ -1,0 +1,169 @@
+"""A replica that forwards each event to a program, and emits the effects that the program answers."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Collection
+from typing import ClassVar, Final
+
+import msgspec
+
+from quorbit.consensus.bounded_dict import BoundedDict
+from quorbit.consensus.effects import (
+    Adopted,
+    Broadcast,
+    CancelTimer,
+    Committed,
+    Entered,
+    Held,
+    Persist,
+    Proposed,
+    Reason,
+    Send,
+    SetTimer,
+)
+from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.replica import Recovered, Replica, Seat
+from quorbit.consensus.types import Committee, Height, Leaders, ReplicaId, View
+from quorbit.node.external import lines
+from quorbit.node.external.command import Command
+from quorbit.node.external.process import quote, running_process
+from quorbit.node.external.translation import LineReader, carried_blocks, header_of, to_line
+
+_SEED_BITS: Final = 52
+"""The size of a replica's seed. A JavaScript number holds it exactly."""
+_MAX_QUESTIONS: Final = 100_000
+"""Limit on the questions during one event. Reaching it counts as an endless loop."""
+_MESSAGE_EVENT: Final = b'{"event":"message","seat":%d,"now_ns":%d,"from":%d,"message":%b}\n'
+"""A `lines.MessageEvent` as a template, so that a broadcast is encoded only once."""
+_encode = msgspec.json.Encoder().encode
+_decode: msgspec.json.Decoder[list[lines.AnyAction] | lines.Question] = msgspec.json.Decoder(
+    list[lines.AnyAction] | lines.Question
+)
+_encoded: Final[BoundedDict[int, tuple[Message, bytes, tuple[Block, ...]]]] = BoundedDict(1024)
+"""Recent messages with their JSON and their blocks, by `id()`. An entry keeps its message's id from being reused."""
+
+
+class StoredJson(msgspec.Struct, frozen=True):
+    """A JSON value that a program has stored."""
+
+    text: bytes
+
+
+class ProgramReplica(Replica):
+    """A replica whose rules are in a program. `protocol_of_command` creates a subclass for each program."""
+
+    command: ClassVar[Command]
+
+    def __init__(self, seat: Seat) -> None:
+        super().__init__(seat)
+        self._process = running_process(self.command)
+        self._number = self._process.take_seat()
+        weakref.finalize(self, self._process.free_seats.append, self._number)
+        self._reader = LineReader(seat.committee.n)
+
+    @classmethod
+    def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
+        """Return the replicas that may propose in `view`: all if the protocol elects its leaders, else the leader."""
+        return [*map(ReplicaId, range(committee.n))] if cls.facts.elected else super().proposers(committee, view, lead)
+
+    def on_start(self, recovered: Recovered) -> None:
+        blocks = sorted((each for each in recovered.values() if isinstance(each, Block)), key=lambda each: each.height)
+        self._reader.blocks.update((block.id, block) for block in (GENESIS, *blocks))
+        event = lines.StartEvent(
+            seat=self._number,
+            now_ns=self.now_ns,
+            me=self.me,
+            n=self.committee.n,
+            f=self.committee.f,
+            quorum=self.committee.quorum,
+            stakes=self.committee.stakes,
+            delta_ns=self.delta_ns,
+            timeout_ns=self._seat.timeout_ns,
+            seed=self.random.getrandbits(_SEED_BITS),
+            parameters=msgspec.structs.asdict(self.parameters),
+            genesis=header_of(GENESIS),
+            stored={str(key): msgspec.Raw(each.text) for key, each in recovered.items() if type(each) is StoredJson},
+            blocks=[*map(header_of, blocks)],
+        )
+        self._handle(_encode(event) + b"\n")
+
+    def on_message(self, sender: ReplicaId, message: Message) -> None:
+        known = _encoded.get(id(message))
+        if known is None:
+            known = message, _encode(to_line(message)), carried_blocks(message)
+            _encoded.put(id(message), known)
+        for block in known[2]:
+            self._reader.blocks[block.id] = block
+        self._handle(_MESSAGE_EVENT % (self._number, self.now_ns, sender, known[1]))
+
+    def on_timer(self, timer: str) -> None:
+        self._handle(_encode(lines.TimerEvent(seat=self._number, now_ns=self.now_ns, name=timer)) + b"\n")
+
+    def _handle(self, line: bytes) -> None:
+        """Write an event's line to the program, reply to its questions, and emit its effects."""
+        for _ in range(_MAX_QUESTIONS):
+            text = self._process.exchange(line)
+            if text == b"[]\n":
+                return
+            try:
+                answer = _decode.decode(text)
+                if isinstance(answer, list):
+                    for action in answer:
+                        self._emit_action(action)
+                    return
+                line = _encode(self._reply(answer)) + b"\n"
+            except (ValueError, msgspec.MsgspecError, RecursionError) as error:
+                self._process.fail(describe_wrong_line(text, error))
+        self._process.fail(f"asks questions in a loop, {_MAX_QUESTIONS:,} so far")
+
+    def _reply(self, question: lines.Question) -> lines.LeaderReply | lines.BuildReply:
+        if isinstance(question, lines.LeaderQuestion):
+            return lines.LeaderReply(self.leader(question.view))
+        parent = self._reader.block(question.parent)
+        block = Block(parent.id, Height(parent.height + 1), View(question.view), self.me, self.payload_for(parent))
+        self._reader.blocks[block.id] = block
+        return lines.BuildReply(header_of(block))
+
+    def _emit_action(self, action: lines.AnyAction) -> None:
+        reader = self._reader
+        match action:
+            case lines.SendAction():
+                self._send(action)
+            case lines.SetTimerAction():
+                self.emit(SetTimer(action.name, action.after_ns))
+            case lines.CancelTimerAction():
+                self.emit(CancelTimer(action.name))
+            case lines.StoreAction():
+                self.emit(Persist(action.key, StoredJson(bytes(action.value))))
+            case lines.EnteredAction():
+                self.emit(Entered(View(action.view), action.timed_out))
+            case lines.RejectedAction():
+                self.reject(reader.replica(action.sender), Reason[action.reason.upper()])
+            case lines.ProposedAction():
+                self.emit(Proposed(reader.block(action.block_id)))
+            case lines.HeldAction():
+                block = reader.block(action.block_id)
+                self.emit(Persist(block.id, block), Held(block))
+            case lines.AdoptedAction():
+                self.emit(Adopted(reader.block(action.block_id)))
+            case lines.CommittedAction():
+                self.emit(Committed(reader.block(action.block_id)))
+
+    def _send(self, action: lines.SendAction) -> None:
+        message, to = self._reader.message(action.message), action.to
+        if type(message) not in self.messages:
+            kind = action.message.__struct_config__.tag
+            raise ValueError(f'"{kind}" is not among the messages that it listed in answer to hello')
+        if isinstance(to, int):
+            self.emit(Send(self._reader.replica(to), message))
+        else:
+            self.emit(Broadcast(message, None if to is None else tuple(map(self._reader.replica, to))))
+
+
+def describe_wrong_line(line: bytes, error: Exception) -> str:
+    """Return a clause that quotes a program's invalid `line`, and explains the `error` that reading it raised."""
+    if isinstance(error, msgspec.DecodeError | UnicodeError) and not isinstance(error, msgspec.ValidationError):
+        return f"printed {quote(line)}, which is not JSON (logs belong on stderr)"
+    why = "".join(each if each.isprintable() else " " for each in str(error)[:300])
+    return f"printed {quote(line)}, which is invalid: {why}"

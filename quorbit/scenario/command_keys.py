@@ -1,0 +1,167 @@
+"""Resolves `consensus.command`: hashes the program's files, starts it, and takes the protocol's name from it."""
+
+import glob
+import os
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorbit.node.external.command import Command, CommandName, matching_files, named_files
+from quorbit.node.external.protocol import protocol_of_command
+from quorbit.node.protocol_registry import PROTOCOLS, protocol_names
+from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.models import Scenario
+from quorbit.scenario.toml_line_numbers import KeyPath
+
+_COMMAND: Final = ("consensus", "command")
+_PROTOCOL: Final = ("consensus", "protocol")
+_FILES: Final = ("consensus", "command_files")
+_DETAILS: Final = ("command_files", "command_hash")
+"""The keys that have an effect only together with `command`."""
+_SCRIPTS: Final = (".js", ".mjs", ".cjs", ".ts", ".py", ".rb", ".lua", ".pl")
+"""Suffixes of files that commonly import their neighbours."""
+
+
+@dataclass
+class ResolvedCommand:
+    """The outcome of resolving a scenario's command. `name` is None if there is no command, or if it is unusable."""
+
+    name: CommandName | None = None
+    failed: bool = False
+    mistakes: list[Mistake] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    def bind(self, scenario: Scenario) -> None:
+        """Attach the command to the protocol's name in `scenario`, where validation has left the name as plain text."""
+        if self.name is not None:
+            scenario.consensus.__dict__["protocol"] = self.name
+        elif self.failed:  # the checks that need the protocol are then skipped
+            scenario.consensus.__dict__.pop("protocol", None)
+
+
+def resolve_command(tables: dict[str, object], folder: Path, overridden: Collection[KeyPath]) -> ResolvedCommand:
+    """Start the program that a scenario's raw `tables` name, and fill in its name, folder and hash.
+
+    `folder` is the scenario's folder, and `overridden` lists the keys that were set by overrides. An override of
+    `protocol` replaces the file's `command`, and the other way round.
+    """
+    keys = tables.get("consensus")
+    if not isinstance(keys, dict):
+        return ResolvedCommand()
+    if isinstance(name := keys.get("protocol"), CommandName) and "command" not in keys:
+        keys |= name.command.scenario_keys() | {"command_hash": name.command.hash}
+        return ResolvedCommand(name)
+    _drop_replaced(keys, overridden)
+    if "command" not in keys:
+        unused = [
+            Mistake(("consensus", key), "has no effect without command", keys[key]) for key in _DETAILS if key in keys
+        ]
+        return ResolvedCommand(mistakes=unused)
+    command = _read_command(keys, folder, _COMMAND in overridden)
+    if command is None:  # the validation of the keys reports why
+        return ResolvedCommand(failed=True)
+    if mistakes := list(_check_files(command)):
+        return ResolvedCommand(failed=True, mistakes=mistakes)
+    try:
+        command = command.hashed()
+        name = CommandName(protocol_of_command(command).facts.name, command)
+    except (LookupError, OSError) as error:
+        return ResolvedCommand(failed=True, mistakes=[Mistake(_COMMAND, str(error), keys["command"])])
+    if mistakes := list(_check_name(name, keys)):
+        return ResolvedCommand(failed=True, mistakes=mistakes)
+    warnings = list(_warn_of_files(command, keys.get("command_hash")))
+    keys |= command.scenario_keys() | {"protocol": name, "command_hash": command.hash}
+    return ResolvedCommand(name, warnings=warnings)
+
+
+def bind_stored_command(scenario: Scenario) -> None:
+    """Attach the command of a stored run to its protocol's name, without starting the program."""
+    consensus: Any = getattr(scenario, "consensus", None)
+    if getattr(consensus, "command", None) is None:
+        return
+    keys = {
+        "words": consensus.command,
+        "folder": str(consensus.protocol_folder),
+        "patterns": consensus.command_files or (),
+    }
+    with suppress(msgspec.ValidationError):  # the keys of a stored scenario are not validated
+        command = msgspec.convert(keys | {"hash": consensus.command_hash}, Command)
+        ResolvedCommand(CommandName(consensus.protocol, command, stored=True)).bind(scenario)
+
+
+def _drop_replaced(keys: dict[str, Any], overridden: Collection[KeyPath]) -> None:
+    """Remove the file's command if an override names a Python protocol, or its protocol if one names a command."""
+    if _COMMAND in overridden and _PROTOCOL not in overridden:
+        for key in ("protocol", "command_hash"):
+            keys.pop(key, None)
+    elif _PROTOCOL in overridden and "command" in keys:
+        name = keys["protocol"]
+        if isinstance(name, str) and (name in PROTOCOLS or ":" in name or name in protocol_names()):
+            for key in ("command", *_DETAILS):
+                keys.pop(key, None)
+
+
+def _read_command(keys: dict[str, Any], folder: Path, overridden: bool) -> Command | None:
+    """Build the command from the keys of `[consensus]`, without its hash. Return None if a key's value is invalid."""
+    try:
+        words = msgspec.convert(keys["command"], tuple[str, ...])
+        patterns = msgspec.convert(keys.get("command_files", ()), tuple[str, ...])
+        place = Path(os.path.abspath(folder / msgspec.convert(keys.get("protocol_folder", "."), str)))
+    except msgspec.ValidationError:
+        return None
+    if overridden and "protocol_folder" not in keys and not _own_files(words, place) and _own_files(words, Path()):
+        place = Path.cwd()  # as for other file names in overrides
+    if not words or not os.path.isdir(place):
+        return None
+    # A run's copy of the program is in another folder. So paths inside the folder are relative, and others absolute.
+    patterns = tuple(
+        os.path.join(glob.escape(str(place)), each) if each.startswith("..") else each for each in patterns
+    )
+    return Command(tuple(_portable_word(word, place) for word in words), str(place), patterns)
+
+
+def _own_files(words: tuple[str, ...], folder: Path) -> list[Path]:
+    return named_files([word for word in words if not os.path.isabs(word)], folder)
+
+
+def _portable_word(word: str, folder: Path) -> str:
+    """Rewrite a word that names a file, so that it also works in a copy of the program's `folder`."""
+    for name in Command((word,), str(folder)).files():
+        if os.path.isabs(name) != os.path.isabs(word):
+            return os.path.join(os.curdir, name)
+    return word
+
+
+def _check_files(command: Command) -> Iterator[Mistake]:
+    for index, pattern in enumerate(command.patterns):
+        if "\0" in pattern or not matching_files(pattern, Path(command.folder)):
+            yield Mistake((*_FILES, index), f"matches no file in {command.folder}", pattern)
+    if not command.patterns and not command.files():
+        text = f'names no file in {command.folder}; correct it, or list the files, as in command_files = ["*.go"]'
+        yield Mistake(_COMMAND, text, list(command.words))
+
+
+def _check_name(name: CommandName, keys: dict[str, Any]) -> Iterator[Mistake]:
+    if name in PROTOCOLS:
+        text = f'the program calls itself "{name}", as a built-in protocol does; change the name in its facts'
+        yield Mistake(_COMMAND, text, keys["command"])
+    elif keys.get("protocol", name) != name:
+        text = f'is not the protocol of command, which calls itself "{name}"; use that name, or leave one key out'
+        yield Mistake(_PROTOCOL, text, keys["protocol"])
+
+
+def _warn_of_files(command: Command, recorded_hash: object) -> Iterator[str]:
+    """Yield warnings if the program has changed since `recorded_hash`, or may have files that the hash misses."""
+    if recorded_hash not in (None, command.hash):
+        yield f"the files of {command} have changed since consensus.command_hash was written; the current ones are used"
+    files = () if command.patterns else command.files().values()
+    for file in files:
+        if file.suffix in _SCRIPTS and set(file.parent.glob(f"*{file.suffix}")) - set(files):
+            yield (
+                f"the program's hash covers {file.name} but not the {file.suffix} files beside it, so studies would "
+                "not notice changes to those; list the program's files in consensus.command_files"
+            )

@@ -1,0 +1,3 @@
+module my_protocol
+
+go 1.19
