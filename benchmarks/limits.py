@@ -62,6 +62,7 @@ LIMITS: Final = {
     "gossip-300-memory": Limit("300 peers on the Internet, 1,000 blocks by gossip: peak memory", "MiB", 300, 300),
     "gossip-10000-memory": Limit("10,000 peers on the Internet: peak memory", "MiB", 1_000, 1_000),
     "twins": Limit("Twins schedules of 8 views, n = 4, seven protocols: per CPU-second", "1/s", 1_000, 1_000),
+    "javascript": Limit("the JavaScript starter, n = 64: CPU, relative to the Python starter", "x", 6, 6),
     "study-run": Limit("a short run of a study: CPU beyond simulating it", "ms", 30, 23),
     "nodes-mosquitto": Limit("20 HotStuff processes over Mosquitto: p99 lateness", "ms", 5, 5),
     "nodes-nats": Limit("20 HotStuff processes over nats-server: p99 lateness", "ms", 5, 5),

@@ -247,18 +247,22 @@ def running_process(command: Command) -> ProgramProcess:
     return process
 
 
+def stop_programs() -> None:
+    """End the programs that are kept between runs. The next run starts its program again."""
+    while _running:
+        _running.popitem()[1].stop()
+
+
 @contextmanager
 def recording(record: Recorder) -> Iterator[None]:
     """Within this context, run programs in fresh processes, and pass each exchanged line to `record`."""
-    _running.clear()
+    stop_programs()
     _recorders.append(record)
     try:
         yield
     finally:
         _recorders.pop()
-        for process in _running.values():
-            process.stop()
-        _running.clear()
+        stop_programs()
 
 
 def _release_after_fork() -> None:
