@@ -28,8 +28,8 @@ class BatchedLanes(Lanes):
     A replica proposes only batches that it has stored. Stored batches survive a crash.
     """
 
-    def __init__(self, n: int, max_bytes: int | None) -> None:
-        super().__init__(n, max_bytes)
+    def __init__(self, n: int, max_bytes: int | None, *, with_content: bool = False) -> None:
+        super().__init__(n, max_bytes, with_content=with_content)
         self.bounds: list[list[int]] = [[0] for _ in range(n)]
         """The batch boundaries in each replica's sequence of transactions. Batch k of replica r holds the transactions
         numbered `bounds[r][k]` to `bounds[r][k + 1] - 1`."""

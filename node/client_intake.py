@@ -17,7 +17,6 @@ from quorbit.network.bus import Bus
 from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.spreading.dissemination import Receiver
-from quorbit.node.applications.contents import Contents
 from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.applications.interface import Reply, transaction_hash
 from quorbit.node.client_mempools import Lanes
@@ -47,8 +46,11 @@ class Transaction(NamedTuple):
     submitted_ns: int
     size_bytes: int
     client: int
+    """The client's number. For a transaction from outside the scenario, it is the number of the receiving replica."""
     content: bytes = b""
     """The transaction's bytes; empty in a run without an application."""
+    recipe: tuple[int, int] = (0, 0)
+    """The transaction's number at its client and the requested size, from which a node can generate `content` again."""
 
 
 class Admission(NamedTuple):
@@ -118,6 +120,8 @@ class Intake:
         self._shared = Counter[int]()
         """For each lane, the number of the first transaction that has not been shared yet."""
         self._share_scheduled = [False] * len(hosts)
+        self._announcement_ns = [0] * len(hosts)
+        """For each replica, the time of its next announcement of uncommitted transactions."""
         self._generator: TransactionGenerator | None = None
         self._max_bytes: int | None = None
 
@@ -127,7 +131,6 @@ class Intake:
         `generator` builds the clients' transactions. Replicas refuse those over `max_bytes`, unless that is None.
         """
         self._generator, self._max_bytes = generator, max_bytes
-        self._lanes.contents = Contents()
 
     def open(self, bus: Bus[object], clients: Sequence[tuple[Stream, ChooseReplica]]) -> None:
         """Connect to the bus, and start the clients, which are numbered after the replicas."""
@@ -145,17 +148,23 @@ class Intake:
     def _submit(self, submission: tuple[int, Stream, ChooseReplica, int], now_ns: int) -> None:
         client, stream, choose_replica, size_bytes = submission
         self._lanes.submit(now_ns)
-        submitted_ns, content = self._lanes.clients[client].submitted_ns, b""
-        if self._generator is not None:
-            content = self._generator.generate(client - self._lanes.n, len(submitted_ns), size_bytes, now_ns)
-            size_bytes = len(content)
+        submitted_ns = self._lanes.clients[client].submitted_ns
+        transaction = self._build_transaction(now_ns, client, len(submitted_ns), size_bytes)
         submitted_ns.append(now_ns)
-        transaction = Transaction(now_ns, size_bytes, client, content)
-        due_ns = self._transmit(client, choose_replica(now_ns), TRANSACTION, size_bytes, transaction, now_ns)
+        due_ns = self._transmit(
+            client, choose_replica(now_ns), TRANSACTION, transaction.size_bytes, transaction, now_ns
+        )
         reason = _REASONS.get(int(due_ns[0]))
         if reason is not None:
             self.lost(transaction, reason, now_ns)
         self._submit_next(client, stream, choose_replica)
+
+    def _build_transaction(self, submitted_ns: int, client: int, number: int, size_bytes: int) -> Transaction:
+        """Build transaction `number` of `client`. An application may choose another size than `size_bytes`."""
+        if self._generator is None:
+            return Transaction(submitted_ns, size_bytes, client, b"", (number, size_bytes))
+        content = self._generator.generate(client - self._lanes.n, number, size_bytes, submitted_ns)
+        return Transaction(submitted_ns, len(content), client, content, (number, size_bytes))
 
     # Replicas
 
@@ -192,11 +201,11 @@ class Intake:
         if hashed_ns is None:
             self._lanes.lose("receiver_down", now_ns)
             return Admission("receiver_down")
-        return self._admit(replica, Transaction(now_ns, len(content), 0, content), hashed_ns)
+        return self._admit(replica, Transaction(now_ns, len(content), replica, content), hashed_ns)
 
     def _admit(self, replica: int, transaction: Transaction, now_ns: int) -> Admission:
         """Put a transaction into the mempool of `replica`, unless its content is refused or the mempool is full."""
-        submitted_ns, size_bytes, client, content = transaction
+        submitted_ns, size_bytes, client, content, _ = transaction
         checked = self._check_content(replica, content, now_ns)
         if checked.refusal is not None:
             self._lanes.lose(checked.refusal, self._clock.now_ns)
@@ -232,9 +241,27 @@ class Intake:
             for lane, first, end in self._lanes.unshared(replica, self._shared, now_ns):
                 self._shared[lane] = end
                 self._send(Batch(lane, first, end), None, now_ns)
+            self._announce_later(replica, now_ns)
             next_ns = self._lanes.next_ns(replica, self._shared)
             if next_ns is not None:
                 self._share_soon(replica, next_ns)
+
+    def _announce_later(self, replica: int, now_ns: int) -> None:
+        """Restart the timer for `_announce` at `replica`, if the run has an application and shares transactions."""
+        if self._generator is not None and self._share_interval_ns is not None:
+            self._announcement_ns[replica] = now_ns + self._retry_timeout_ns
+            self._clock.at(self._announcement_ns[replica], self._announce, replica)
+
+    def _announce(self, replica: int, now_ns: int) -> None:
+        """Broadcast an empty batch for each queue of `replica` whose shared transactions are not all committed yet."""
+        # A peer notices a lost batch only when a later one arrives, and a user may submit a single transaction.
+        if now_ns != self._announcement_ns[replica]:
+            return
+        for lane, end in self._shared.items():
+            if lane % self._lanes.n == replica and self._lanes.committed_end(replica, lane) < end:
+                if self._hosts[replica].up:
+                    self._send(Batch(lane, end, end), None, now_ns)
+                self._announce_later(replica, now_ns)
 
     def _receive_batch(self, replica: int, batch: Batch, now_ns: int) -> None:
         known = self._lanes.known(replica, batch.lane)

@@ -27,6 +27,29 @@ Ready = Mapping[int, tuple[int, int]]
 """For each lane, the range (first, end) of the transactions that may be proposed; `end` is excluded."""
 
 
+class _RecentValues(array):  # type: ignore[type-arg]  # array cannot be subscripted before Python 3.12
+    """An array whose first items were deleted, but whose other items keep their indices.
+
+    A deleted item reads as the first remaining one, so a sorted array can still be searched.
+    """
+
+    deleted = 0
+
+    @classmethod
+    def of(cls, values: array[int], first: int) -> _RecentValues:
+        """Copy `values` from the index `first` on."""
+        recent = cls(values.typecode, (values[index] for index in range(first, len(values))))
+        recent.deleted = first
+        return recent
+
+    def __len__(self) -> int:
+        return self.deleted + super().__len__()
+
+    def __getitem__(self, index: int) -> int:  # type: ignore[override]  # slices are not supported
+        value: int = super().__getitem__(index if index < 0 else max(0, index - self.deleted))
+        return value
+
+
 class Lane:
     """The ordered sequence of the transactions that one replica took into its mempool.
 
@@ -59,6 +82,11 @@ class Lane:
         self.entered_ns.extend(arrivals_ns)
         first_bytes = self._end_bytes[-1] + size_bytes
         self._end_bytes.extend(range(first_bytes, first_bytes + len(arrivals_ns) * size_bytes, size_bytes))
+
+    def forget(self, end: int) -> None:
+        """Free the memory of the transactions before the index `end`. They count as having no size from then on."""
+        for name in Lane.__slots__:
+            setattr(self, name, _RecentValues.of(getattr(self, name), end))
 
     def end_within(self, first: int, max_bytes: int) -> int:
         """Return the largest index `end` for which transactions `first` to `end - 1` fit into `max_bytes`."""
@@ -131,12 +159,14 @@ class Lanes(Observer):
     Holds the transactions that each replica took in (its lane), and tracks which of them each peer has received.
     """
 
-    def __init__(self, n: int, max_bytes: int | None, *, side_by_side: bool = False) -> None:
+    def __init__(
+        self, n: int, max_bytes: int | None, *, side_by_side: bool = False, with_content: bool = False
+    ) -> None:
         """Create the mempools of `n` replicas.
 
         `max_bytes` limits the uncommitted transactions that a replica holds from its own clients; None means no limit.
         Set `side_by_side` if all replicas propose in parallel, each on its own chain and with only its own
-        transactions.
+        transactions. Set `with_content` if the run has an application.
         """
         self.n = n
         self._side_by_side = side_by_side
@@ -146,7 +176,7 @@ class Lanes(Observer):
         self.drops = Counter[str]()
         self.clients = defaultdict[int, ClientRecord](ClientRecord)
         """The record of each client, by its number; clients are numbered after the replicas. `Intake` fills it in."""
-        self.contents: Contents | None = None
+        self.contents = Contents() if with_content else None
         """The bytes of the transactions; None in a run without an application, where they have only a size."""
         self._max_bytes = max_bytes
         self._known: list[dict[int, KnownRanges]] = [{} for _ in range(n)]
@@ -164,6 +194,10 @@ class Lanes(Observer):
         """Record that a transaction was lost on its way to a replica, or that the replica refused its content."""
         self.drops[reason] += 1
         self._lost_ns.append(now_ns)
+
+    def sort_times(self) -> None:
+        """Sort the times that were passed to `submit` and `lose`. Call this if they did not come in order."""
+        self._submitted_ns, self._lost_ns = array("q", sorted(self._submitted_ns)), array("q", sorted(self._lost_ns))
 
     def enter(
         self,
@@ -216,7 +250,7 @@ class Lanes(Observer):
     def _waiting_bytes(self, replica: int, number: int) -> int:
         """Return the bytes that `replica` has not yet committed from the transaction queue (lane) `number`."""
         lane = self.lanes[number]
-        return lane.bytes_of(min(end_of(self._final[replica], number), len(lane)), len(lane))
+        return lane.bytes_of(min(self.committed_end(replica, number), len(lane)), len(lane))
 
     def unshared(self, replica: int, shared: Counter[int], now_ns: int) -> Iterator[tuple[int, int, int]]:
         """Yield the ranges of transactions that `replica` took in by `now_ns` and has not yet sent to its peers.
@@ -239,6 +273,10 @@ class Lanes(Observer):
         if block.payload.lanes and (not self._side_by_side or block.proposer == replica):
             self._final[replica] = block.payload
 
+    def committed_end(self, replica: int, lane: int) -> int:
+        """Return how many transactions `replica` has committed from the queue number `lane`."""
+        return end_of(self._final[replica], lane)
+
     def known(self, replica: int, lane: int) -> KnownRanges:
         """Return the index ranges of the transactions that `replica` has received from a peer's queue number `lane`.
 
@@ -247,7 +285,7 @@ class Lanes(Observer):
         known = self._known[replica].get(lane)
         if known is None:
             known = self._known[replica][lane] = KnownRanges()
-        known.add(0, end_of(self._final[replica], lane))
+        known.add(0, self.committed_end(replica, lane))
         return known
 
     # Payloads go out

@@ -178,6 +178,11 @@ class Host:
         if at_ns or not any(begin_ns == 0 for begin_ns, _ in self._windows_down):
             self._clock.at(at_ns, self._boot)
 
+    def close(self) -> None:
+        """Close the replica's application, if it has one. Call this at the end of the run."""
+        if self.executor is not None:
+            self.executor.stop()
+
     @property
     def up(self) -> bool:
         """True while the replica is running."""
@@ -336,8 +341,7 @@ class Host:
         """Crash the replica: its volatile state, its timers and the queue of its CPU are lost."""
         self._replica = None
         self._timers.clear()
-        if self.executor is not None:
-            self.executor.stop()
+        self.close()
         self.processor.crash(due_ns)
         self._now_ns = due_ns
         self.crashes_ns.append(due_ns)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from quorbit.consensus.messages import Span
@@ -14,12 +14,23 @@ class Contents:
     def __init__(self) -> None:
         self._lanes = defaultdict[int, dict[int, bytes]](dict)
         self._places: dict[bytes, tuple[tuple[int, int], ...]] = {}
+        self.forgotten = Counter[int]()
+        """For each lane, the index below which transactions are no longer stored."""
 
     def put(self, lane: int, index: int, transaction: bytes) -> None:
-        """Store the transaction at `index` of `lane`, unless that place is already filled."""
-        if index not in self._lanes[lane]:
+        """Store the transaction at `index` of `lane`, unless that place is already filled or forgotten."""
+        if index >= self.forgotten[lane] and index not in self._lanes[lane]:
             self._lanes[lane][index] = transaction
             self._places[transaction] = (*self.places_of(transaction), (lane, index))
+
+    def forget(self, lane: int, end: int) -> None:
+        """Delete the transactions of `lane` before the index `end`."""
+        for index in range(self.forgotten[lane], end):
+            if (transaction := self._lanes[lane].pop(index, None)) is not None:
+                others = tuple(place for place in self._places.pop(transaction) if place != (lane, index))
+                if others:
+                    self._places[transaction] = others
+        self.forgotten[lane] = max(end, self.forgotten[lane])
 
     def places_of(self, transaction: bytes) -> tuple[tuple[int, int], ...]:
         """Return (lane, index) for each stored copy of a transaction."""

@@ -23,8 +23,8 @@ LAUNCHER: Final = -1
 """The launcher's number, as a sender or a receiver."""
 ALL: Final = -2
 """The receiver number of a broadcast frame, which goes to every node except its sender."""
-MAX_FRAME_BYTES: Final = 8 << 20
-"""The largest frame that is accepted: ten times a certificate of 10,000 signatures."""
+MAX_FRAME_BYTES: Final = 10 << 20
+"""The largest frame that is accepted: the largest answer to a fetch of blocks with content fits into it."""
 _DOMAIN: Final = b"quorbit/frame/1"
 
 

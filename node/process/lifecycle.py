@@ -166,6 +166,8 @@ class Node:
         self._stop_if_told()
         with watchdog.watched(hosts, self._handler_patience_s, watchdog.give_up):
             await clock.run(shared.flush)
+            for host in hosts:
+                host.close()
         self._dispatcher.finish()
 
     def _greet(self) -> None:

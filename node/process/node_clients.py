@@ -7,7 +7,7 @@ Batches of shared transactions pass through the broker, like protocol messages.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from struct import Struct
 from typing import Final
 
@@ -16,7 +16,7 @@ import msgspec
 from quorbit.consensus.messages import Block, LanePayload
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import Clock
-from quorbit.node.client_intake import Admission, Intake, Transaction
+from quorbit.node.client_intake import Admission, Batch, Intake, Transaction
 from quorbit.node.client_mempools import Lane, Lanes, Ready
 from quorbit.node.host import Host
 from quorbit.node.process.frame_types import Refusal, Refused
@@ -24,10 +24,14 @@ from quorbit.node.process.parcels import LaneEntries
 from quorbit.node.process.trace_log import CommittedRecord, TraceRecord, TransactionRecord
 from quorbit.node.trace_observers import Trace
 
-ARRIVAL: Final = Struct("<4q")
-"""The encoding of a transaction's arrival: its due time, submission time, size and client."""
+ARRIVAL: Final = Struct("<3q2i")
+"""The encoding of a transaction's arrival: its due time, submission time, requested size, client and number."""
 _MAX_GAP: Final = 1 << 24
 """The largest number of consecutive transactions of a peer that a restarted process may have missed."""
+_RETAINED: Final = 8192
+"""The number of a lane's committed transactions whose sizes are kept, for peers that request lost batches."""
+_UPDATE_BYTES: Final = 1 << 20
+"""The limit on the bytes of transactions in one `LaneEntries`, unless it has a single transaction."""
 
 
 class ClientConfig(msgspec.Struct, frozen=True):
@@ -45,30 +49,73 @@ class ClientConfig(msgspec.Struct, frozen=True):
 class ReplicatedLanes(Lanes):
     """The mempools of the replicas of one process, with copies of the lanes of the replicas in other processes."""
 
-    def __init__(self, n: int, config: ClientConfig) -> None:
-        super().__init__(n, config.mempool_max_bytes, side_by_side=config.side_by_side)
+    def __init__(self, n: int, config: ClientConfig, local: Collection[int], with_content: bool) -> None:
+        """Create the mempools of a process that runs the replicas `local`, out of `n`."""
+        super().__init__(n, config.mempool_max_bytes, side_by_side=config.side_by_side, with_content=with_content)
+        self._local = local
+        self._retained_from = Counter[int]()
         self._complete_from = Counter[int]()
         """For each copied lane, the number of the first transaction from which the copy has no gap."""
         self._published = Counter[int]()
         self._proposing_ns = 0
 
+    def submit(self, now_ns: int) -> None:
+        """Do nothing: the launcher counts submissions, from the trace."""
+
+    def lose(self, reason: str, now_ns: int) -> None:
+        """Do nothing: the launcher counts losses, from the trace."""
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        """Also free the memory of the transactions that all replicas of this process have committed."""
+        super().committed(now_ns, replica, block)
+        if self.contents is None:
+            return
+        for number, _, count in block.payload.lanes:
+            if count and (lane := self.lanes.get(number)) is not None:
+                proposers = [number % self.n] if self._side_by_side else self._local
+                end = min(len(lane), *(self.committed_end(each, number) for each in proposers))
+                self.contents.forget(number, end)
+                if end >= self._retained_from[number] + max(2 * _RETAINED, len(lane) - end):
+                    self._retained_from[number] = end - _RETAINED
+                    lane.forget(end - _RETAINED)
+
     def unpublished(self, replica: int) -> Iterator[LaneEntries]:
         """Yield the transactions that `replica` has taken in since the last call, for the other processes."""
         for number in self._lanes_at[replica]:
             lane, first = self.lanes[number], self._published[number]
-            if first < len(lane):
-                self._published[number] = len(lane)
-                entries = [(lane.entered_ns[i], lane.bytes_of(i, i + 1)) for i in range(first, len(lane))]
-                yield LaneEntries(number, first, entries)
+            if self.contents is not None:
+                first = max(first, self.contents.forgotten[number])
+            self._published[number] = len(lane)
+            while first < len(lane):
+                end, contents = len(lane), tuple[bytes, ...]()
+                if self.contents is not None:
+                    end = max(first + 1, lane.end_within(first, _UPDATE_BYTES))
+                    contents = self.contents.select([(number, first, end - first)])
+                entries = [(lane.entered_ns[i], lane.bytes_of(i, i + 1)) for i in range(first, end)]
+                yield LaneEntries(number, first, entries, contents)
+                first = end
+
+    def publish_again(self, lane: int, first: int) -> None:
+        """Make `unpublished` yield the transactions of `lane` from the index `first` on once more."""
+        self._published[lane] = min(first, self._published[lane])
 
     def extend_copy(self, update: LaneEntries) -> None:
         """Append the new transactions in `update` to the local copy of a lane of another process.
 
-        Raises `Refused` if the update begins implausibly far beyond the end of the copy.
+        Raises `Refused` if the update begins implausibly far beyond the end of the copy, or lacks contents.
         """
         lane = self.lanes.setdefault(update.lane, Lane())
         if update.first > len(lane) + _MAX_GAP:
             raise Refused(Refusal.MALFORMED)
+        if self.contents is not None:
+            if [len(content) for content in update.contents] != [size_bytes for _, size_bytes in update.entries]:
+                raise Refused(Refusal.MALFORMED)
+            for index, content in enumerate(update.contents, update.first):
+                self.contents.put(update.lane, index, content)
+        if update.entries and update.first < self._complete_from[update.lane]:
+            # The update replaces placeholders, and is followed by all later entries.
+            lane = self.lanes[update.lane] = Lane()
+            self._complete_from[update.lane] = self._retained_from[update.lane] = 0
         if update.first > len(lane):
             # This process was down when they were published. Placeholders keep the numbering.
             self._complete_from[update.lane] = update.first
@@ -99,7 +146,7 @@ class NodeIntake(Intake):
     def __init__(
         self,
         config: ClientConfig,
-        lanes: Lanes,
+        lanes: ReplicatedLanes,
         host: Host,
         clock: Clock,
         trace: Trace,
@@ -117,24 +164,36 @@ class NodeIntake(Intake):
         )
         self._me = host.me
         self._write = write
+        self._publish_again = lanes.publish_again
+        self._entered_ns = 0
         self._arrivals: Iterator[tuple[int, ...]] = ARRIVAL.iter_unpack(config.arrivals)
 
     def resume(self, records: Iterable[TraceRecord], boot_ns: int) -> None:
         """Restore the mempool from the replica's trace `records` so far, and admit transactions from `boot_ns` on."""
         for record in records:
-            if isinstance(record, TransactionRecord) and record.accepted:
+            if isinstance(record, TransactionRecord) and record.refusal is None:
                 record.append_to(self._lanes, self._me, self._singled_out)
             elif isinstance(record, CommittedRecord):
                 self._lanes.committed(record.now_ns, ReplicaId(self._me), record.block)
         for lane, _, end in self._lanes.unshared(self._me, self._shared, boot_ns):
             self._shared[lane] = end
+        self._announce_later(self._me, boot_ns)
         self._arrivals = (arrival for arrival in self._arrivals if arrival[0] >= boot_ns)
         self._schedule_arrival()
 
     def _admit(self, replica: int, transaction: Transaction, now_ns: int) -> Admission:
+        # A transaction from outside is dated by the wall clock, and may overtake a client's that was due earlier.
+        self._entered_ns = now_ns = max(now_ns, self._entered_ns)
         admission = super()._admit(replica, transaction, now_ns)
-        self._write(TransactionRecord(self._clock.now_ns, now_ns, *transaction[:3], admission.refusal is None))
+        content = transaction.content if admission.refusal is None else b""
+        at_ns = max(self._clock.now_ns, transaction.submitted_ns)
+        self._write(TransactionRecord(at_ns, now_ns, *transaction[:3], admission.refusal, content))
         return admission
+
+    def _send(self, batch: Batch, target: int | None, now_ns: int) -> None:
+        if target is not None:  # the peer has requested the batch, and may have lost its entries in a restart
+            self._publish_again(batch.lane, batch.first)
+        super()._send(batch, target, now_ns)
 
     def lost(self, parcel: object, reason: str, now_ns: int) -> None:
         """Do nothing: the launcher counts each transaction that a replica has not recorded as lost."""
@@ -142,8 +201,9 @@ class NodeIntake(Intake):
     def _schedule_arrival(self) -> None:
         arrival = next(self._arrivals, None)
         if arrival is not None:
-            self._clock.at(arrival[0], self._arrive, Transaction(arrival[1], arrival[2], arrival[3]))
+            self._clock.at(arrival[0], self._arrive, arrival)
 
-    def _arrive(self, transaction: Transaction, due_ns: int) -> None:
-        self.receivers[self._me](transaction, due_ns)
+    def _arrive(self, arrival: tuple[int, ...], due_ns: int) -> None:
+        _, submitted_ns, size_bytes, client, number = arrival
+        self.receivers[self._me](self._build_transaction(submitted_ns, client, number, size_bytes), due_ns)
         self._schedule_arrival()

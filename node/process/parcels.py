@@ -51,6 +51,8 @@ class LaneEntries(msgspec.Struct, frozen=True, array_like=True, tag=3):
     lane: Index
     first: Index
     entries: list[tuple[Annotated[int, msgspec.Meta(ge=0)], Index]]
+    contents: tuple[bytes, ...] = ()
+    """The bytes of each entry's transaction; empty in a run without an application."""
 
 
 Parcel = BatchParcel | GossipCopy | GossipReceipt | LaneEntries

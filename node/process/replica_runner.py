@@ -17,6 +17,8 @@ from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.network.spreading.dissemination import Medium, Receiver
 from quorbit.network.transport.lanes import ByLane
+from quorbit.node.applications.execution import Executor
+from quorbit.node.client_intake import Admission
 from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
 from quorbit.node.process.frame_types import ALL
@@ -67,7 +69,7 @@ class _PublishLanes(Observer):
         self._publish(source, now_ns)
 
     def _publish(self, replica: int, now_ns: int) -> None:
-        for entries in self._lanes.unpublished(replica):
+        for entries in reversed([*self._lanes.unpublished(replica)]):  # each goes to the front of the queue
             self._bus.notify_all(entries, now_ns)
 
 
@@ -115,6 +117,9 @@ class ReplicaRunner:
         """Lateness of the deliveries since the last commit."""
         self._clock: RealTimeClock | None = None
         self._host: Host | None = None
+        self._intake: NodeIntake | None = None
+        self.executor: Executor | None = None
+        """The executor of the replica's application; None before `start`, or if the run has no application."""
 
     @property
     def up(self) -> bool:
@@ -127,6 +132,7 @@ class ReplicaRunner:
         boot_ns = self._config.boot_ns(clock.passed_ns)
         self._clock = clock
         trace = Trace(self._observers())
+        self.executor = config.application and Executor(self.me, config.application, self._store, trace)
         self._host = Host(
             self.me,
             config.spawner(shared.protocol, self.me, shared.mempool.payloads(self.me), self._misbehaviours),
@@ -137,6 +143,7 @@ class ReplicaRunner:
             cpu=config.cpu,
             contract=shared.contract,
             windows_down=self._config.simulated_windows(boot_ns),
+            executor=self.executor,
         )
         self.stream.boot_ns = clock.end_ns + 1 if boot_ns is None else boot_ns
         self._connect(self._host, clock, trace)
@@ -159,7 +166,9 @@ class ReplicaRunner:
         config, shared, n = self._config, self._shared, self._config.run.committee.n
         intake, gossip, receivers = None, None, list[Receiver]([host.deliver] * n)
         if config.clients is not None and shared.lanes is not None:
-            intake = NodeIntake(config.clients, shared.lanes, host, clock, trace, self._trace_log.write)
+            self._intake = intake = NodeIntake(config.clients, shared.lanes, host, clock, trace, self._trace_log.write)
+            if shared.generator is not None:
+                intake.carry_content(shared.generator, config.run.block_max_bytes)
             receivers = intake.receivers
         self._handlers = [receivers[self.me]]
         if config.gossip is not None and shared.rumours is not None:
@@ -182,6 +191,12 @@ class ReplicaRunner:
         if intake is not None:
             intake.open(bus, ())
             intake.resume(map(record_decoder(shared.protocol.messages), self._store.records()), self.stream.boot_ns)
+
+    def submit(self, transaction: bytes) -> Admission:
+        """Offer the replica a transaction from outside the scenario, now. The run must have an application."""
+        if self._intake is None or self._clock is None or not 0 <= self._clock.passed_ns <= self._clock.end_ns:
+            return Admission("receiver_down")
+        return self._intake.submit(self.me, transaction, self._clock.passed_ns)
 
     def commit(self) -> None:
         """Write the replica's pending state, trace records and delivery lateness to its store in one transaction."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
+from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.contract import Contract
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.mempool import Pool
@@ -49,7 +50,7 @@ class SharedParts:
     def __init__(self, run: str, common: NodeConfig, keys: Mapping[ReplicaId, SigningKey]) -> None:
         """Load the protocol. `common` is the configuration of any local replica, and `keys` has their private keys.
 
-        Raises `LookupError` if the protocol cannot be loaded.
+        Raises `LookupError` if the protocol or the application cannot be loaded.
         """
         config, members, n = common.run, common.members, common.run.committee.n
         self.run = run
@@ -59,7 +60,9 @@ class SharedParts:
         self.members = dict(enumerate(members))
         self.protocol = config.protocol_class()
         self.contract = Contract(config.protocol, self.protocol, n)
-        self.lanes = None if common.clients is None else ReplicatedLanes(n, common.clients)
+        self.generator = config.application and TransactionGenerator(config.application, config.seed)
+        """The source of the clients' transactions; None without an application."""
+        self.lanes = common.clients and ReplicatedLanes(n, common.clients, self.local, self.generator is not None)
         """The replicas' own mempools; None without clients."""
         self.mempool: Pool = self.lanes or config.mempool(self.protocol.facts)
         self.rumours = None if common.gossip is None else Rumours(limit=MAX_RUMOURS)

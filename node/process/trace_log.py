@@ -16,7 +16,7 @@ from quorbit.consensus.messages import Block, Message, UnsentProposal
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.node.client_mempools import Lanes
-from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.trace_observers import Execution, Observer, Trace
 from quorbit.node.wire import Envelope
 
 SomeMessage = TypeVar("SomeMessage", bound=Message)
@@ -128,6 +128,15 @@ class CommittedRecord(TraceRecord, frozen=True, array_like=True, tag=5):
         trace.committed(self.now_ns, replica, self.block)
 
 
+class AppliedRecord(TraceRecord, frozen=True, array_like=True, tag=30):
+    """The record of a replica's application executing a final block (`Observer.applied`)."""
+
+    execution: Execution
+
+    def replay(self, trace: Trace, replica: ReplicaId) -> None:
+        trace.applied(self.now_ns, replica, self.execution)
+
+
 class SettledRecord(TraceRecord, frozen=True, array_like=True, tag=11):
     """The record of a replica committing `block` on the separate chain of a group of replicas (`Observer.settled`).
 
@@ -212,13 +221,16 @@ class TransactionRecord(TraceRecord, frozen=True, array_like=True, tag=23):
     submitted_ns: int
     size_bytes: int
     client: int
-    accepted: bool
-    """False if the mempool was full."""
+    refusal: str | None
+    """The reason why the transaction did not enter the mempool; None if it did."""
+    content: bytes = b""
 
     def append_to(self, lanes: Lanes, replica: int, censored_clients: Collection[int]) -> None:
         """Add the transaction to the mempool of `replica` in `lanes`."""
         singled_out = self.client if self.client in censored_clients else 0
-        lanes.append(replica, self.submitted_ns, self.entered_ns, self.size_bytes, singled_out, self.client)
+        lanes.append(
+            replica, self.submitted_ns, self.entered_ns, self.size_bytes, singled_out, self.client, self.content
+        )
 
 
 def record_decoder(
@@ -242,6 +254,7 @@ def record_decoder(
         | AdoptedRecord
         | SpeculatedRecord
         | CommittedRecord
+        | AppliedRecord
         | SettledRecord
         | RejectedRecord
         | RestartedRecord
@@ -305,6 +318,9 @@ class TraceLog(BlockLog):
 
     def speculated(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         self.write(SpeculatedRecord(now_ns, block))
+
+    def applied(self, now_ns: int, replica: ReplicaId, execution: Execution) -> None:
+        self.write(AppliedRecord(now_ns, execution))
 
     def settled(
         self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block

@@ -16,6 +16,7 @@ from quorbit.network.bus import VirtualBus
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import ChannelStack, channels
 from quorbit.network.delivery.forwarding import Direct
+from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.client_intake import Intake, Transaction
 from quorbit.node.client_mempools import Lanes
 from quorbit.node.connection_lanes import TRANSACTIONS
@@ -55,7 +56,8 @@ def client_configs(setup: Setup) -> list[ClientConfig | None]:
     arrivals = [bytearray() for _ in range(n)]
 
     def arrive(intake: Intake, replica: int, transaction: Transaction, due_ns: int) -> None:
-        arrivals[replica] += ARRIVAL.pack(due_ns, *transaction[:3])
+        number, size_bytes = transaction.recipe
+        arrivals[replica] += ARRIVAL.pack(due_ns, transaction.submitted_ns, size_bytes, transaction.client, number)
 
     _simulate_clients(setup, build_lanes(rules, n), Trace([]), arrive, setup.config.duration_ns)
     settings = rules.mempool_max_bytes, rules.side_by_side, rules.share_interval_ns, rules.patience_ns
@@ -77,12 +79,17 @@ def client_traffic(
     for replica, records in traces.items():
         for record in records:
             if isinstance(record, TransactionRecord):
-                recorded[replica, record.client, record.submitted_ns] += 1
-                lanes.clients[record.client].arrived += 1
-                if record.accepted:
-                    record.append_to(lanes, replica, rules.censored_clients)
+                if record.client < lanes.n:  # from outside the scenario
+                    lanes.submit(record.submitted_ns)
                 else:
-                    lanes.drops["mempool_full"] += 1
+                    recorded[replica, record.client, record.submitted_ns] += 1
+                    lanes.clients[record.client].arrived += 1
+                if record.refusal is None:
+                    record.append_to(lanes, replica, rules.censored_clients)
+                elif record.refusal == "mempool_full":
+                    lanes.drops[record.refusal] += 1
+                else:
+                    lanes.lose(record.refusal, record.now_ns)
     traffic.delivered = recorded.total()
 
     def arrive(intake: Intake, replica: int, transaction: Transaction, due_ns: int) -> None:
@@ -94,6 +101,7 @@ def client_traffic(
             intake.lost(transaction, "receiver_down", due_ns)
 
     stack = _simulate_clients(setup, lanes, Trace([traffic]), arrive, until_ns)
+    lanes.sort_times()
     traffic.counters.affected = {number: fault.affected for number, fault in stack.faults.items()}
     if stack.connections is not None:
         traffic.counters.transport = stack.connections.account
@@ -114,6 +122,8 @@ def _simulate_clients(
     if stack.connections is not None and stack.connections.rules.lanes == "by_type":
         stack.connections.lane = TRANSACTIONS
     intake = Intake(lanes, (), clock, trace, share_interval_ns=None, retry_timeout_ns=rules.patience_ns)
+    if config.application is not None:
+        intake.carry_content(TransactionGenerator(config.application, config.seed), None)
     receivers = [partial(arrive, intake, replica) for replica in range(n)]
     intake.open(VirtualBus(Direct(clock, stack.channel), receivers), build_clients(rules, config.seed, network, n))
     while clock.run(until_ns, 1 << 20):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from quorbit.scenario.mistakes import Mistake
 from quorbit.world.features import Feature, features_of
 from quorbit.world.resource_estimate import check_needs
 
@@ -14,13 +15,16 @@ SUPPORTS: Final = frozenset(
     {
         *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
         *(Feature.STORE_AND_FORWARD, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
-        *(Feature.CLIENTS, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
+        *(Feature.CLIENTS, Feature.APPLICATION, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
         *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
     }
 )
 """The features that real nodes support. A node must compute a message's due time when sending, from its own traffic
 alone."""
+
+MAX_BLOCK_BYTES: Final = 2_000_000
+"""The largest block with content. An answer to a fetch has up to 8 MB plus one block, and must fit into a frame."""
 
 _REMEDIES: Final = {
     "network.model": 'use "latency"',
@@ -35,6 +39,9 @@ def check_for_nodes(scenario: Scenario) -> None:
     for use in features_of(scenario).outside(SUPPORTS):
         remedy = _REMEDIES.get(use.name, "remove this key")
         mistakes.append(use.refusal(f"exists in virtual time only; leave out --bus mqtt, or {remedy}"))
+    if scenario.application is not None and (size := scenario.workload.block_max_bytes) > MAX_BLOCK_BYTES:
+        text = f"must be at most {MAX_BLOCK_BYTES:,} with an [application] on real nodes, which send blocks' content"
+        mistakes.append(Mistake(("workload", "block_max_bytes"), text, size))
     if mistakes:
         raise scenario.error(mistakes)
     check_needs(scenario, on_nodes=True)

@@ -29,8 +29,8 @@ only a few."""
 def build_lanes(rules: SubmissionRules, n: int) -> Lanes:
     """Create the mempools of n replicas."""
     if rules.batches is not None:
-        return BatchedLanes(n, rules.mempool_max_bytes)
-    return Lanes(n, rules.mempool_max_bytes, side_by_side=rules.side_by_side)
+        return BatchedLanes(n, rules.mempool_max_bytes, with_content=rules.with_content)
+    return Lanes(n, rules.mempool_max_bytes, side_by_side=rules.side_by_side, with_content=rules.with_content)
 
 
 def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock, trace: Trace) -> Intake:

@@ -101,8 +101,8 @@ def simulate(
     with _stop_on_interrupt(machine), gc_disabled():
         with watched(machine.hosts, patience_s, last_resort):
             partial = _run(machine, machine.setup.config.duration_ns, progress, enough, wall_s)
-            for executor in filter(None, (host.executor for host in machine.hosts)):
-                executor.stop()
+            for host in machine.hosts:
+                host.close()
         # Ctrl-C is still deferred here, so that a second one cannot lose the partial result.
         engine = "batched_votes" if machine.ballots is not None and machine.ballots.used else "events"
         account = _build_engine_report(machine, partial, wall_s, cpu_s, {"name": engine, "ruled_out": ruled_out})

@@ -45,6 +45,8 @@ class SubmissionRules:
     """The clients whose transactions a censor excludes. Clients are numbered after the replicas."""
     batches: BatchRules | None
     """The rules of `[workload.batches]`; None if blocks carry their transactions."""
+    with_content: bool = False
+    """True if the run has an application, so that transactions consist of bytes."""
 
 
 def application_config_of(scenario: Scenario) -> ApplicationConfig | None:
@@ -84,6 +86,7 @@ def submission_rules_of(
         ),
         patience_ns=2 * milliseconds(scenario.consensus.delta_ms),
         censored_clients=censored_clients,
+        with_content=scenario.application is not None,
         batches=None
         if batches is None
         else BatchRules(batches.max_bytes, milliseconds(batches.max_delay_ms), batches.acknowledged_by == "quorum"),

@@ -19,6 +19,7 @@ from quorbit.node.process.hosted_replica import HostedReplica, ReplicaAssignment
 from quorbit.node.process.node_config import pack, unpack
 from quorbit.node.process.replica_runner import ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
+from quorbit.node.process.signed_frames import FrameSigner
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.world.build import build_world
@@ -57,6 +58,20 @@ class InstantNodes:
             self.replicas[i] = each
             each.runner.start(self)
         self.dispatchers[group] = Dispatcher(shared, runners, self, self.replicas[group[0]].counters)
+
+    def restart(self, group):
+        """Replace the process of the replicas in `group` at once, as if it was killed after saving their stores."""
+        dead = [self.dispatchers[group]._inbox]
+        for i in group:
+            each = self.replicas[i]
+            each.save()
+            dead += (each.runner, each.runner._host, each.runner._intake, each.runner.executor)
+            each.store.incarnation += 1
+            each.signer = FrameSigner(RUN, i, each.store.incarnation, each.key)
+        self._heap = sorted(event for event in self._heap if getattr(event[2], "__self__", self) not in dead)
+        self.start(group)
+        for i in group:
+            self.replicas[i].runner.stream.greet()
 
     def emulated_ns(self, wall_ns):
         return wall_ns

@@ -66,7 +66,7 @@ SMALL_GROWTH_MB = 16.0
 """100,000 small frames leave nothing behind but counters and the votes of 2,000 good messages: 2 MB were measured.
 The rest is for what an allocator keeps of a burst; 150 bytes left of each frame would be more."""
 LARGE_GROWTH_MB = 250.0
-"""Unverified frames of 8 MiB that say that they are due in an hour, 540 MB in all and as much again when decoded: the
+"""Unverified frames of 10 MiB that say that they are due in an hour, 670 MB in all and as much again when decoded: the
 node may let a handful wait, twice 16 MiB, and verifying one copies it four times; 110 MB were measured. The bound does
 not depend on how many there are."""
 GIANT_GROWTH_MB = 650.0

@@ -232,3 +232,11 @@ def test_a_run_repeats_and_is_stored(tmp_path):
     first.write(tmp_path)
     stored = Result.read(tmp_path)
     assert (stored.application, stored.scenario) == (first.application, first.scenario)
+
+
+def test_a_single_transaction_reaches_the_leader_although_its_batch_was_lost(tmp_path):
+    client = {"at": "lab/1", "to": "replica/2", "trace": trace(tmp_path, 0.0)}
+    loss = {"kind": "outgoing_loss", "rate": 1.0, "target": "replica/2", "window_s": [0.05, 0.07]}
+    result, diary = run_with("Journal", [client], fault=[loss])
+    assert (result.application.succeeded, result.consensus.view_changes) == (1, 0)
+    assert len(diary.of_kind("batch_request")) == 3
