@@ -2,10 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import Protocol
 
 from quorbit.consensus.messages import GENESIS, Block
 from quorbit.consensus.types import BlockId, Height
+
+
+class FinalChain(Protocol):
+    """The part of a list's interface that holds final blocks by height. A real node can keep older blocks on disk."""
+
+    def __len__(self) -> int: ...
+
+    def __getitem__(self, height: int, /) -> Block: ...
+
+    def append(self, block: Block, /) -> None: ...
+
+    def pop(self) -> Block: ...
 
 
 class BlockTree:
@@ -15,8 +28,9 @@ class BlockTree:
     long run with many forks uses little memory.
     """
 
-    def __init__(self) -> None:
-        self._final: list[Block] = [GENESIS]
+    def __init__(self, final_chain: Callable[[], FinalChain] = list) -> None:
+        self._final = final_chain()
+        self._final.append(GENESIS)
         self._open: dict[BlockId, Block] = {}
 
     @property
@@ -92,10 +106,10 @@ class BlockTree:
             block = self.parent(block)
         fresh.reverse()
         if fresh:
-            undone = self._final[fresh[0].height :]
-            del self._final[fresh[0].height :]
-            self._final.extend(fresh)
-            self._open.update((block.id, block) for block in undone)
+            undone = [self._final.pop() for _ in range(fresh[0].height, len(self._final))]
+            for block in fresh:
+                self._final.append(block)
+            self._open.update((block.id, block) for block in reversed(undone))
         return fresh
 
     def prune(self, up_to: int) -> None:

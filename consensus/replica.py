@@ -15,6 +15,7 @@ from typing import Any, ClassVar, Literal, Protocol
 
 import msgspec
 
+from quorbit.consensus.blocktree import FinalChain
 from quorbit.consensus.effects import Effect, Reason, Rejected
 from quorbit.consensus.messages import AnyPayload, Block, Message
 from quorbit.consensus.recent_voters import Elect
@@ -92,6 +93,8 @@ class Seat:
     member: MakeMember = honest_member
     """`member(protocol, seat, members)` creates the replica that `Group` runs among `members`. For a Byzantine replica
     it adds the wrappers, so that the replica misbehaves in its groups too."""
+    final_chain: Callable[[], FinalChain] = list
+    """Creates the empty list in which a `BlockTree` keeps its final blocks."""
 
 
 class AllToAll(msgspec.Struct, frozen=True):

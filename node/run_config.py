@@ -14,6 +14,7 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
+from quorbit.consensus.blocktree import FinalChain
 from quorbit.consensus.byzantine import (
     Adversary,
     Rounds,
@@ -151,11 +152,13 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         misbehaviours: Counter[int],
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
+        final_chain: Callable[[], FinalChain] = list,
     ) -> Callable[[], StateMachine]:
         """Return a function that creates replica `me`, with any Byzantine behaviour that the scenario assigns to it.
 
         The function is called at every start and restart. `misbehaviours` collects the number of protocol violations
-        for each fault in the scenario. `tally` and `ballots` create the replica's vote collectors.
+        for each fault in the scenario. `tally` and `ballots` create the replica's vote collectors, and `final_chain`
+        its list of final blocks.
         """
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
@@ -183,6 +186,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
                 tally=tally,
                 ballots=ballots,
                 member=member,
+                final_chain=final_chain,
             )
             return make(seat)
 
