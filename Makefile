@@ -87,7 +87,7 @@ RECENT := import sys; sys.exit(sys.version_info < (3, 11))
 	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
 	@# Otherwise setuptools warns of folders called quorbit in every folder that one works in.
 	PYTHONWARNINGS="ignore:Editable installation" \
-		$(BIN)/python -m pip install --quiet --editable ".[mqtt]" --group dev
+		$(BIN)/python -m pip install --quiet --editable ".[serve]" --group dev
 	touch $@
 
 # The README's picture, from the demo; it needs Chromium.

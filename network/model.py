@@ -115,9 +115,13 @@ class NetworkModel(ABC):
         `down` lists the periods in which each replica is down.
         """
 
-    def timetable(self, source: int | slice) -> Timetable:
-        """Precompute the delays from the sender `source` for the whole run. Pass `EVERYBODY` for all senders."""
-        return Timetable.of(self.delays, source, self.duration_ns)
+    def timetable(self, source: int | slice, period_ns: tuple[int, int] | None = None) -> Timetable:
+        """Precompute the delays from the sender `source` for the whole run, or for the (begin, end) in `period_ns`.
+
+        Pass `EVERYBODY` for all senders.
+        """
+        since_ns, until_ns = period_ns or (0, self.duration_ns)
+        return Timetable.of(self.delays, source, until_ns, since_ns)
 
     def counter(self, channel: Channel) -> RouteCounter:
         """Create the traffic counter for the messages that pass through `channel`."""
@@ -303,7 +307,7 @@ class QueuedLinks(NetworkModel):
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
         return replace(common, by_links=True)
 
-    def timetable(self, source: int | slice) -> Timetable:
+    def timetable(self, source: int | slice, period_ns: tuple[int, int] | None = None) -> Timetable:
         return Timetable.without_routes(self.delays)
 
     def delivery(self, parts: DeliveryParts) -> Delivery:
@@ -361,7 +365,7 @@ class WaitForContacts(NetworkModel):
         )
         return replace(common, storage=rules)
 
-    def timetable(self, source: int | slice) -> Timetable:
+    def timetable(self, source: int | slice, period_ns: tuple[int, int] | None = None) -> Timetable:
         return Timetable.without_routes(self.delays)
 
     def counter(self, channel: Channel) -> ContactCounter:

@@ -30,6 +30,7 @@ GROUPS: Final = {
     "Run studies": {"sweep": "study", "compare": "study", "reproduce": "reproduce"},
     "Analyse a scenario": {"sky": "sky", "bound": "bound", "schema": "json_schema"},
     "Develop a protocol": {"protocols": "protocols", "init": "init", "fuzz": "fuzz"},
+    "Use a chain": {"serve": "serve", "transfer": "ledger_client", "balance": "ledger_client"},
     "Run real processes": {"emulate": "emulate", "node": "node"},
 }
 """The commands as `quorbit --help` groups them. Each maps to the module in `quorbit/commands/` that defines a function

@@ -15,7 +15,7 @@ from quorbit.example_menu import example_names, shipped_study
 
 ROOT = Path(__file__).parent.parent
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
-TAKE_EXAMPLES = {"run", "sky", "bound", "sweep", "emulate"}
+TAKE_EXAMPLES = {"run", "sky", "bound", "sweep", "emulate", "serve"}
 BLOCK = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
 
 

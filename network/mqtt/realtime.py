@@ -73,9 +73,9 @@ class RealTimeClock:
                 self._timer.cancel()
                 self._timer = None
 
-    def stop(self) -> None:
-        """End the run now instead of at its set time."""
-        self._end_ns = min(self._end_ns, max(0, self.passed_ns))
+    def stop(self, at_ns: int | None = None) -> None:
+        """End the run at `at_ns`, or now if that is None, unless its set end is earlier."""
+        self._end_ns = min(self._end_ns, max(0, self.passed_ns) if at_ns is None else at_ns)
         if self._timer is not None:
             self._arm()
 

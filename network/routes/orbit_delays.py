@@ -126,6 +126,10 @@ class OrbitDelays(DelayMap):
                 self.struck(instant_ns)  # compute it while the previous routes are cached
         return snapshot
 
+    def forget(self) -> None:
+        """Free the cached delays of all times."""
+        self._snapshots.clear()
+
     def measured(self, now_ns: int) -> Snapshot:
         """Return the exact delays between all endpoints at `now_ns`, along the routes in use at that time.
 

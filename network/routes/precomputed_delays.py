@@ -20,8 +20,8 @@ EVERYBODY: Final = slice(None)
 class Timetable(DelayMap):
     """The precomputed message delays of a whole run, from one sender or from all senders.
 
-    `times_ns` lists the times at which delays change, ascending from 0. The arrays `delay_ns`, `hops`, `ns_per_byte`
-    and `jitter` are indexed by [time, sender, receiver]. A timetable for one sender omits the sender axis.
+    `times_ns` lists the times at which delays change, ascending. The arrays `delay_ns`, `hops`, `ns_per_byte` and
+    `jitter` are indexed by [time, sender, receiver]. A timetable for one sender omits the sender axis.
     """
 
     # In a timetable for one sender, `at` reports that sender's delays for every sender.
@@ -42,12 +42,12 @@ class Timetable(DelayMap):
         return self.times_ns.tolist()  # type: ignore[no-any-return]
 
     @classmethod
-    def of(cls, plan: DelayMap, source: int | slice, until_ns: int) -> Timetable:
-        """Precompute the delays in the delay map `plan` between time 0 and `until_ns`, for messages from `source`.
+    def of(cls, plan: DelayMap, source: int | slice, until_ns: int, since_ns: int = 0) -> Timetable:
+        """Precompute the delays in the delay map `plan` from `since_ns` to `until_ns`, for messages from `source`.
 
         `source` is the index of one replica or client, or `EVERYBODY` for all senders.
         """
-        times_ns = [0, *plan.changes_ns(until_ns)]
+        times_ns = [since_ns, *(at_ns for at_ns in plan.changes_ns(until_ns) if at_ns > since_ns)]
         rows = [plan.at(time_ns) for time_ns in times_ns]
         return cls(
             plan.endpoints,
@@ -104,6 +104,27 @@ class Timetable(DelayMap):
             if jitter is None
             else Jitter(np.broadcast_to(jitter.draws[step], shape), np.broadcast_to(jitter.mean_ns[step], shape)),
         )
+
+
+class RollingTimetable(DelayMap):
+    """The delays of a run that is too long to precompute. Its timetable is replaced as the run goes on."""
+
+    def __init__(self, current: Timetable) -> None:
+        self.endpoints = current.endpoints
+        self.current = current
+
+    @property
+    def constant(self) -> bool:
+        """False, because the next timetable may have other delays."""
+        return False
+
+    def changes_ns(self, until_ns: int) -> list[int]:
+        """Return the times up to `until_ns` at which the delays of the current timetable may change, ascending."""
+        return self.current.changes_ns(until_ns)
+
+    def at(self, now_ns: int) -> Snapshot:
+        """Return the delays between all endpoints at `now_ns`, according to the current timetable."""
+        return self.current.at(now_ns)
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:

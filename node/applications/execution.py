@@ -118,6 +118,7 @@ class Executor(ApplicationCaller):
         )
         self.root = self._state_root(instance)
         if not position:
+            self.history.record_initial_root(self.root)
             self._trace.applied(now_ns, self._me, Execution(0, b"", self.root))
         self.apply_through(length, now_ns)
 

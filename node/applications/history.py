@@ -71,8 +71,17 @@ class History:
 
     def get(self, position: int) -> AppliedBlock | None:
         """Return the block at `position` with its results, or None if the replica has not applied that position."""
-        outcome = self._archive.read(_OUTCOME % position, _StoredOutcome)
+        outcome = self._archive.read(_OUTCOME % position, _StoredOutcome) if position else None
         return None if outcome is None else AppliedBlock(self.block(position)[0], *outcome)
+
+    def record_initial_root(self, root: bytes) -> None:
+        """Store the application's state root before the first block."""
+        self._archive.write(_OUTCOME % 0, ((), root))
+
+    def root(self, position: int) -> bytes:
+        """Return the state root after the block at an applied position, or the initial one for position 0."""
+        _, root = self._archive.read(_OUTCOME % position, _StoredOutcome) or ((), b"")
+        return root
 
     def find(self, hashed: bytes) -> tuple[int, int] | None:
         """Return (position, index in the block) of the transaction with this hash; None if it is not committed."""

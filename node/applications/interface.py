@@ -21,6 +21,8 @@ class Reply(msgspec.Struct, frozen=True, array_like=True):
     """An explanation for people. It may differ between replicas."""
     data: bytes = b""
     """The value that the transaction or the query returns."""
+    abci: bytes = b""
+    """The encoded response of an ABCI application, from which the RPC takes events and gas. Others leave it empty."""
 
 
 class FinalBlock(msgspec.Struct, frozen=True, array_like=True):

@@ -12,7 +12,12 @@ from quorbit.node.applications.interface import Application
 from quorbit.node.protocol_registry import check_one_version, import_class
 from quorbit.node.protocol_source import Source, loaded_source
 
-APPLICATIONS: Final = {"ledger": "quorbit.node.applications.ledger:Ledger"}
+ABCI: Final = "abci"
+"""The name that stands for an application in another process."""
+APPLICATIONS: Final = {
+    "ledger": "quorbit.node.applications.ledger:Ledger",
+    ABCI: "quorbit.node.applications.abci:AbciApplication",
+}
 
 
 class ApplicationConfig(msgspec.Struct, frozen=True, kw_only=True):

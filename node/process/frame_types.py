@@ -126,6 +126,8 @@ class RunStatus(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """True if the run is being stopped early."""
     received: tuple[int, ...] = ()
     """Nodes whose reports are complete, and which may exit."""
+    end_ns: int | None = None
+    """The time since the start at which a stopped run ends; None for at once."""
 
 
 class LastWill(msgspec.Struct, frozen=True, array_like=True, tag=8):

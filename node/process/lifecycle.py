@@ -108,9 +108,14 @@ class Node:
         self._shared = shared = self._make_runners(config)
         await self._link.subscribe(*self._status_topics)
         await self._link.subscribe(*topics.incoming_at_node(self._run, shared.local, config.run.committee.n))
-        # Everything loaded so far lives until the end, so the garbage collector need not scan it.
-        gc.freeze()
-        async with asyncio.TaskGroup() as group:
+        async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+            if config.rpc is not None:
+                from quorbit.node.rpc.service import serve_rpc  # it needs an optional package
+
+                for runner in self._runners.values():
+                    await stack.enter_async_context(serve_rpc(runner))
+            # Everything loaded so far lives until the end, so the garbage collector need not scan it.
+            gc.freeze()
             heartbeats = group.create_task(self._send_heartbeats())
             await self._until_started()
             await self._run_replicas(shared, config.time_scale)
@@ -239,6 +244,8 @@ class Node:
                 frame = self._launcher.read_config(payload, configured.number)
                 if not configured.config.done():
                     configured.config.set_result(unpack(frame.config))
+                elif configured.runner is not None and configured.runner.config.rpc is not None:
+                    configured.runner.renew_delays(unpack(frame.config))
         except Refused as refused:
             self._first.counters.refuse(refused.reason.name.lower())
             if topic != topics.last_will(self._run):
@@ -259,4 +266,4 @@ class Node:
 
     def _stop_if_told(self) -> None:
         if self._status.stopped and self._clock is not None:
-            self._clock.stop()
+            self._clock.stop(self._status.end_ns)

@@ -12,6 +12,7 @@ from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.process.node_clients import ClientConfig
 from quorbit.node.process.node_gossip import GossipConfig
+from quorbit.node.rpc.settings import RpcSettings
 from quorbit.node.run_config import RunConfig
 
 _COMPRESSION_LEVEL = 6
@@ -53,6 +54,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     gossip: GossipConfig | None = None
     """None if a broadcast sends a copy directly to each replica."""
     clients: ClientConfig | None = None
+    rpc: RpcSettings | None = None
+    """None unless the chain is served. Then the delays cover a limited period, and later configurations renew them."""
 
     def timetable(self) -> Timetable:
         """Decode and return the network delays from this node to all others, as they change during the run."""

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import numpy as np
 
+from quorbit.consensus.blocktree import FinalChain
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
@@ -15,6 +16,7 @@ from quorbit.network.bus import VirtualBus
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.network.mqtt.realtime import RealTimeClock
+from quorbit.network.routes.precomputed_delays import RollingTimetable
 from quorbit.network.spreading.dissemination import Medium, Receiver
 from quorbit.network.transport.lanes import ByLane
 from quorbit.node.applications.execution import Executor
@@ -27,6 +29,7 @@ from quorbit.node.process.node_clients import NodeIntake, ReplicatedLanes
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import Lateness, NodeCounters
 from quorbit.node.process.node_gossip import NodeGossip
+from quorbit.node.process.paged_chain import PagedChain
 from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import FrameSigner
@@ -97,11 +100,12 @@ class ReplicaRunner:
             me, n, incarnation=store.incarnation, sign=signer.sign, publish=self._publish, now_ns=time.monotonic_ns
         )
         self._publish_frame = publish
-        self._config = config
+        self.config = config
         self._shared = shared
         self._store = store
         self._counters = counters
-        stack = channels(config.run.conditions, config.timetable(), self._rng)
+        self._delays = RollingTimetable(config.timetable())
+        stack = channels(config.run.conditions, self._delays if config.rpc else self._delays.current, self._rng)
         self._network_faults = stack.faults
         self._trace_log = TraceLog(store.append)
         self._bus = NodeBus(n, stack.channel, self.stream, self.commit, self._trace_log.write, shared.unflushed.append)
@@ -118,31 +122,38 @@ class ReplicaRunner:
         self._clock: RealTimeClock | None = None
         self._host: Host | None = None
         self._intake: NodeIntake | None = None
-        self.executor: Executor | None = None
-        """The executor of the replica's application; None before `start`, or if the run has no application."""
+        self._trace = Trace(self._observers())
+        self.executor = config.run.application and Executor(me, config.run.application, store, self._trace)
+        """The executor of the replica's application; None if the run has no application."""
 
     @property
     def up(self) -> bool:
         """True while the replica is running."""
         return self._host is not None and self._host.up
 
+    @property
+    def passed_ns(self) -> int:
+        """The emulated time since the start of the run, by the real clock; 0 until `start` has been called."""
+        return 0 if self._clock is None else self._clock.passed_ns
+
     def start(self, clock: RealTimeClock) -> Host:
         """Create and return the `Host` that drives the replica, and schedule the replica's start on `clock`."""
-        config, shared = self._config.run, self._shared
-        boot_ns = self._config.boot_ns(clock.passed_ns)
+        config, shared = self.config.run, self._shared
+        boot_ns = self.config.boot_ns(clock.passed_ns)
         self._clock = clock
-        trace = Trace(self._observers())
-        self.executor = config.application and Executor(self.me, config.application, self._store, trace)
+        trace = self._trace
+        payloads = shared.mempool.payloads(self.me)
+        final_chain: Callable[[], FinalChain] = PagedChain if self.config.rpc else list
         self._host = Host(
             self.me,
-            config.spawner(shared.protocol, self.me, shared.mempool.payloads(self.me), self._misbehaviours),
+            config.spawner(shared.protocol, self.me, payloads, self._misbehaviours, final_chain=final_chain),
             clock=clock,
             notary=shared.notary,
             store=self._store,
             trace=trace,
             cpu=config.cpu,
             contract=shared.contract,
-            windows_down=self._config.simulated_windows(boot_ns),
+            windows_down=self.config.simulated_windows(boot_ns),
             executor=self.executor,
         )
         self.stream.boot_ns = clock.end_ns + 1 if boot_ns is None else boot_ns
@@ -153,17 +164,17 @@ class ReplicaRunner:
 
     def _observers(self) -> list[Observer]:
         observers = [self._trace_log, self.progress, *self._watchers]
-        if self._config.gossip is not None:
+        if self.config.gossip is not None:
             observers.append(ArrivalLog(self._trace_log.write))
-        if self._shared.lanes is not None and self._config.clients is not None:
+        if self._shared.lanes is not None and self.config.clients is not None:
             observers.append(self._shared.lanes)
-            if self._config.clients.share_interval_ns is not None:
+            if self.config.clients.share_interval_ns is not None:
                 observers.append(_PublishLanes(self._shared.lanes, self._bus))
         return observers
 
     def _connect(self, host: Host, clock: RealTimeClock, trace: Trace) -> None:
         """Connect `host` to the broker, through gossip and the intake of transactions if the run has them."""
-        config, shared, n = self._config, self._shared, self._config.run.committee.n
+        config, shared, n = self.config, self._shared, self.config.run.committee.n
         intake, gossip, receivers = None, None, list[Receiver]([host.deliver] * n)
         if config.clients is not None and shared.lanes is not None:
             self._intake = intake = NodeIntake(config.clients, shared.lanes, host, clock, trace, self._trace_log.write)
@@ -191,6 +202,12 @@ class ReplicaRunner:
         if intake is not None:
             intake.open(bus, ())
             intake.resume(map(record_decoder(shared.protocol.messages), self._store.records()), self.stream.boot_ns)
+
+    def renew_delays(self, config: NodeConfig) -> None:
+        """Use the delays in `config`, a repeated configuration of a served chain, if they begin later than ours."""
+        timetable = config.timetable()
+        if timetable.times_ns[0] > self._delays.current.times_ns[0]:
+            self.config, self._delays.current = config, timetable
 
     def submit(self, transaction: bytes) -> Admission:
         """Offer the replica a transaction from outside the scenario, now. The run must have an application."""
@@ -240,4 +257,4 @@ class ReplicaRunner:
 
     def _rng(self, consumer: str) -> np.random.Generator:
         """Return this node's own random generator for the part of the network model that is named `consumer`."""
-        return self._config.run.rng(f"{consumer}/{self.me}")
+        return self.config.run.rng(f"{consumer}/{self.me}")

@@ -22,6 +22,7 @@ EXAMPLE: Final = "smoke"
 """The example that is run as a test: four satellites for a few seconds."""
 EXTRAS: Final = {
     "uvloop": ("mqtt", "for more punctual nodes"),
+    "aiohttp": ("serve", "for quorbit serve"),
     "pandas": ("notebook", "for data frames of a result's tables"),
     "distributed": ("cluster", "for quorbit sweep --scheduler"),
 }

@@ -6,6 +6,7 @@ import sys
 import webbrowser
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from threading import Thread
@@ -34,7 +35,7 @@ from quorbit.commands.unix_only import why_no_nodes
 from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
-    from quorbit.launch.launcher import NodesProgress
+    from quorbit.launch.launcher import NodesProgress, Options
     from quorbit.report.globe.live import LiveView
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
@@ -100,13 +101,13 @@ def run(
     folder = out or run_folder(scenario.stem, loaded, bus)
     check_writable(folder, "--out")
     with ExitStack() as cleanup:
-        begin_live = partial(_begin_live, cleanup) if live else None
+        begin_live = partial(start_live_view, cleanup) if live else None
         if bus == "mqtt":
             result = _run_nodes(loaded, processes, frozenset(by_hand or ()), password_file, begin_live)
         else:
             with saving_lines(save_lines, loaded.consensus.protocol):
                 result = _simulate_with_progress(loaded, begin_live)
-        return _print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
+        return print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
 
 
 def _check_bus(bus: str, broker: str | None, save_lines: Path | None) -> None:
@@ -142,7 +143,7 @@ def _refuse_mqtt(**given: object) -> None:
             raise typer.BadParameter("goes with --bus mqtt", param_hint=f"--{name.replace('_', '-')}")
 
 
-def _print_and_store(
+def print_and_store(
     result: "Result", folder: Path, out: Path | None, as_json: bool, *, report: bool, verbose: bool
 ) -> int:
     """Print a run's result, store it in `folder`, and return the exit code. `report` adds the HTML report."""
@@ -179,12 +180,12 @@ def _write_report(result: "Result", folder: Path) -> None:
         write_atomically(folder / "report.html", page)
 
 
-def _begin_live(cleanup: ExitStack, world: "World") -> "LiveView":
+def start_live_view(cleanup: ExitStack, world: "World", *, open_ended: bool = False) -> "LiveView":
     """Start the live view, print its URL and open a browser. The view runs until `cleanup` is closed."""
     from quorbit.report.globe.live import LiveView
 
     try:
-        view = cleanup.enter_context(LiveView(world))
+        view = cleanup.enter_context(LiveView(world, open_ended=open_ended))
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--live") from None
     print(f"live at {view.address}", file=sys.stderr)
@@ -203,7 +204,7 @@ def _simulate_with_progress(scenario: "Scenario", begin_live: "BeginLive | None"
         patience = patience_s(os.environ)
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
-    world = _build_world(scenario)
+    world = build_with_progress(scenario)
     view = begin_live(world) if begin_live is not None else None
     with ProgressLine("starting the replicas") as line:
         progress = line if view is None else partial(_update_line_and_view, line, view)
@@ -222,7 +223,8 @@ def _update_line_and_view(line: ProgressLine, view: "LiveView", progress: "Progr
         view.show(progress.watch.ledger, progress.watch.recorder.disturbances)
 
 
-def _build_world(scenario: "Scenario") -> "World":
+def build_with_progress(scenario: "Scenario") -> "World":
+    """Build a scenario's network while showing progress, and print its warnings."""
     from quorbit.world.build import build_world
 
     with ProgressLine("building the network") as line:
@@ -239,22 +241,29 @@ def _run_nodes(
     begin_live: "BeginLive | None",
 ) -> "Result":
     """Run a scenario as real node processes, showing a live table. The user starts the replicas in `by_hand`."""
-    from quorbit.launch import LaunchError
     from quorbit.launch.access import broker_named
-    from quorbit.launch.launcher import Options, simulate_on_nodes
+    from quorbit.launch.launcher import Options
     from quorbit.launch.supported_on_nodes import check_for_nodes
 
     check_for_nodes(scenario)
-    world = _build_world(scenario)
+    world = build_with_progress(scenario)
     _check_by_hand(world, by_hand)
     try:
         broker = broker_named(scenario.mqtt.broker, os.environ, password_file)
     except (ValueError, OSError) as error:
         raise typer.BadParameter(str(error), param_hint="--broker") from None
     view = begin_live(world) if begin_live is not None else None
+    return launch_with_progress(scenario, world, Options(by_hand=by_hand, broker=broker, processes=processes), view)
+
+
+def launch_with_progress(scenario: "Scenario", world: "World", options: "Options", view: "LiveView | None") -> "Result":
+    """Run the nodes of a scenario, while updating the live `view` and a table in the terminal."""
+    from quorbit.launch import LaunchError
+    from quorbit.launch.launcher import simulate_on_nodes
+
     table = NodesTable() if sys.stderr.isatty() else None
-    progress = table if view is None else partial(_show_nodes, table, view, scenario)
-    options = Options(by_hand=by_hand, progress=progress, watched=view is not None, broker=broker, processes=processes)
+    progress = partial(_show_nodes, [each for each in (options.progress, table) if each is not None], view, scenario)
+    options = replace(options, progress=progress, watched=view is not None)
     try:
         result = simulate_on_nodes(scenario, world, options)
     except LaunchError as error:
@@ -269,23 +278,28 @@ def _run_nodes(
     return result
 
 
-def _show_nodes(table: NodesTable | None, view: "LiveView", scenario: "Scenario", progress: "NodesProgress") -> None:
+def _show_nodes(
+    displays: "list[Callable[[NodesProgress], None]]",
+    view: "LiveView | None",
+    scenario: "Scenario",
+    progress: "NodesProgress",
+) -> None:
     from quorbit.launch.collect import ledger_so_far
     from quorbit.node.process.frame_types import UNDECODABLE
     from quorbit.node.process.trace_log import record_decoder
     from quorbit.node.protocol_registry import load_protocol
 
-    if table is not None:
-        table(progress)
+    for display in displays:
+        display(progress)
 
-    def show() -> None:
+    def show(view: "LiveView") -> None:
         decode = record_decoder(load_protocol(scenario.consensus.protocol).messages)
         with suppress(*UNDECODABLE):  # the result will name the node that sent undecodable records
             view.show(ledger_so_far(progress.blocks, decode))
 
-    if view.wants_scene():
+    if view is not None and view.wants_scene():
         # Build the scene in a thread, so that the launcher can still crash nodes on schedule.
-        Thread(target=show, name="quorbit-live-scene", daemon=True).start()
+        Thread(target=show, args=(view,), name="quorbit-live-scene", daemon=True).start()
 
 
 def _check_by_hand(world: "World", by_hand: frozenset[int]) -> None:

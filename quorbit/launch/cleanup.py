@@ -52,12 +52,15 @@ class CleanupProcess:
 
     @property
     def log(self) -> Path:
-        """The log file of the supervised command, which is the broker."""
+        """The log file of the broker."""
         return self.folder.absolute() / BROKER_LOG
 
-    def keep_running(self, command: Sequence[str]) -> None:
-        """Ask the cleanup process to start `command` (the broker) and to restart it whenever it exits."""
-        self._instruct({"command": list(command), "log": str(self.log)})
+    def keep_running(self, command: Sequence[str], log: Path | None = None) -> None:
+        """Ask the cleanup process to start `command` and to restart it whenever it exits.
+
+        The command's output goes to `log`, by default the broker's log.
+        """
+        self._instruct({"command": list(command), "log": str(log or self.log)})
 
     def _instruct(self, instruction: dict[str, object]) -> None:
         assert self._process.stdin is not None

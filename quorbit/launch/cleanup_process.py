@@ -76,7 +76,7 @@ class Instructions:
 
     def __init__(self) -> None:
         self.folder: str | None = None
-        self.command: RestartedCommand | None = None
+        self.commands: list[RestartedCommand] = []
         self._unread = b""
 
     def read(self) -> bool:
@@ -87,12 +87,12 @@ class Instructions:
             instruction = json.loads(line)
             self.folder = instruction.get("folder", self.folder)
             if instruction.get("command"):
-                self.command = RestartedCommand(instruction["command"], instruction["log"])
+                self.commands.append(RestartedCommand(instruction["command"], instruction["log"]))
         return arrived != b""
 
 
 def watch(instructions: Instructions) -> None:
-    """Keep the broker command in `instructions` running until the launcher is gone or SIGTERM arrives."""
+    """Keep the commands in `instructions` running until the launcher is gone or SIGTERM arrives."""
     terminated: list[int] = []
     wake, wake_end = os.pipe()
     os.set_blocking(wake, False)
@@ -103,7 +103,8 @@ def watch(instructions: Instructions) -> None:
     for harmless in (signal.SIGINT, signal.SIGHUP, signal.SIGCHLD):
         signal.signal(harmless, lambda number, frame: None)
     while not terminated:
-        pause_s = instructions.command.start_if_due() if instructions.command else None
+        pauses_s = [command.start_if_due() for command in instructions.commands]
+        pause_s = min((each for each in pauses_s if each is not None), default=None)
         ready, _, _ = select.select([0, wake], [], [], pause_s)
         if wake in ready:
             os.read(wake, 4096)

@@ -122,7 +122,7 @@ def _simulate_clients(
     if stack.connections is not None and stack.connections.rules.lanes == "by_type":
         stack.connections.lane = TRANSACTIONS
     intake = Intake(lanes, (), clock, trace, share_interval_ns=None, retry_timeout_ns=rules.patience_ns)
-    if config.application is not None:
+    if config.application is not None and setup.scenario.client:
         intake.carry_content(TransactionGenerator(config.application, config.seed), None)
     receivers = [partial(arrive, intake, replica) for replica in range(n)]
     intake.open(VirtualBus(Direct(clock, stack.channel), receivers), build_clients(rules, config.seed, network, n))

@@ -25,6 +25,7 @@ from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.node_process import LocalProcess, NodeProcess, NodeSpec
 from quorbit.launch.nodes_result import Gathered, fold_nodes
+from quorbit.launch.serving import ServedRun, Serving
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.network.mqtt.broker_address import BrokerAddress
@@ -85,6 +86,8 @@ class Options:
     """The number of node processes that share the replicas; None for the default of `group_replicas`."""
     make_process: Callable[[NodeSpec, CleanupProcess], NodeProcess] = LocalProcess
     """Function that prepares each node process, and so decides on which machine it runs."""
+    serving: Serving | None = None
+    """If set, the nodes answer RPC requests, and Ctrl-C is the ordinary end of the run."""
 
 
 class Interruption:
@@ -115,8 +118,8 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     if the broker is unreachable, or a node fails or never gets ready. Raises `ProtocolError` if the protocol caused the
     failure, and ValueError for an invalid choice of broker.
     """
-    check_for_nodes(scenario)
     options = options or Options()
+    check_for_nodes(scenario, served=options.serving is not None)
     broker = options.broker or broker_named(scenario.mqtt.broker, os.environ)
     setup = setup_of(world, load_protocol(scenario.consensus.protocol))
     with Interruption() as interruption, scratch_folder() as folder, CleanupProcess.start(folder) as cleanup:
@@ -126,12 +129,12 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
         except* (ProtocolError, BrokerError, NodeFailedError, LaunchError) as errors:
             by_protocol = errors.subgroup(ProtocolError)
             if by_protocol is not None:
-                raise ProtocolError(_first_error_message(by_protocol)) from None
-            raise LaunchError(_first_error_message(errors)) from None
+                raise ProtocolError(run.explain(by_protocol)) from None
+            raise LaunchError(run.explain(errors)) from None
         if gathered is None:
             raise KeyboardInterrupt
         try:
-            return fold_nodes(setup, gathered)
+            return fold_nodes(setup if run.served is None else run.served.setup, gathered)
         except BreachError as error:
             raise ProtocolError(f"protocol {scenario.consensus.protocol}: a replica {error}") from None
 
@@ -172,10 +175,12 @@ class _Run:
             by_hand=options.by_hand,
         )
         self._access = open_broker(broker, run, self._grouping.groups, cleanup)
-        configs = node_configs(
-            setup, self._members, self._time_scale, self._grouping.simulated, watched=options.watched
+        configs = partial(
+            node_configs, setup, self._members, self._time_scale, self._grouping.simulated, watched=options.watched
         )
-        self._channel = LauncherChannel(self._access.launcher, run, key, list(configs))
+        self.served = options.serving and ServedRun(setup, options.serving, self._members, cleanup, configs)
+        first_configs = list(configs()) if self.served is None else self.served.configs_at(0)
+        self._channel = LauncherChannel(self._access.launcher, run, key, first_configs)
         self._by_hand: dict[int, list[str]] = {}
         """The arguments of `quorbit node` for each replica that the user starts."""
         self._nodes: list[NodeSupervisor] = []
@@ -189,6 +194,11 @@ class _Run:
             process, finished = options.make_process(spec, cleanup), partial(self._have_reported, group)
             self._nodes.append(NodeSupervisor(spec.number, process, finished))
             self._supervisors |= dict.fromkeys(group, self._nodes[-1])
+
+    def explain(self, errors: BaseExceptionGroup[BaseException]) -> str:
+        """Return the message of the first error that ended the run, with the log of an application that it names."""
+        message = _first_error_message(errors)
+        return message if self.served is None else message + self.served.application_log(message)
 
     def _have_reported(self, replicas: Sequence[int]) -> bool:
         return all(map(self._channel.has_report, replicas))
@@ -255,7 +265,7 @@ class _Run:
             raise LaunchError(sentence) from None
 
     async def _until_reported(self, group: asyncio.TaskGroup, background: list[asyncio.Task[None]]) -> bool:
-        """Start the run when all nodes are ready, and wait for their reports; returns False if it was interrupted."""
+        """Start the run when all nodes are ready, and wait for their reports; returns False if it is partial."""
         channel = self._channel
         timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self._grouping.groups)
         if not await self._until_all(lambda i: channel.nodes[i].ready, "get ready", timeout_s):
@@ -268,18 +278,21 @@ class _Run:
                 if begin_ns and i not in self._grouping.simulated:
                     at_unix_ns = start_unix_ns + round(begin_ns * self._time_scale)
                     background.append(group.create_task(_crash_at(at_unix_ns, supervisor, begin_ns)))
+        if self.served is not None:
+            background.append(group.create_task(self.served.renew_delays(channel)))
         lasts_s = LEAD_S + self._config.duration_ns * self._time_scale / 1e9
         if await self._until_all(channel.has_report, "send their traces", lasts_s + REPORT_TIMEOUT_S):
             return True
         self._stopped_unix_ns = time.time_ns()
-        channel.stop()
+        end_ns = None if self.served is None else self.served.end(start_unix_ns)
+        channel.stop(end_ns)
         try:
             await self._until_all(
                 channel.has_report, "send their traces", INTERRUPTED_REPORT_TIMEOUT_S, interruptible=False
             )
         except LaunchError:
             await self._read_missing_reports()
-        return False
+        return end_ns is not None
 
     async def _until_all(
         self, done: Callable[[int], bool], what: str, timeout_s: float, *, interruptible: bool = True

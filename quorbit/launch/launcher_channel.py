@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import accumulate
 
 import msgspec
 
@@ -40,6 +41,8 @@ CLEAR_TIMEOUT_S = 2.0
 WILL_REPLY_INTERVAL_S = 2.0
 REPUBLISH_INTERVAL_S = 0.5
 """Minimum interval between answers to a node that requests the retained messages again."""
+SERVED_RECORDS, SERVED_RECORD_BYTES = 500, 1 << 20
+"""Limits on the block records that are kept for each node of a served chain, whose globe shows the latest blocks."""
 SILENT_S = 5.0
 """A node that has sent no heartbeat for this long is not shown as alive."""
 
@@ -92,10 +95,9 @@ class LauncherChannel:
         self._republished_s = [float("-inf")] * len(configs)
         self.link = MqttLink(address, self._receive, will=self._last_will, patience_s=RECONNECT_TIMEOUT_S)
         self.link.on_connect = self._publish_all
-        self._configs = [
-            self._signer.sign(replica, NodeConfigFrame(key.public, pack(config)))
-            for replica, config in enumerate(configs)
-        ]
+        self._public_key = key.public
+        self._configs = self._sign_configs(configs)
+        self._served = configs[0].rpc is not None
         for replica, payload in enumerate(self._configs):
             if len(payload) > MAX_FRAME_BYTES:
                 raise LaunchError(
@@ -130,9 +132,14 @@ class LauncherChannel:
         """Tell all nodes when the run starts."""
         self._update(msgspec.structs.replace(self._status, start_unix_ns=start_unix_ns))
 
-    def stop(self) -> None:
-        """Tell all nodes to end the run now."""
-        self._update(msgspec.structs.replace(self._status, stopped=True))
+    def stop(self, end_ns: int | None = None) -> None:
+        """Tell all nodes to end the run at `end_ns` after its start, or now if that is None."""
+        self._update(msgspec.structs.replace(self._status, stopped=True, end_ns=end_ns))
+
+    def reconfigure(self, configs: Sequence[NodeConfig]) -> None:
+        """Replace the nodes' configurations by `configs`, which have the delays of a later period."""
+        self._configs = self._sign_configs(configs)
+        self._publish_all()
 
     async def clear(self) -> None:
         """Delete this run's retained messages from the broker."""
@@ -144,6 +151,9 @@ class LauncherChannel:
                 await self.link.flushed()
 
     # Outgoing frames
+
+    def _sign_configs(self, configs: Sequence[NodeConfig]) -> list[bytes]:
+        return [self._signer.sign(each.replica, NodeConfigFrame(self._public_key, pack(each))) for each in configs]
 
     def _publish_all(self) -> None:
         """Publish the nodes' configurations and the run status as retained messages.
@@ -207,6 +217,8 @@ class LauncherChannel:
     def _on_heartbeat(self, replica: int, heartbeat: Heartbeat) -> None:
         self.refused_by[replica] = heartbeat.refused
         self.blocks[replica] += heartbeat.blocks
+        if self._served:
+            self.blocks[replica] = _latest_records(self.blocks[replica])
         self.nodes[replica] = replace(
             self.nodes[replica],
             ready=True,
@@ -217,3 +229,10 @@ class LauncherChannel:
             lateness_ms=heartbeat.lateness_us / 1e3,
             heard_s=time.monotonic(),
         )
+
+
+def _latest_records(records: list[bytes]) -> list[bytes]:
+    """Return the last of a node's block records that fit the limits for a served chain."""
+    latest = records[-SERVED_RECORDS:]
+    count = sum(size <= SERVED_RECORD_BYTES for size in accumulate(map(len, reversed(latest))))
+    return latest[len(latest) - count :]

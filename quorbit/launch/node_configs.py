@@ -14,19 +14,26 @@ from quorbit.world.run_settings import Setup
 
 
 def node_configs(
-    setup: Setup, members: tuple[bytes, ...], time_scale: float, simulated: Collection[int], *, watched: bool = False
+    setup: Setup,
+    members: tuple[bytes, ...],
+    time_scale: float,
+    simulated: Collection[int],
+    *,
+    watched: bool = False,
+    period_ns: tuple[int, int] | None = None,
 ) -> Iterator[NodeConfig]:
     """Yield the configuration of each replica, in replica order.
 
     `members` holds the public keys of all replicas. The replicas in `simulated` crash inside their processes. With
-    `watched`, replicas report their blocks every second, for a live view.
+    `watched`, replicas report their blocks every second, for a live view. `period_ns` limits the delays to the
+    period (begin, end).
     """
     network, rules, gossip = setup.world.network, setup.messaging, None
     if isinstance(rules.spreading, GossipRules):
         peers = [list(some) for some in rules.peers()]
         gossip = GossipConfig(replace(rules.spreading, peers_file=None), peers, rules.validation_ns)
     for i, clients in enumerate(client_configs(setup)):
-        timetable = network.timetable(i)
+        timetable = network.timetable(i, period_ns)
         if setup.config.conditions.transport is not None:
             timetable = timetable.with_returns(network.delays, i)
         yield node_config_for(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.mistakes import Mistake
+from quorbit.world.client_settings import refuse_external_application
 from quorbit.world.features import Feature, features_of
 from quorbit.world.resource_estimate import check_needs
 
@@ -33,12 +34,19 @@ _REMEDIES: Final = {
 }
 
 
-def check_for_nodes(scenario: Scenario) -> None:
-    """Raise `ScenarioError` for features that nodes do not support, and for more processes than fit into memory."""
+def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
+    """Raise `ScenarioError` for features that nodes do not support, and for more processes than fit into memory.
+
+    `served` is True for the nodes of `quorbit serve`.
+    """
+    if not served:
+        refuse_external_application(scenario)
     mistakes = []
     for use in features_of(scenario).outside(SUPPORTS):
         remedy = _REMEDIES.get(use.name, "remove this key")
-        mistakes.append(use.refusal(f"exists in virtual time only; leave out --bus mqtt, or {remedy}"))
+        mistakes.append(
+            use.refusal(f"exists in virtual time only; {'' if served else 'leave out --bus mqtt, or '}{remedy}")
+        )
     if scenario.application is not None and (size := scenario.workload.block_max_bytes) > MAX_BLOCK_BYTES:
         text = f"must be at most {MAX_BLOCK_BYTES:,} with an [application] on real nodes, which send blocks' content"
         mistakes.append(Mistake(("workload", "block_max_bytes"), text, size))

@@ -4,8 +4,9 @@ import re
 from collections.abc import Iterator
 
 from quorbit.consensus.replica import Lottery
-from quorbit.node.applications.registry import APPLICATIONS, load_application
-from quorbit.scenario.application import ApplicationTable
+from quorbit.node.applications.abci import parse_address
+from quorbit.node.applications.registry import ABCI, APPLICATIONS, load_application
+from quorbit.scenario.application import ApplicationTable, expand_abci_placeholders
 from quorbit.scenario.check_protocol import check_parameters, facts_of
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
@@ -17,7 +18,12 @@ def check_application(places: Places) -> Iterator[Mistake]:
     table = places.draft.application
     if table is None:
         return
-    yield from _check_class(table)
+    if table.is_external:
+        yield from _check_abci(table, places.replicas)
+    elif table.abci is not None or table.command is not None:
+        yield Mistake(("application", "name"), "must be left out with abci or command", table.name)
+    else:
+        yield from _check_class(table)
     protocol = places.draft.consensus.protocol
     facts = facts_of(protocol)
     if facts is not None and isinstance(facts.shape, Lottery):
@@ -25,11 +31,41 @@ def check_application(places: Places) -> Iterator[Mistake]:
         yield Mistake(("consensus", "protocol"), text, protocol)
 
 
+def _check_abci(table: ApplicationTable, n: int) -> Iterator[Mistake]:
+    """Check that each of the `n` replicas has an ABCI application of its own, at a valid address."""
+    path = "application", "abci"
+    if table.abci is None:
+        if table.command is None:
+            yield Mistake(("application", "name"), "needs application.abci or application.command", table.name)
+        elif not any(re.search(r"\{(address|port)\}", word) for word in table.command):
+            text = "must pass {port} or {address} to the application, unless application.abci says where it listens"
+            yield Mistake(("application", "command"), text, table.command)
+        return
+    templates = (table.abci,) * n if isinstance(table.abci, str) else table.abci
+    addresses = set()
+    for number, template in enumerate(templates):
+        folder = {} if table.command is None else {"folder": f"/{number}"}
+        addresses.add(address := expand_abci_placeholders(template, {"number": str(number), **folder}))
+        try:
+            parse_address(address)
+        except ValueError:
+            yield Mistake(path, "must be tcp://HOST:PORT or unix://PATH", template)
+            return
+        if "{folder}" in address:
+            yield Mistake(path, "can have {folder} only with application.command", template)
+            return
+    if len(addresses) != n or len(templates) != n:
+        text = (
+            f'must give each of the {n} replicas its own address: list them, or write "tcp://127.0.0.1:2700{{number}}"'
+        )
+        yield Mistake(path, text, table.abci)
+
+
 def _check_class(table: ApplicationTable) -> Iterator[Mistake]:
     """Check that the application's name refers to a complete class that accepts the given parameters."""
     name, path = table.name, ("application", "name")
     if name not in APPLICATIONS and not re.fullmatch(r"[\w.]+:\w+", name):
-        names = ", ".join(f'"{known}"' for known in APPLICATIONS)
+        names = ", ".join(f'"{known}"' for known in APPLICATIONS if known != ABCI)
         yield Mistake(path, f'must be {names} or "package.module:Class"{did_you_mean(name, tuple(APPLICATIONS))}', name)
         return
     try:

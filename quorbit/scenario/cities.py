@@ -14,6 +14,8 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 
 ALL_CITIES: Final = "cities"
 """The value of `ground_stations` that stands for the whole table."""
+_NAMED_ONLY: Final = {"berlin": {"latitude_deg": 52.52, "longitude_deg": 13.405, "altitude_m": 35.0}}
+"""Cities that can be named but are not in the table, because a new row would change every run on all cities."""
 
 
 @cache
@@ -26,7 +28,7 @@ def cities() -> Mapping[str, Mapping[str, float]]:
 
 def find_city(name: str) -> Mapping[str, float] | None:
     """Return the coordinates of a city, in any spelling of its name: "São Paulo" is sao-paulo."""
-    return cities().get(city_key(name))
+    return cities().get(city_key(name)) or _NAMED_ONLY.get(city_key(name))
 
 
 def suggest_city(name: str) -> str:

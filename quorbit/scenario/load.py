@@ -11,7 +11,7 @@ from quorbit.network.json_and_toml import NestingError, parse_toml
 from quorbit.network.table_files import TableError
 from quorbit.network.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
-from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES
+from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
 from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_code_folders, try_load_protocol
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
@@ -117,6 +117,9 @@ def _build(
     fill_in_code_folders(tables, folder)
     for program in _tables(tables, "program"):
         expand_scenario_folder(program, folder)
+    if isinstance(application := tables.get("application"), dict):
+        expand_scenario_folder(application, folder)
+        fill_in_abci_name(application)
     protocol = try_load_protocol(tables, folder)
     convert_integer_parameters(tables, protocol)
     fill_in_compute(tables, None if protocol is None else protocol.facts)

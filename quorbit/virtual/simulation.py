@@ -26,6 +26,7 @@ from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.batched_mining.engine import mine, why_mining_needs_events
 from quorbit.virtual.single_replica_limit import check_pace
+from quorbit.world.client_settings import refuse_external_application
 from quorbit.world.fault_effects import fault_effects
 
 if TYPE_CHECKING:
@@ -83,6 +84,7 @@ def simulate(
     """
     from quorbit.world.build import build_world, world_for
 
+    refuse_external_application(scenario)
     keep_freed_memory()
     world = build_world(scenario) if sky is None else world_for(scenario, sky)
     machine = assemble(world, protocol, observers)

@@ -9,6 +9,7 @@ from quorbit.consensus.replica import Dag, ProtocolFacts
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.batch_exchange import BatchRules
 from quorbit.scenario.data_files import Transactions, read_transactions
+from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.quantities import milliseconds
 
 if TYPE_CHECKING:
@@ -56,6 +57,14 @@ def application_config_of(scenario: Scenario) -> ApplicationConfig | None:
         return None
     folder = None if table.folder is None else str(table.folder)
     return ApplicationConfig(name=table.name, folder=folder, parameters=table.parameters, clients=len(scenario.client))
+
+
+def refuse_external_application(scenario: Scenario) -> None:
+    """Raise `ScenarioError` if the scenario has an ABCI application, which only `quorbit serve` connects."""
+    table = scenario.application
+    if table is not None and table.is_external:
+        key = "abci" if table.command is None else "command"
+        raise scenario.error([Mistake(("application", key), "works only with quorbit serve", getattr(table, key))])
 
 
 def submission_rules_of(

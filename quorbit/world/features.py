@@ -135,7 +135,7 @@ DETAILS: Final = (
     _keys("client", "at to transactions_per_s trace")
     | _keys("workload", "mempool_max_bytes share share_interval_ms")
     | _keys("workload.batches", "max_bytes max_delay_ms acknowledged_by")
-    | _keys("application", "name folder parameters")
+    | _keys("application", "name folder parameters abci command")
     | _keys("committee", "region receiver")
     | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
     | _keys("", "network.bookings ground_station.setup_s")

@@ -39,6 +39,8 @@ LEAST_PAUSE_S: Final = 1.0
 """Minimum time between two scenes."""
 PAUSES: Final = 20
 """The pause after a scene is at least this multiple of the time taken to build it, which limits the slowdown to 5 %."""
+FIRST_PERIOD_S: Final = 120.0
+"""The period that the globe of an open-ended run shows at first. It doubles whenever the run reaches its end."""
 FINAL_SCENE_TIMEOUT_S: Final = 10.0
 """Time that browsers get to fetch the last scene after the run has ended."""
 _HEADERS: Final = {
@@ -155,14 +157,21 @@ class LiveView:
     Updates (scenes) are built between simulation events, and only while a browser is watching.
     """
 
-    def __init__(self, world: World) -> None:
-        """Start the web server. Raises ValueError if the network is defined only by delays and has no positions."""
+    def __init__(self, world: World, *, open_ended: bool = False) -> None:
+        """Start the web server. Raises ValueError if the network is defined only by delays and has no positions.
+
+        The orbits and links of an `open_ended` run are computed only as far as the run has come.
+        """
         if (why := why_no_globe(world.scenario)) is not None:
             raise ValueError(why)
         self.visitors = 0
         """Number of browsers that are expected to connect."""
         self._world = world
-        self._stage = SceneBuilder(world, shown_s(world, float(world.scenario.duration_s), np.zeros(0, dtype=np.int64)))
+        self._open_ended = open_ended
+        self._until_s = 0.0
+        """The time up to which orbits and links have been computed."""
+        if not open_ended:
+            self._prepare_until(float(world.scenario.duration_s))
         setup = Setup(world, load_protocol(world.scenario.consensus.protocol))
         self._honest = np.array([replica in setup.honest for replica in range(setup.committee.n)])
         self._began_s = self._next_s = 0.0
@@ -197,13 +206,22 @@ class LiveView:
     def show(self, ledger: Ledger, disturbances: Sequence[Disturbance] = ()) -> None:
         """Publish a scene of the run so far, and schedule the next one."""
         if ledger.blocks:
+            reached_s = float(ledger.proposed_ns.max()) / 1e9
+            if reached_s >= self._until_s and self._until_s < self._world.scenario.duration_s:
+                self._prepare_until(min(max(FIRST_PERIOD_S, 2 * reached_s), float(self._world.scenario.duration_s)))
             self._server.publish(self._stage.scene(self._seen(ledger, disturbances)))
         now_s = time.monotonic()
         self._next_s = now_s + max(LEAST_PAUSE_S, PAUSES * (now_s - self._began_s))
 
     def finish(self, result: Result) -> None:
         """Publish the last scene, built from the finished run's result."""
+        if self._open_ended and not (self.scenes or self._server.watched):
+            return  # no browser has come, and the scene of a long run takes time
         self._server.publish(scene_of(result, self._world), over=True)
+
+    def _prepare_until(self, until_s: float) -> None:
+        self._until_s = until_s
+        self._stage = SceneBuilder(self._world, shown_s(self._world, until_s, np.zeros(0, dtype=np.int64)))
 
     def _seen(self, ledger: Ledger, disturbances: Sequence[Disturbance]) -> SceneRun:
         """Return a snapshot of the blocks and events recorded so far, for drawing on the globe.
@@ -216,7 +234,7 @@ class LiveView:
         held_ns, committed_ns = ledger.held_ns[:most].copy(), ledger.committed_ns[:most].copy()
         columns = {name: [getattr(block, name) for block in blocks] for name in ("height", "view", "proposer")}
         return SceneRun(
-            until_s=float(self._world.scenario.duration_s),
+            until_s=self._until_s,
             honest=self._honest,
             blocks=pa.table(
                 {

@@ -42,11 +42,12 @@ class View {
   }
 
   // Display a scene. In the live view, this is called again with later scenes of the same run.
-  take(scene) {
+  // `block` is the row of the block to keep showing, or -1.
+  take(scene, block = this.life?.block ?? -1) {
     this.scene = scene;
     this.globe.show(scene);
     this.#labels = makeLabels(scene);
-    this.#live(this.life ? this.life.block : -1);
+    this.#live(block);
     $("run-time").max = scene.shown_s;
     say("peak", scene.loads?.length ? rate(scene.columns.load.peak_mbps) : "");
     document.querySelector("main").classList.toggle("linked", Boolean(scene.link_kind));

@@ -1,0 +1,249 @@
+"""An application in another process, connected through ABCI 2.0, the interface of CometBFT 0.38.
+
+Field numbers are those of `proto/tendermint/abci/types.proto`. PrepareProposal, ProcessProposal and vote extensions are
+never called: ABCI requires a height to be committed before the next is proposed, and pipelined protocols do not wait.
+CometBFT also calls only FinalizeBlock and Commit while it catches up.
+"""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Sequence
+from enum import IntEnum
+from hashlib import sha256
+from typing import Final
+from urllib.parse import urlsplit
+
+import msgspec
+
+from quorbit.node.applications.interface import Application, Context, FinalBlock, Reply
+from quorbit.node.applications.protobuf import Fields, encode_message, encode_varint, read_exactly, read_varint
+
+COMETBFT_VERSION, BLOCK_VERSION, P2P_VERSION, ABCI_VERSION = "0.38.0", 11, 8, "2.0.0"
+VERSIONS: Final = (1, COMETBFT_VERSION), (2, BLOCK_VERSION), (3, P2P_VERSION), (4, ABCI_VERSION)
+"""The fields of an Info request."""
+EVIDENCE_BLOCKS, EVIDENCE_AGE_S, EVIDENCE_BYTES = 100_000, 172_800, 1_048_576
+"""CometBFT's default limits on evidence. They are part of the genesis, although Quorbit reports no evidence."""
+CONNECT_TIMEOUT_S: Final = 25.0
+"""Time that an application may take to start listening."""
+RESPONSE_TIMEOUT_S: Final = 30.0
+MAX_RESPONSE_BYTES: Final = 100 << 20
+_EXCEPTION: Final = 1
+
+
+class Request(IntEnum):
+    """The field number of each request that Quorbit sends. Its response has the next higher number."""
+
+    FLUSH = 2
+    INFO = 3
+    INIT_CHAIN = 5
+    QUERY = 6
+    CHECK_TX = 8
+    COMMIT = 11
+    FINALIZE_BLOCK = 20
+
+
+class AbciError(Exception):
+    """The application cannot be reached, has reported an exception, or has violated ABCI."""
+
+
+class Genesis(msgspec.Struct, frozen=True):
+    """The description of a chain that an application receives with InitChain, and a client with the RPC `genesis`."""
+
+    chain_id: str
+    unix_ns: int
+    """The Unix time that corresponds to the start of the run."""
+    keys: tuple[bytes, ...]
+    """The Ed25519 public key of each replica."""
+    powers: tuple[int, ...]
+    block_max_bytes: int
+    app_state: bytes
+    """The scenario's `[application] parameters`, as JSON."""
+
+    def address(self, replica: int) -> bytes:
+        """Return a replica's validator address: the first 20 bytes of the SHA-256 hash of its key."""
+        return sha256(self.keys[replica]).digest()[:20]
+
+    def validators_hash(self) -> bytes:
+        """Return a hash of the replicas' keys. Unlike CometBFT's, it is not the root of a Merkle tree."""
+        return sha256(b"".join(self.keys)).digest()
+
+
+class AbciParameters(msgspec.Struct, frozen=True):
+    """The address of each replica's application, and the chain's genesis."""
+
+    addresses: tuple[str, ...]
+    genesis: Genesis
+
+
+def parse_address(address: str) -> str | tuple[str, int]:
+    """Return the path of a `unix://PATH` address, or the host and port of `tcp://HOST:PORT`. Raises ValueError."""
+    if address.startswith("unix://") and len(address) > len("unix://"):
+        return address.removeprefix("unix://")
+    parts = urlsplit(address)
+    if parts.scheme != "tcp" or not parts.hostname or not parts.port or parts.path or parts.username:
+        raise ValueError(address)
+    return parts.hostname, parts.port
+
+
+class AbciConnection:
+    """A socket to an ABCI application. It connects on first use, and again after a failure."""
+
+    def __init__(self, address: str) -> None:
+        self._address = address
+        self._socket: socket.socket | None = None
+
+    def call(self, request: Request, *fields: tuple[int, int | bytes | str]) -> bytes:
+        """Send a request with the given fields, and return the encoded response. Raises `AbciError`."""
+        # A server may hold its responses back until it receives a Flush.
+        messages = encode_message((request, encode_message(*fields))), encode_message((Request.FLUSH, b""))
+        try:
+            connection = self._socket or self._connect()
+            connection.sendall(b"".join(encode_varint(len(message)) + message for message in messages))
+            response = self._read(request)
+            self._read(Request.FLUSH)
+        except (OSError, EOFError, ValueError) as error:
+            self.close()
+            why = str(error) or "it closed the connection"
+            name = request.name.title().replace("_", "")
+            raise AbciError(f"the ABCI application at {self._address} failed in {name}: {why}") from error
+        return response
+
+    def call_when_ready(self, request: Request, *fields: tuple[int, int | bytes | str]) -> bytes:
+        """Send a request as `call` does, but repeat it for a while if the application does not listen yet."""
+        deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
+        while True:
+            try:
+                return self.call(request, *fields)
+            except AbciError as error:
+                if isinstance(error.__cause__, ValueError) or time.monotonic() > deadline_s:
+                    raise
+            time.sleep(0.1)
+
+    def close(self) -> None:
+        """Close the socket, if it is open."""
+        if self._socket is not None:
+            self._stream.close()
+            self._socket.close()
+            self._socket = None
+
+    def _connect(self) -> socket.socket:
+        target = parse_address(self._address)
+        if isinstance(target, str):
+            connection = socket.socket(socket.AF_UNIX)
+        else:
+            connection = socket.create_connection(target, RESPONSE_TIMEOUT_S)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.settimeout(RESPONSE_TIMEOUT_S)
+        self._socket, self._stream = connection, connection.makefile("rb")
+        if isinstance(target, str):
+            connection.connect(target)
+        return connection
+
+    def _read(self, request: Request) -> bytes:
+        """Read the response to `request`. Raises ValueError if the application sends anything else."""
+        size = read_varint(self._stream.read)
+        if size > MAX_RESPONSE_BYTES:
+            raise ValueError(f"its response has {size:,} bytes")
+        response = Fields(read_exactly(self._stream.read, size))
+        if response.repeated(_EXCEPTION):
+            raise ValueError(Fields(response.data(_EXCEPTION)).text(1))
+        if not response.repeated(request + 1):
+            raise ValueError("its response is not one of ABCI 2.0")
+        return response.data(request + 1)
+
+
+class AbciApplication(Application):
+    """Forwards a replica's calls to an ABCI 2.0 application."""
+
+    Parameters = AbciParameters
+
+    def __init__(self, context: Context) -> None:
+        """Connect and ask for the application's height, and initialise its chain if that is 0. Raises `AbciError`."""
+        super().__init__(context)
+        self._genesis: Genesis = context.parameters.genesis
+        # A server closes a connection after an exception. Clients' requests have their own connection, so that they
+        # cannot break the one for blocks.
+        address = context.parameters.addresses[context.replica]
+        self._blocks, self._clients = AbciConnection(address), AbciConnection(address)
+        self._height, self._root = self._handshake()
+
+    def last_position(self) -> int:
+        return self._height
+
+    def state_root(self) -> bytes:
+        return self._root
+
+    def check(self, transaction: bytes) -> Reply:
+        try:
+            return _transaction_reply(self._clients.call(Request.CHECK_TX, (1, transaction)))
+        except (AbciError, ValueError) as error:
+            return Reply(1, str(error))
+
+    def query(self, path: str, data: bytes) -> Reply:
+        encoded = self._clients.call(Request.QUERY, (1, data), (2, path))
+        response = Fields(encoded)
+        return Reply(response.integer(1), response.text(3), response.data(7), encoded)
+
+    def apply(self, block: FinalBlock) -> Sequence[Reply]:
+        genesis = self._genesis
+        request: list[tuple[int, int | bytes]] = [
+            *((1, transaction) for transaction in block.transactions),
+            (2, encode_message((1, 0))),  # the last commit, without votes
+            (4, block.id),
+            (5, block.position),
+            (6, _timestamp(genesis.unix_ns + block.time_ns)),
+            (7, genesis.validators_hash()),
+            (8, genesis.address(block.proposer)),
+        ]
+        response = Fields(self._blocks.call(Request.FINALIZE_BLOCK, *request))
+        self._root = response.data(5)
+        return [_transaction_reply(result) for result in response.repeated(2)]
+
+    def commit(self) -> None:
+        self._blocks.call(Request.COMMIT)
+
+    def close(self) -> None:
+        self._blocks.close()
+        self._clients.close()
+
+    def _handshake(self) -> tuple[int, bytes]:
+        """Wait for the application to listen, and return its height and state root."""
+        info = Fields(self._blocks.call_when_ready(Request.INFO, *VERSIONS))
+        if info.integer(4):
+            return info.integer(4), info.data(5)
+        return 0, self._init_chain() or info.data(5)
+
+    def _init_chain(self) -> bytes:
+        """Send the genesis to the application, and return its initial state root."""
+        genesis = self._genesis
+        evidence = encode_message((1, EVIDENCE_BLOCKS), (2, encode_message((1, EVIDENCE_AGE_S))), (3, EVIDENCE_BYTES))
+        consensus_parameters = encode_message(
+            (1, encode_message((1, genesis.block_max_bytes), (2, -1))),  # no limit on gas
+            (2, evidence),
+            (3, encode_message((1, "ed25519"))),
+            (4, encode_message((1, 0))),  # the application's version
+            (5, encode_message((1, 0))),  # no vote extensions
+        )
+        validators = zip(genesis.keys, genesis.powers, strict=True)
+        request: list[tuple[int, int | bytes | str]] = [
+            (1, _timestamp(genesis.unix_ns)),
+            (2, genesis.chain_id),
+            (3, consensus_parameters),
+            *((4, encode_message((1, encode_message((1, key))), (2, power))) for key, power in validators),
+            (5, genesis.app_state),
+            (6, 1),  # the first height
+        ]
+        return Fields(self._blocks.call(Request.INIT_CHAIN, *request)).data(3)
+
+
+def _timestamp(unix_ns: int) -> bytes:
+    seconds, nanoseconds = divmod(unix_ns, 10**9)
+    return encode_message((1, seconds), (2, nanoseconds))
+
+
+def _transaction_reply(encoded: bytes) -> Reply:
+    """Convert an encoded ResponseCheckTx or ExecTxResult, which number their fields alike."""
+    result = Fields(encoded)
+    return Reply(result.integer(1), result.text(3), result.data(2), encoded)

@@ -1,0 +1,188 @@
+"""The launcher's additions for a served chain: ports, ABCI applications, rolling timetables, and an open end."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import socket
+import time
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorbit.launch import LaunchError
+from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.launch.launcher_channel import LauncherChannel
+from quorbit.network.arrays import UNREACHABLE
+from quorbit.node.applications.abci import AbciParameters, Genesis, parse_address
+from quorbit.node.process.node_config import NodeConfig
+from quorbit.node.rpc.settings import LOOPBACK, ClientRoute, RpcSettings
+from quorbit.scenario.application import expand_abci_placeholders
+from quorbit.scenario.quantities import seconds
+from quorbit.world.run_settings import Setup
+
+LOOKAHEAD_S: Final = 30.0
+"""The wall-clock time for which a node has delays in advance. They are renewed when a third of it has passed."""
+COMMIT_TIMEOUT_S, COMMIT_TIMEOUT_DELTAS = 10.0, 20
+"""`broadcast_tx_commit` waits for CometBFT's default time, or on a slow network for this multiple of Δ."""
+NOTICE_S: Final = 0.3
+"""The wall-clock time between the announcement of the end and the end, so that all nodes stop together."""
+
+
+@dataclass(frozen=True)
+class Serving:
+    """The user's choices for a served chain."""
+
+    ports: tuple[int, ...]
+    """The RPC port of each replica."""
+    location: str | None = None
+    """The endpoint at which the clients are; None if their requests are not delayed."""
+
+
+def claim_ports(wanted: Sequence[int]) -> tuple[int, ...]:
+    """Check that the `wanted` loopback ports are free, and return them with a free port in place of each 0.
+
+    Raises ValueError for a port that cannot be used.
+    """
+    with ExitStack() as probes:
+        ports = []
+        for port in wanted:
+            probe = probes.enter_context(socket.socket())
+            # A port on which a recent run listened is free, although its closed connections still linger.
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind((LOOPBACK, port))
+                probe.listen()
+            except (OSError, OverflowError) as error:
+                why = error.strerror if isinstance(error, OSError) else "the highest is 65535"
+                raise ValueError(f"port {port} cannot be used ({why})") from None
+            ports.append(probe.getsockname()[1])
+    return tuple(ports)
+
+
+class ServedRun:
+    """The launcher's state for a run that serves RPC until the user ends it."""
+
+    def __init__(
+        self,
+        setup: Setup,
+        serving: Serving,
+        keys: tuple[bytes, ...],
+        cleanup: CleanupProcess,
+        configs: Callable[..., Iterable[NodeConfig]],
+    ) -> None:
+        """Build the genesis for replicas with the public `keys`, and start the scenario's ABCI commands, if any.
+
+        `configs(period_ns=…)` builds the nodes' configurations without the settings for serving.
+        """
+        scenario, config = setup.scenario, setup.config
+        assert scenario.application is not None, "only an application can be served"
+        assert config.application is not None
+        self.setup = setup
+        """The run's setup. After `end`, its scenario lasts as long as the run did."""
+        self._config, self._configs = config, configs
+        self._serving, self._scale = serving, scenario.mqtt.time_scale
+        self._logs: dict[str, Path] = {}
+        """The log file of each application that was started here, by its address."""
+        self._genesis = Genesis(
+            chain_id="quorbit",
+            unix_ns=round((scenario.start or datetime.now(UTC)).timestamp() * 1e6) * 1000,
+            keys=keys,
+            powers=config.committee.stakes or (1,) * len(keys),
+            block_max_bytes=config.block_max_bytes,
+            app_state=msgspec.json.encode(scenario.application.parameters),
+        )
+        self._plan = None
+        if serving.location is not None:
+            self._plan = setup.world.plan_between([*setup.world.plan.endpoints, serving.location])
+        if scenario.application.is_external:
+            parameters = msgspec.to_builtins(AbciParameters(self._start_applications(cleanup), self._genesis))
+            application = msgspec.structs.replace(config.application, parameters=parameters)
+            self._config = msgspec.structs.replace(config, application=application)
+
+    def configs_at(self, now_ns: int) -> list[NodeConfig]:
+        """Build each node's configuration, with the delays for the `LOOKAHEAD_S` that follow `now_ns`."""
+        for plan in filter(None, (self.setup.world.whole_plan, self._plan)):
+            plan.forget()
+        lookahead_ns = round(LOOKAHEAD_S * 1e9 / self._scale)
+        # A node that is late still sends messages at earlier times.
+        since_ns = min(max(0, now_ns - lookahead_ns // 10), self._config.duration_ns)
+        period_ns = since_ns, min(now_ns + lookahead_ns, self._config.duration_ns)
+        timeout_s = max(COMMIT_TIMEOUT_S, COMMIT_TIMEOUT_DELTAS * self._config.delta_ns / 1e9 * self._scale)
+        return [
+            msgspec.structs.replace(
+                config,
+                run=self._config,
+                rpc=RpcSettings(port, self._genesis, timeout_s, self._route(config.replica, *period_ns)),
+            )
+            for config, port in zip(self._configs(period_ns=period_ns), self._serving.ports, strict=True)
+        ]
+
+    async def renew_delays(self, channel: LauncherChannel) -> None:
+        """Keep sending the nodes the delays of the near future, until cancelled."""
+        while True:
+            await asyncio.sleep(LOOKAHEAD_S / 3)
+            # In a thread, so that the launcher can still crash nodes on schedule.
+            channel.reconfigure(await asyncio.to_thread(self.configs_at, self._passed_ns(channel.start_unix_ns)))
+
+    def end(self, start_unix_ns: int) -> int | None:
+        """Shorten the scenario so that the run, which began at `start_unix_ns`, ends in a moment. Returns that end.
+
+        Returns None if the run has not begun or has not yet reached the times of all faults. Its result is partial.
+        """
+        world, now_ns = self.setup.world, self._passed_ns(start_unix_ns)
+        end_s = min(round(now_ns / 1e9 + NOTICE_S / self._scale, 3), world.scenario.duration_s)
+        # A scenario is invalid if a fault's window lies outside the run.
+        shortest_s = max((fault.end_s or fault.begin_s + 1 for fault in world.scenario.fault), default=0.001)
+        scenario = world.scenario.model_copy(update={"duration_s": max(end_s, shortest_s)})
+        end_ns = seconds(scenario.duration_s)
+        episodes = tuple(tuple(each for each in fault if each.window.begin_ns <= end_ns) for fault in world.episodes)
+        self.setup = Setup(replace(world, scenario=scenario, episodes=episodes), self.setup.protocol)
+        return end_ns if now_ns > 0 and end_s >= shortest_s else None
+
+    def application_log(self, message: str) -> str:
+        """Return the end of an application's log to append to the error `message`, or "" if it names no application."""
+        logs = [log for address, log in self._logs.items() if f"{address} " in message]
+        return f"\nthe application's log ends:\n{tail(logs[0])}" if logs else ""
+
+    def _passed_ns(self, start_unix_ns: int) -> int:
+        return round((time.time_ns() - start_unix_ns) / self._scale)
+
+    def _route(self, replica: int, since_ns: int, until_ns: int) -> ClientRoute | None:
+        if self._plan is None:
+            return None
+        times_ns = [since_ns, *(at_ns for at_ns in self._plan.changes_ns(until_ns) if at_ns > since_ns)]
+        matrices = [self._plan.at(at_ns).mean_delay_ns for at_ns in times_ns]
+
+        def delays_ns(source: int, target: int) -> list[int | None]:
+            return [None if each[source, target] == UNREACHABLE else round(each[source, target]) for each in matrices]
+
+        return ClientRoute(self._plan.endpoints[-1], times_ns, delays_ns(-1, replica), delays_ns(replica, -1))
+
+    def _start_applications(self, cleanup: CleanupProcess) -> tuple[str, ...]:
+        """Start the scenario's command for each replica, if it has one, and return the applications' addresses."""
+        table, n = self.setup.scenario.application, self._config.committee.n
+        assert table is not None
+        templates = (table.abci,) * n if isinstance(table.abci, str) else table.abci
+        if templates is None:
+            templates = tuple(f"tcp://{LOOPBACK}:{port}" for port in claim_ports([0] * n))
+        addresses = []
+        for number, template in enumerate(templates):
+            folder = cleanup.folder.absolute() / f"application-{number}"
+            values = {"number": str(number), "folder": str(folder)}
+            addresses.append(address := expand_abci_placeholders(template, values))
+            if table.command is not None:
+                target = parse_address(address)
+                values |= {"address": address, "port": "" if isinstance(target, str) else str(target[1])}
+                command = [expand_abci_placeholders(word, values) for word in table.command]
+                if shutil.which(command[0]) is None:
+                    raise LaunchError(f"application.command: {command[0]} is not an executable file, and not on PATH")
+                folder.mkdir()
+                self._logs[address] = folder.with_suffix(".log")
+                cleanup.keep_running(command, self._logs[address])
+        return tuple(addresses)

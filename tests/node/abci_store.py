@@ -1,0 +1,78 @@
+"""An ABCI 2.0 application on pyabci: `python abci_store.py PORT [FOLDER]`.
+
+The transaction `KEY=NUMBER` adds to a counter, so one that is applied twice shows. Text after a semicolon is ignored.
+With a folder, the state survives a restart. The query `/calls` lists the heights that this process has finalised.
+"""
+
+import asyncio
+import json
+import sys
+from hashlib import sha256
+from pathlib import Path
+
+from abci import types
+from abci.samples import SimpleApp
+from abci.server import Server
+
+
+class Counters(SimpleApp):
+    def __init__(self, folder=None):
+        super().__init__(lambda height: None)
+        self.file = None if folder is None else Path(folder, "state.json")
+        stored = self.file is not None and self.file.exists()
+        self.height, self.values = json.loads(self.file.read_text()) if stored else (0, {})
+        self.pending, self.calls, self.requests = None, [], {}
+
+    async def info(self, request):
+        return types.ResponseInfo(last_block_height=self.height, last_block_app_hash=root_of(self.values))
+
+    async def init_chain(self, request):
+        self.requests["init_chain"] = request
+        self.values = json.loads(request.app_state_bytes)
+        return types.ResponseInitChain(app_hash=root_of(self.values))
+
+    async def check_tx(self, request):
+        if request.tx == b"raise":
+            raise ValueError("a faulty check")
+        valid = request.tx.partition(b";")[0].partition(b"=")[2].isdigit()
+        return types.ResponseCheckTx(gas_wanted=7) if valid else types.ResponseCheckTx(code=9, codespace="store")
+
+    async def finalize_block(self, request):
+        assert request.height == self.height + 1
+        self.requests["finalize_block"] = request
+        self.calls.append(request.height)
+        values, results = dict(self.values), []
+        for transaction in request.txs:
+            key, _, number = transaction.decode().partition(";")[0].partition("=")
+            values[key] = values.get(key, 0) + int(number)
+            event = types.Event("add", [types.EventAttribute("key", key, True)])
+            results.append(types.ExecTxResult(data=b"%d" % values[key], gas_used=3, events=[event]))
+        self.pending = request.height, values
+        return types.ResponseFinalizeBlock(tx_results=results, app_hash=root_of(values))
+
+    async def commit(self, request):
+        self.height, self.values = self.pending
+        if self.file is not None:
+            self.file.with_suffix(".new").write_text(json.dumps(self.pending))
+            self.file.with_suffix(".new").replace(self.file)
+        return types.ResponseCommit()
+
+    async def query(self, request):
+        if request.path == "/raise":
+            raise ValueError("a faulty query")
+        value = self.calls if request.path == "/calls" else self.values.get(request.data.decode(), 0)
+        return types.ResponseQuery(key=request.data, value=json.dumps(value).encode(), height=self.height)
+
+
+def root_of(values):
+    return sha256(json.dumps(values, sort_keys=True).encode()).digest()
+
+
+async def main(port, folder=None):
+    server = Server(Counters(folder))
+    await server.start("127.0.0.1", int(port))
+    await server
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))

@@ -1,0 +1,175 @@
+"""The ABCI client against an application on pyabci, an independent implementation of the protocol."""
+
+import asyncio
+import socket
+import threading
+from contextlib import contextmanager, suppress
+
+import msgspec
+import pytest
+from abci.protocol import Protocol
+from abci.server import Server
+
+from quorbit.consensus.messages import GENESIS
+from quorbit.node.applications import abci
+from quorbit.node.applications.abci import AbciConnection, AbciError, AbciParameters, Request
+from quorbit.node.applications.execution import ApplicationError, Executor
+from quorbit.node.applications.protobuf import Fields, encode_message
+from quorbit.node.applications.registry import ApplicationConfig
+from quorbit.node.rpc.methods import RpcMethods
+from quorbit.node.rpc.settings import RpcSettings
+from quorbit.node.store import MemoryArchive
+from quorbit.node.trace_observers import Trace
+from quorbit.scenario import ScenarioError, load_scenario
+from quorbit.virtual.simulation import simulate
+from tests.node.abci_store import Counters, root_of
+from tests.node.served_chain import CHAIN, child_with
+
+
+@contextmanager
+def listening(application, path=None):
+    """Serve `application` in a thread, on a Unix socket or a free TCP port, and yield its address."""
+    loop, holder = asyncio.new_event_loop(), Server(application)
+    holder._server = type("Unstoppable", (), {"close": lambda self: None})()  # pyabci stops with its last client
+
+    def connect():
+        return Protocol(application, holder)
+
+    opening = loop.create_unix_server(connect, path) if path else loop.create_server(connect, "127.0.0.1", 0)
+    server = loop.run_until_complete(opening)
+    thread = threading.Thread(target=loop.run_forever)
+    thread.start()
+    try:
+        yield f"unix://{path}" if path else f"tcp://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+    finally:
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        server.close()
+        loop.run_until_complete(asyncio.sleep(0.01))
+        holder.stop()
+        loop.run_until_complete(asyncio.sleep(0.01))
+        loop.close()
+
+
+@contextmanager
+def executing(address, archive=None):
+    config = ApplicationConfig(name="abci", parameters=msgspec.to_builtins(AbciParameters((address,), CHAIN)))
+    executor = Executor(0, config, archive or MemoryArchive(), Trace([]))
+    try:
+        executor.start(0)
+        yield executor
+    finally:
+        executor.stop()
+
+
+def commit(executor, *blocks):
+    tip = GENESIS
+    for transactions in blocks:
+        executor.history.append(tip := child_with(tip, transactions))
+        executor.apply_through(tip.height, 0)
+    return tip
+
+
+@pytest.mark.parametrize("unix", [False, True])
+def test_the_application_receives_genesis_and_blocks_and_its_results_reach_the_rpc(unix, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # the path of a socket must be short
+    application = Counters()
+    with listening(application, "abci.sock" if unix else None) as address, executing(address) as executor:
+        assert executor.root == root_of({"start": 2})
+        assert (executor.check(b"a=1", 0).code, executor.check(b"a", 0).code) == (0, 9)
+        tip = commit(executor, (b"a=1", b"a=2"))
+        assert executor.root == root_of({"start": 2, "a": 3})
+        methods = RpcMethods(0, "", RpcSettings(0, CHAIN, 1), executor, None)
+        result = asyncio.run(methods.tx(abci.sha256(b"a=2").digest()))["tx_result"]
+        response = asyncio.run(methods.abci_query("/", b"a"))["response"]
+    event = {"type": "add", "attributes": [{"key": "key", "value": "a", "index": True}]}
+    assert (result["data"], result["gas_used"], result["events"]) == (b"3", "3", [event])
+    assert (response["key"], response["value"], response["height"]) == (b"a", b"3", "1")
+    genesis, block = application.requests["init_chain"], application.requests["finalize_block"]
+    assert [(each.pub_key.ed25519, each.power) for each in genesis.validators] == [(bytes(32), 1), (b"\1" * 32, 3)]
+    assert (genesis.chain_id, genesis.initial_height, genesis.consensus_params.block.max_bytes) == ("quorbit", 1, 1000)
+    assert (block.hash, block.proposer_address) == (tip.id, CHAIN.address(1))
+    assert (block.time.seconds, block.time.nanos) == (1_795_305_600, 250_000_000)
+
+
+def test_a_restart_replays_only_the_blocks_above_the_applications_height():
+    application, archive = Counters(), MemoryArchive()
+    with listening(application) as address:
+        with executing(address, archive) as executor:
+            commit(executor, (b"a=1",), (b"a=10",), (b"a=100",))
+        # The application loses its last two blocks.
+        application.height, application.values, application.calls = 1, {"start": 2, "a": 1}, []
+        with executing(address, archive) as executor:
+            assert (executor.query("/", b"a").data, application.calls) == (b"111", [2, 3])
+        with pytest.raises(ApplicationError, match="remove the state of an earlier run"), executing(address):
+            pass
+
+
+def test_a_request_that_breaks_its_connection_does_not_stop_the_blocks():
+    with listening(Counters()) as address, executing(address) as executor:
+        assert "failed in CheckTx: it closed the connection" in executor.check(b"raise", 0).log
+        assert executor.query("/raise", b"").code == 1
+        commit(executor, (b"a=1",))
+        assert executor.query("/", b"a").data == b"1"
+
+
+@pytest.mark.parametrize(
+    ("response", "reason"),
+    [
+        (b"\x09" + encode_message((1, encode_message((1, "panic")))), "panic"),
+        (b"\x02" + encode_message((2, b"")), "not one of ABCI 2.0"),
+        (b"\xff\xff\xff\xff\x7f", "bytes"),
+        (b"\x05ab", "closed the connection"),
+    ],
+)
+def test_a_wrong_response_is_reported_with_the_address(response, reason):
+    def answer():
+        with server.accept()[0] as connection, suppress(OSError):
+            connection.recv(100)
+            connection.sendall(response)
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        thread = threading.Thread(target=answer)
+        thread.start()
+        address = f"tcp://127.0.0.1:{server.getsockname()[1]}"
+        with pytest.raises(AbciError, match=f"{address} failed in Info: .*{reason}"):
+            AbciConnection(address).call(Request.INFO)
+        thread.join()
+
+
+def test_protobuf_follows_the_examples_of_its_specification():
+    # https://protobuf.dev/programming-guides/encoding/
+    assert encode_message((1, 150), (2, "testing")) == bytes.fromhex("089601 120774657374696e67")
+    assert encode_message((1, -2)) == bytes.fromhex("08 feffffffffffffffff01")
+    fields = Fields(encode_message((1, -2), (2, b"a"), (2, b"b")) + bytes.fromhex("1d00000000"))
+    assert (fields.integer(1), fields.repeated(2), fields.data(2), fields.text(9)) == (-2, [b"a", b"b"], b"b", "")
+    for malformed in (b"\x12\x05a", b"\x08", b"\x0b", b"\x08" + b"\xff" * 11, b"\x12" + b"\xff" * 9 + b"\x01"):
+        with pytest.raises(ValueError, match=r"field|varint"):
+            Fields(malformed)
+
+
+def load_with(**keys):
+    return load_scenario("ledger", set={"application": keys})
+
+
+@pytest.mark.parametrize(
+    ("keys", "remedy"),
+    [
+        ({"abci": "tcp://127.0.0.1:26658"}, "each of the 4 replicas its own address"),
+        ({"abci": ["unix://a", "unix://b"]}, "each of the 4 replicas its own address"),
+        ({"abci": "127.0.0.1:2700{number}"}, "must be tcp://HOST:PORT or unix://PATH"),
+        ({"abci": "tcp://127.0.0.1:99999{number}"}, "must be tcp://HOST:PORT or unix://PATH"),
+        ({"abci": "unix://{folder}/{number}"}, "only with application.command"),
+        ({"command": ["app"]}, "must pass .port. or .address."),
+        ({"name": "abci"}, "needs application.abci or application.command"),
+        ({"name": "ledger", "abci": "unix://{number}"}, "must be left out with abci or command"),
+    ],
+)
+def test_a_mistake_in_the_keys_names_its_remedy(keys, remedy):
+    with pytest.raises(ScenarioError, match=remedy):
+        load_with(**keys)
+
+
+def test_only_serve_connects_an_abci_application():
+    with pytest.raises(ScenarioError, match=r"application\.command.*works only with quorbit serve"):
+        simulate(load_with(abci="unix://{folder}/abci.sock", command=["app", "{folder}"]))
