@@ -477,8 +477,9 @@ class Host:
         self.processor.queue_execution(fact.block)
         if (executor := self.executor) is not None:
             executor.history.append(fact.block)
-            # A separate event, because the protocol must first persist that it has committed the block.
-            self._clock.at(self._now_ns + self.processor.owed_ns, executor.apply_through, executor.history.length)
+            # A separate event, because the protocol must first persist that it has committed the block. On a
+            # real node the application then runs while the modelled CPU is busy with the block.
+            self._clock.at(self._now_ns, executor.apply_through, executor.history.length)
 
     def _record_settled(self, fact: Settled) -> None:
         self._trace.settled(self._now_ns, self.me, fact.members, fact.group, fact.block)

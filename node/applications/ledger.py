@@ -95,6 +95,8 @@ class Ledger(Application):
         super().__init__(context)
         self._accounts: dict[bytes, Account] = {}
         self._sum_of_hashes = 0
+        self._changed: dict[bytes, Account | None] = {}
+        """The accounts that have changed since the last state root, with their earlier values."""
         for name in (*context.parameters.accounts, *(f"client-{number}" for number in range(context.clients))):
             self._store(account_key(name).public, Account(context.parameters.balance))
 
@@ -115,8 +117,11 @@ class Ledger(Application):
         return [self._transfer(transaction) for transaction in block.transactions]
 
     def state_root(self) -> bytes:
-        # A sum is updated in constant time. It detects replicas that diverge, but unlike the root of a Merkle tree it
-        # proves nothing to a light client.
+        # A sum needs only the changed accounts. It detects replicas that diverge, but unlike the root of a Merkle tree
+        # it proves nothing to a light client.
+        while self._changed:
+            address, before = self._changed.popitem()
+            self._sum_of_hashes += _account_hash(address, self._accounts[address]) - _account_hash(address, before)
         return (self._sum_of_hashes % 2**256).to_bytes(32)
 
     def query(self, path: str, data: bytes) -> Reply:
@@ -145,11 +150,8 @@ class Ledger(Application):
         return reply
 
     def _store(self, address: bytes, account: Account) -> None:
-        """Replace the account at `address`, and update the state root."""
-        if (before := self._accounts.get(address)) is not None:
-            self._sum_of_hashes -= _account_hash(address, before)
+        self._changed.setdefault(address, self._accounts.get(address))
         self._accounts[address] = account
-        self._sum_of_hashes += _account_hash(address, account)
 
 
 def address_of(account: str) -> bytes:
@@ -159,8 +161,8 @@ def address_of(account: str) -> bytes:
     return account_key(account).public
 
 
-def _account_hash(address: bytes, account: Account) -> int:
-    return int.from_bytes(sha256(address + account.encode()).digest())
+def _account_hash(address: bytes, account: Account | None) -> int:
+    return 0 if account is None else int.from_bytes(sha256(address + account.encode()).digest())
 
 
 def _is_signed_by_sender(transaction: bytes) -> bool:

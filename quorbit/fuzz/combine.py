@@ -33,6 +33,8 @@ RngFactory = Callable[[str], random.Random]
 
 IN_ORBIT = 0.6
 """The share of scenarios with satellites."""
+WITH_APPLICATION = 0.25
+"""The share of scenarios with clients in which the replicas run the ledger."""
 LENGTHS = (20, 60)
 """The minimum and maximum duration of a run, in multiples of the Δ that `draw` chose. Mining runs are `MINING` times as
 long."""
@@ -90,6 +92,8 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     if (kind := rng_for("transport").choice(TRANSPORTS)) is not None:
         tables["network"]["transport"] = {"kind": kind}
     _add_clients(rng_for("clients"), tables)
+    if "client" in tables and not is_lottery(protocol) and rng_for("application").random() < WITH_APPLICATION:
+        tables["application"] = {}
     _add_faults(rng_for, tables)
     _add_censor(rng_for("censor"), tables)
     _add_orbital_fault(rng_for("orbit"), tables)

@@ -53,6 +53,7 @@ class ExecutionCounter(Observer):
         )
 
 
+NO_TRANSACTIONS = "the application got no transactions; a [[client]] submits some"
 REFUSALS = {
     "invalid": "the application's check refused them",
     "duplicate": "they repeat earlier transactions",

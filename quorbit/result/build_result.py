@@ -28,7 +28,7 @@ from quorbit.checks.invariants import (
 from quorbit.checks.observers import Watch, setup_warnings
 from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.consensus.replica import Lottery
-from quorbit.measure.application import refusal_warnings
+from quorbit.measure.application import NO_TRANSACTIONS, refusal_warnings
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.censorship import censorship
 from quorbit.measure.confirmation import confirmation_times_ns
@@ -144,6 +144,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
             *account.warnings,
             *_warn_of_idle_faults(setup, account),
             *refusal_warnings(workload.dropped, workload.submitted),
+            *([NO_TRANSACTIONS] if scenario.application and not scenario.client and not workload.submitted else []),
             *_warn_of_stall(setup, metrics, workload),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects),
         ],

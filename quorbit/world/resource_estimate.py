@@ -67,6 +67,8 @@ _SAMPLE_BYTES, _SAMPLED_SATELLITE_BYTES, _SAMPLE_S = 120, 16, 5e-5
 _CRASH_BYTES, _CRASH_S = 1_000, 1e-4
 _TRANSACTION_BYTES, _TRANSACTION_S, _SUBMISSION_S = 8, 3.5e-8, 2e-6
 """Memory and time for a transaction of the workload, and time for one that a client submits."""
+_APPLIED_BYTES, _APPLIED_S = 200, 5e-6
+"""Memory and time at one replica for a transaction that an application executes, without the application's own."""
 _BLOCK_BYTES, _HOLDER_BYTES = 600, 16
 """Memory for a block, and per replica for the times at which it received and committed the block."""
 _SHRED_BYTES = 28
@@ -162,7 +164,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
     places = Places(scenario)
     yield from _network_needs(scenario, places, on_nodes)
     yield from change_needs(scenario, scenario.duration_s)
-    yield from _load_needs(scenario)
+    yield from _load_needs(scenario, places.replicas)
     yield from _batch_needs(scenario, places.replicas)
     if on_nodes and (scale := scenario.mqtt.time_scale) > 1:
         what = f"{scenario.duration_s:g} emulated seconds"
@@ -252,14 +254,18 @@ def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iter
     yield Need(("fault",), ABSENT, what, float(faults * (replicas + clients) * _FAULT_BYTES))
 
 
-def _load_needs(scenario: Scenario) -> Iterator[Need]:
+def _load_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
     rates: dict[KeyPath, float | None] = {("workload",): scenario.workload.transactions_per_s}
     rates |= {("client", number): client.transactions_per_s for number, client in enumerate(scenario.client)}
+    each_bytes, submission_s, size_bytes = _TRANSACTION_BYTES, _SUBMISSION_S, scenario.workload.transaction_bytes
+    if scenario.application is not None:
+        each_bytes += size_bytes + replicas * _APPLIED_BYTES
+        submission_s += replicas * _APPLIED_S
     for path, rate in rates.items():
         count = (rate or 0.0) * scenario.duration_s
         what, extreme = f"{_format_count(count)} transactions", (rate or 0.0) > _EXTREME_RATE_PER_S
-        cpu_s = count * (_TRANSACTION_S if path == ("workload",) else _SUBMISSION_S)
-        yield Need((*path, "transactions_per_s"), rate, what, count * _TRANSACTION_BYTES, cpu_s, extreme)
+        cpu_s = count * (_TRANSACTION_S if path == ("workload",) else submission_s)
+        yield Need((*path, "transactions_per_s"), rate, what, count * each_bytes, cpu_s, extreme)
 
 
 def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:

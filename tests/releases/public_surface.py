@@ -22,7 +22,7 @@ import msgspec
 import typer
 
 import quorbit
-from quorbit import cli, protocol
+from quorbit import application, cli, protocol
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.result.schema import all_keys
 from quorbit.study.study_file import Study
@@ -59,6 +59,7 @@ def surface():
     yield from (("result.plot", f"{name}()") for name in dir(result.plot) if not name.startswith("_"))
     yield from (("an observer's envelope", line) for line in members(type(seen.envelope)))
     yield from python("quorbit.protocol", protocol, made_by_users=protocol.__all__)
+    yield from python("quorbit.application", application, made_by_users=application.__all__)
     yield from replicas()
     yield from surroundings()
 
