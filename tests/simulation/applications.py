@@ -53,6 +53,11 @@ class DivergesAtFive(Journal):
         return self.root + b"!" * (self.last[0] >= 5 and self.context.replica == 2)
 
 
+class DivergesAtOnce(Journal):
+    def state_root(self):
+        return self.root + b"!" * (self.context.replica == 2)
+
+
 class RepliesDiffer(Journal):
     def apply(self, block):
         return [Reply(data=b"%d" % self.context.replica) for _ in super().apply(block)]

@@ -158,7 +158,7 @@ def test_replies_must_agree_except_for_their_logs():
 
 def test_the_state_of_a_byzantine_replica_is_not_compared():
     silent = {"kind": "byzantine", "behaviour": "silent", "target": "replica/2"}
-    assert run_with("DivergesAtFive", fault=[silent])[0].ok
+    assert run_with("DivergesAtOnce", fault=[silent])[0].ok
 
 
 def test_a_single_replica_is_compared_only_with_its_own_replay():
