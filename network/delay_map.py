@@ -7,10 +7,11 @@ kilometres or degrees.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from bisect import bisect_right
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 import numpy as np
@@ -255,8 +256,16 @@ class DirectRoutes:
 _NONE: Final = frozenset[int]()
 
 
+class DelayStep(NamedTuple):
+    """The matrices of delays and of mean jitter, indexed [source, target], that apply from `at_ns` on."""
+
+    at_ns: int
+    delay_ns: IntArray
+    jitter_ns: FloatArray | None
+
+
 class MatrixDelays(DelayMap):
-    """A delay map given by a fixed matrix of one-way delays, for synthetic networks and terrestrial fibre.
+    """A delay map given by matrices of one-way delays, for synthetic networks and terrestrial fibre.
 
     Every pair has its own link, and nobody relays. Traffic is therefore never rerouted around an outage.
     """
@@ -271,6 +280,7 @@ class MatrixDelays(DelayMap):
         outages: Sequence[Outage] = (),
         accounted: bool = False,
         receivers: int | None = None,
+        later: Sequence[DelayStep] = (),
     ) -> None:
         """Build the delay map from a matrix of one-way delays.
 
@@ -279,6 +289,7 @@ class MatrixDelays(DelayMap):
         - `jitter_ns[source, target]` is the mean random delay added to each message.
         - `accounted` turns on traffic statistics per link.
         - `receivers` is the number of matrix columns, if only the first endpoints can receive.
+        - `later` has the matrices that replace `delay_ns` and `jitter_ns` at later times, in order of time.
         """
         self.endpoints = tuple(endpoints)
         count = len(self.endpoints)
@@ -289,41 +300,46 @@ class MatrixDelays(DelayMap):
         self._jitter_ns = jitter_ns
         self._outages = tuple(outages)
         self._accounted = accounted
-        self._snapshots: dict[frozenset[int], Snapshot] = {}
+        self._later = [step._replace(delay_ns=_checked_delays(step.delay_ns, *self._shape)) for step in later]
+        self._later_ns = [step.at_ns for step in later]
+        self._snapshots: dict[tuple[int, frozenset[int]], Snapshot] = {}
 
     @property
     def constant(self) -> bool:
-        """True unless there are outages."""
-        return not self._outages
+        """True unless there are outages or later matrices."""
+        return not self._outages and not self._later
 
     def at(self, now_ns: int) -> Snapshot:
         """Return the snapshot of delays with the outages that are active at `now_ns`."""
         active = _NONE
         if self._outages:
             active = frozenset(index for index, outage in enumerate(self._outages) if outage.active(now_ns))
-        if active not in self._snapshots:
-            self._snapshots[active] = self._snapshot(active)
-        return self._snapshots[active]
+        key = bisect_right(self._later_ns, now_ns), active
+        if key not in self._snapshots:
+            self._snapshots[key] = self._snapshot(*key)
+        return self._snapshots[key]
 
     def changes_ns(self, until_ns: int) -> list[int]:
-        """Return the times in (0, `until_ns`] at which outages begin or end, ascending."""
-        return boundaries_ns(self._outages, until_ns)
+        """Return the times in (0, `until_ns`] at which delays change or outages begin or end, ascending."""
+        steps_ns = self._later_ns[: bisect_right(self._later_ns, until_ns)]
+        return sorted({*boundaries_ns(self._outages, until_ns), *steps_ns})
 
     def forget(self) -> None:
         """Free the delay matrix, which takes 800 MB for 10,000 replicas. It is rebuilt on next use."""
         self._delay_ns = None
         self._snapshots.clear()
 
-    def _snapshot(self, active: frozenset[int]) -> Snapshot:
+    def _snapshot(self, step: int, active: frozenset[int]) -> Snapshot:
         if self._delay_ns is None:
             self._delay_ns = _checked_delays(self._make(), *self._shape)
-        delay_ns = self._delay_ns.view()
+        _, delay_ns, jitter_ns = self._later[step - 1] if step else (0, self._delay_ns, self._jitter_ns)
+        delay_ns = delay_ns.view()
         if active:
             delay_ns = delay_ns.copy()
             delay_ns[self._cut([self._outages[index] for index in active])] = UNREACHABLE
             np.fill_diagonal(delay_ns, 0)
         routes = DirectRoutes(self.endpoints, delay_ns != UNREACHABLE) if self._accounted else None
-        return OneHop(delay_ns, self._ns_per_byte, routes, self._jitter_ns)
+        return OneHop(delay_ns, self._ns_per_byte, routes, jitter_ns)
 
     def _cut(self, outages: Sequence[Outage]) -> BoolArray:
         """Return a boolean matrix that is True at [source, target] if `outages` disconnect that pair."""

@@ -22,7 +22,8 @@ FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
 _JSON: Final = re.compile(r'\s*+(//.*+\s*+)*+(\{\s*["}]|\[\s*[\[{\]])')
 _JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\n]')
 _MARKUP: Final = re.compile(r"\s*<(\?xml|!--|!doctype|(\w+:)?(kml|gpx|html|table)\b)", re.IGNORECASE)
-_CONTACT_PLAN: Final = re.compile(r"^[ \t]*a[ \t]+(contact|range)[ \t]+[+\d]\S*[ \t]+[+\d]", re.MULTILINE)
+ION_COMMAND: Final = re.compile(r"^[ \t]*a[ \t]+(contact|range)[ \t]+[-+\d]\S*[ \t]+[-+\d]", re.MULTILINE)
+"""Matches the beginning of a line that adds a contact or a range to a contact plan of ION."""
 _MARKDOWN_RULE: Final = re.compile(r"^(?=.*\|)[ \t]*+\|?+(?:[ \t]*+:?-++:?[ \t]*+(?:\||$))++[ \t]*+$", re.MULTILINE)
 """The line of dashes under the header row of a Markdown table."""
 _EMPHASIS: Final = re.compile(r"(\*{1,3}|_{1,3}|`)(.+)\1|\[(.+)\]\(\S*\)")
@@ -63,8 +64,8 @@ def convert_table(text: str) -> ConvertedTable | None:
     if _MARKUP.match(text):
         name = re.search(r"<(?:\w+:)?(kml|gpx|html)\b", text, re.IGNORECASE)
         raise FormatError(1, f"is {name[1].upper() if name else 'XML'}, which is not read; {FORMATS}")
-    if plan := _CONTACT_PLAN.search(text, 0, 100_000):
-        why = "is a contact plan of ION, which is not read: links in a table of delays exist for the whole run"
+    if plan := ION_COMMAND.search(text, 0, 100_000):
+        why = 'is a contact plan of ION, which only network.file with model = "contacts" reads'
         raise FormatError(text.count("\n", 0, plan.start()) + 1, f"{why}; {FORMATS}")
     return None
 

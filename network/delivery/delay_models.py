@@ -110,6 +110,7 @@ MODELS: dict[str, ModelEntry] = {
             draw_pairs=lambda rng, count, low_ms, high_ms: rng.uniform(low_ms, high_ms, count),
         ),
         ModelEntry("matrix", "the delays of a CSV", file="file"),
+        ModelEntry("contacts", "links exist in the periods that a contact plan lists", file="file"),
         ModelEntry(
             "internet", "regions with uplinks and downlinks, where each message draws its latency", file="regions_file"
         ),

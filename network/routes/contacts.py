@@ -268,6 +268,8 @@ class ContactPlan(NamedTuple):
     """The time until which contacts are known."""
     complete: bool = False
     """True if the contacts come from a file that lists none after `until_ns`, so that waiting longer does not help."""
+    instant_links: bool = True
+    """True if every link is up in both directions at once, and its delay is negligible compared with the waits."""
 
 
 def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
@@ -277,7 +279,7 @@ def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | Non
     Returns None if some message can never be delivered within the schedule. If the plan is complete, a message that
     misses its last route does not count, unless it was sent at the start.
     """
-    # Propagation takes under a second and is ignored.
+    assert plan.instant_links, "this method ignores the delays and directions of links"
     # Work backwards from the last link change. A message reaches all currently connected nodes at once.
     there = np.unique(plan.members[:members])
     among = np.ix_(there, there)

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 SUPPORTS: Final = frozenset(
     {
+        Feature.CONTACT_PLAN,
         *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
         *(Feature.STORE_AND_FORWARD, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
         *(Feature.CLIENTS, Feature.APPLICATION, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),

@@ -42,6 +42,8 @@ def list_assumptions(scenario: Scenario) -> list[Assumption]:
 def _without_geometry(scenario: Scenario) -> Iterator[Assumption]:
     model = MODELS[scenario.network.model]
     yield Assumption("Delays", f"No orbits are used: {model.does}.", "network.model")
+    if scenario.network.contact_file is not None:
+        yield Assumption("Queues", _describe_queues(scenario), "network.store_and_forward")
 
 
 def _with_geometry(scenario: Scenario) -> Iterator[Assumption]:

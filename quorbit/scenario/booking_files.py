@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from quorbit.network.table_columns import DEGREES, Column, Header, name_key
 from quorbit.network.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.text_files import cached_by_file
-from quorbit.scenario.time_windows import DURATION, END, START, WindowReader
+from quorbit.scenario.time_windows import END, START, WindowReader
 
 BOOKED, AVAILABLE = "booked", "available"
 """The values of the column `status` that `quorbit sky --passes` writes."""
@@ -25,30 +25,26 @@ _UNUSED: Final = frozenset(
 )
 """Statuses of a pass that carries no traffic. The two sets include all statuses of AWS Ground Station."""
 
-_STATION: Final = Column(
+STATION: Final = Column(
     "station",
     fallbacks=("ground station", "station name", "ground station name", "gs", "gs name", "facility", "site", "place"),
 )
-_SATELLITE: Final = Column(
+SATELLITE: Final = Column(
     "satellite",
     fallbacks=(
         *("norad", "norad id", "norad cat id", "sc norad id", "catalog number", "satellite name", "spacecraft"),
         *("sat", "sat name", "sc name", "satellite id"),
     ),
 )
-_COLUMNS: Final = (
-    _STATION,
-    _SATELLITE,
-    START,
-    END,
-    Column("status", fallbacks=("contact status", "booking status", "booked")),
-    Column("source", fallbacks=("from", "from object")),
-    Column("target", fallbacks=("to", "to object")),
-    # The other columns describe a pass, and follow from the orbits.
-    DURATION,
+STATUS: Final = Column("status", fallbacks=("contact status", "booking status", "booked"))
+PASS_DETAILS: Final = (
+    Column("duration_s", units=START.units),
     Column("max_elevation_deg", fallbacks=("maximum elevation", "max el"), units=DEGREES),
-    Column("access"),
+    *map(Column, ("rise", "set", "access")),
 )
+"""Columns that only describe a pass. They are accepted without a warning, and have no effect."""
+_ENDS: Final = (Column("source", fallbacks=("from", "from object")), Column("target", fallbacks=("to", "to object")))
+_COLUMNS: Final = (STATION, SATELLITE, *_ENDS, START, END, STATUS, *PASS_DETAILS)
 _SECTION: Final = re.compile(r"(?:(?:Facility|Place|Satellite)-)?(.+?)-To-(?:(?:Facility|Place|Satellite)-)?([^:]+).*")
 """Matches a title of STK's access report, such as "Facility-Svalbard-To-Satellite-Sat1: Access Summary Report"."""
 
@@ -84,17 +80,16 @@ def read_bookings(path: Path) -> BookingRows:
     for (line, cells), names in _named_rows(table, header):
         if not all(names) or any(map(is_error, names)):
             raise TableError(path, line, f'needs a station and a satellite, and has "{names[0]}" and "{names[1]}"')
-        if "status" not in header.places or _is_booked(table, line, cells[header.places["status"]]):
+        if "status" not in header.places or is_booked(table, line, cells[header.places["status"]]):
             found.append(BookingRow(line, *names, *windows.read(line, cells)))
     if not found:
         raise TableError(path, header.line, "has no booked passes under its header")
     windows.check_seconds(found)
-    for name in ("rise", "set"):  # as `quorbit sky --passes` writes them beside start and end
-        table.unread.pop(name, None)
     return BookingRows(tuple(found), bool(windows.absolute), table.all_warnings())
 
 
-def _is_booked(table: TableFile, line: int, status: str) -> bool:
+def is_booked(table: TableFile, line: int, status: str) -> bool:
+    """Return whether a pass with this `status` carries traffic. Raises TableError for an unknown status."""
     if name_key(status) not in _USED | _UNUSED:
         raise table.refusal(line, "status", status, f'"{BOOKED}", "{AVAILABLE}" or "cancelled"')
     return name_key(status) in _USED
@@ -107,7 +102,7 @@ def _named_rows(table: TableFile, header: Header) -> Iterator[tuple[Row, tuple[s
     above = [cells[0] for line, cells in table.rows() if line < header.line] if ends is None else []
     section = next(filter(None, map(_SECTION.fullmatch, reversed(above))), None)
     if ends is None and section is None:
-        table.header([replace(column, needed=True) for column in (_STATION, _SATELLITE, START, END)])  # raises
+        table.header([replace(column, needed=True) for column in (STATION, SATELLITE, START, END)])  # raises
     in_statistics = False
     for line, cells in table.below(header.only(places.keys() - {"source", "target"}.difference(ends or ()))):
         cells.extend([""] * (len(header.names) - len(cells)))

@@ -185,11 +185,11 @@ def _selected_count(places: Places, block: CommitteeTable, population: int) -> i
 
 
 def check_matrix_size(places: Places) -> Iterator[Mistake]:
-    """Check that the delay matrix in `network.file` has a row for each replica, if the network model is "matrix"."""
+    """Check that the delay matrix or the contact plan in `network.file` has a location for each replica."""
     network = places.draft.network
-    if network.model != "matrix" or network.file is None:
+    if network.model not in ("matrix", "contacts") or network.file is None:
         return
-    rows = len(_read_matrix(network.matrix_reader, network.file).labels)
+    rows = len(places.contact_nodes or _read_matrix(network.matrix_reader, network.file).labels)
     if places.laboratory_members > rows:
         last = max(index for index, block in enumerate(places.draft.committee) if block.on == LABORATORY)
         text = f"makes {places.laboratory_members} replicas, but {network.file.name} has {rows} places"

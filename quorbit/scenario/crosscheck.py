@@ -18,11 +18,11 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.booking_files import read_bookings
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.check_application import check_application
 from quorbit.scenario.check_clients import check_batches, check_client, check_workload
 from quorbit.scenario.check_committee import check_committee_table, check_matrix_size
+from quorbit.scenario.check_contacts import check_bookings, check_contact_file, check_station
 from quorbit.scenario.check_faults import check_fault
 from quorbit.scenario.check_programs import check_program
 from quorbit.scenario.check_protocol import check_leaders, check_protocol, check_quorum, check_reversals
@@ -31,7 +31,7 @@ from quorbit.scenario.data_files import read_peers, read_regions, read_rtts
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import PLACES, Places
-from quorbit.scenario.network_keys import Elements, GroundStationTable, Shell, Walker
+from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -53,6 +53,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_customers,
         check_store_and_forward,
         check_bookings,
+        check_contact_file,
         check_dissemination,
         check_transport,
         check_references,
@@ -262,8 +263,9 @@ def check_background_traffic(places: Places) -> Iterator[Mistake]:
 
 def check_delay_matrix(places: Places) -> Iterator[Mistake]:
     """Check that the delay table in `network.file` can be parsed."""
-    if places.draft.network.file is not None:
-        yield from _check_data_file(places.draft.network.matrix_reader, places.draft.network.file, ("network", "file"))
+    network = places.draft.network
+    if network.delay_file is not None:
+        yield from _check_data_file(network.matrix_reader, network.delay_file, ("network", "file"))
 
 
 def check_regions(places: Places) -> Iterator[Mistake]:
@@ -303,7 +305,7 @@ def check_customers(places: Places) -> Iterator[Mistake]:
 
 
 def check_store_and_forward(places: Places) -> Iterator[Mistake]:
-    """Check that `store_and_forward` is used only with satellites and with model = "latency".
+    """Check that `store_and_forward` is used only with a contact plan, or with satellites and model = "latency".
 
     Also check that `storage_mb` and `message_lifetime_s` are set only with `store_and_forward`.
     """
@@ -314,54 +316,15 @@ def check_store_and_forward(places: Places) -> Iterator[Mistake]:
             if not isinf(value):
                 yield Mistake(("network", key), "needs store_and_forward = true", value)
         return
-    if network.model != "latency":
-        yield Mistake(path, 'needs model = "latency": messages wait for links that follow from orbits', True)
-    elif not places.draft.shell:
+    if network.model not in ("latency", "contacts"):
+        yield Mistake(path, 'needs model = "latency" or "contacts", in which links come and go', True)
+    elif network.model == "latency" and not places.draft.shell:
         yield Mistake(path, "needs at least one [[shell]], whose links come and go", True)
     if network.terrestrial != "none" and not network.hybrid:
         for number, block in enumerate(places.draft.committee):
             if block.on == "terrestrial":
                 text = "uses only fibre, and never satellites; use hybrid = true"
                 yield Mistake(("committee", number, "on"), text, block.on)
-
-
-def check_bookings(places: Places) -> Iterator[Mistake]:
-    """Check that the table in `network.bookings` can be parsed, and that nothing else chooses the ground links."""
-    network, path = places.draft.network, ("network", "bookings")
-    if network.bookings is None:
-        return
-    needs = {
-        'orbits: at least one [[shell]] and one [[ground_station]], and model = "latency"': (
-            network.laboratory or not places.draft.shell or not places.station_names
-        ),
-        "store_and_forward = true, so that messages wait for the booked passes": not network.store_and_forward,
-        'gsl_policy = "all" and no gsl_terminals: the bookings choose the links': (
-            network.gsl_policy != "all" or network.gsl_terminals is not None
-        ),
-        "a finite reconfiguration_interval_s, at which passes are found": isinf(network.reconfiguration_interval_s),
-    }
-    if missing := next((need for need, is_missing in needs.items() if is_missing), None):
-        yield Mistake(path, f"needs {missing}", network.bookings.name)
-    yield from _check_data_file(read_bookings, network.bookings, path)
-
-
-def check_station(places: Places, station: GroundStationTable, path: KeyPath) -> Iterator[Mistake]:
-    """Check that the network uses a ground station's antennas, set-up time and horizon, if the station has them."""
-    network = places.draft.network
-    given = [key for key in ("antennas", "setup_s", "horizon_deg") if getattr(station, key) is not None]
-    if station.customer or network.laboratory or not places.draft.shell:
-        text = 'needs orbits: at least one [[shell]], and model = "latency" or "links"'
-        text = "does not go with customer = true, as a customer has no antenna" if station.customer else text
-        yield from (Mistake((*path, key), text) for key in given)
-        return
-    if station.setup_s and not network.store_and_forward:
-        text = "needs network.store_and_forward = true; without it, links change at once at each reconfiguration"
-        yield Mistake((*path, "setup_s"), text, station.setup_s)
-    elif station.setup_s and station.antennas is None:
-        text = "needs antennas, such as antennas = 1; with unlimited antennas one is always ready"
-        yield Mistake((*path, "setup_s"), text, station.setup_s)
-    if station.horizon_deg is not None and network.gsl_max_range_km is not None:
-        yield Mistake((*path, "horizon_deg"), "is replaced by network.gsl_max_range_km; give one")
 
 
 def check_dissemination(places: Places) -> Iterator[Mistake]:

@@ -37,7 +37,7 @@ from quorbit.network.text_files import cached_by_file
 from quorbit.network.written_numbers import UnclearNumberError
 from quorbit.scenario.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
 from quorbit.scenario.delay_matrices import parse_delay_matrix
-from quorbit.scenario.delay_rows import MAX_DELAY_MS, parse_delay_rows
+from quorbit.scenario.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
 from quorbit.scenario.place_names import SUMMARY_LABELS, place_key
 from quorbit.scenario.quantities import MAX_TIME_S
 
@@ -110,6 +110,7 @@ class DelayMatrix:
       from 0.
     - `delay_ns[source, target]` is the delay, or `UNREACHABLE` for no link. The diagonal defaults to 0.
     - `jitter_ns[source, target]` is the mean random extra delay, or 0 if the file gives none.
+    - `changes` has the values of later times: for each time in ns, rows of (source, target, delay, jitter).
     """
 
     labels: tuple[str, ...]
@@ -117,6 +118,21 @@ class DelayMatrix:
     jitter_ns: IntArray
     labelled: bool = True
     warnings: tuple[str, ...] = ()
+    changes: tuple[tuple[int, IntArray], ...] = ()
+
+    @cached_property
+    def has_jitter(self) -> bool:
+        """True if some pair has jitter at some time."""
+        return bool(self.jitter_ns.any()) or any(rows[:, 3].any() for _, rows in self.changes)
+
+    def steps(self) -> Iterator[tuple[int, IntArray, IntArray]]:
+        """Yield (time in ns, delays, jitter) for the start and for each later time at which the matrices change."""
+        delay_ns, jitter_ns = self.delay_ns, self.jitter_ns
+        yield 0, delay_ns, jitter_ns
+        for at_ns, rows in self.changes:
+            delay_ns, jitter_ns = delay_ns.copy(), jitter_ns.copy()
+            delay_ns[rows[:, 0], rows[:, 1]], jitter_ns[rows[:, 0], rows[:, 1]] = rows[:, 2], rows[:, 3]
+            yield at_ns, delay_ns, jitter_ns
 
     @cached_property
     def _rows(self) -> dict[str, int]:
@@ -381,7 +397,8 @@ def read_delays(path: Path) -> DelayMatrix:
     - source and target (or from and to);
     - the mean delay (one_way_ms or rtt_ms) or the median delay (one_way_p50_ms or rtt_p50_ms);
     - optionally a spread, such as rtt_std_ms or rtt_p90_ms, which adds random jitter;
-    - optionally a time, at_s. Only the rows of the first time are used, with a warning.
+    - optionally a time, at_s. A row holds from its time until the pair's next row, and a blank delay ends the link.
+      The rows of the earliest time hold from the start.
 
     Ping files from WonderNetwork are accepted too. Their round-trip times are averaged for each pair.
     """
@@ -404,6 +421,11 @@ def _read_matrix(path: Path, round_trips: bool) -> DelayMatrix:
     row = {label: index for index, label in enumerate(found.places)}
     if len(row) > MAX_LABELS:
         raise TableError(path, 1, f"has {len(row):,} different names; at most {MAX_LABELS:,} are possible")
+    if len(found.changes) * len(row) ** 2 > MAX_LABELS**2:
+        text = (
+            f"has {len(found.changes) + 1:,} times for {len(row):,} names; at most {MAX_LABELS**2 // len(row) ** 2:,}"
+        )
+        raise TableError(path, 1, f"{text} times are possible")
     delay_ns = np.full((len(row), len(row)), UNREACHABLE, dtype=np.int64)
     jitter_ns = np.zeros_like(delay_ns)
     np.fill_diagonal(delay_ns, 0)
@@ -413,4 +435,19 @@ def _read_matrix(path: Path, round_trips: bool) -> DelayMatrix:
     if round_trips or found.round_trips:
         missing = delay_ns == UNREACHABLE
         delay_ns, jitter_ns = (np.where(missing, each.T, each) for each in (delay_ns, jitter_ns))
-    return DelayMatrix(tuple(row), delay_ns, jitter_ns, found.labelled, table.all_warnings())
+    changes = tuple(_change_rows(found, row, mirrored=round_trips))
+    return DelayMatrix(tuple(row), delay_ns, jitter_ns, found.labelled, table.all_warnings(), changes)
+
+
+def _change_rows(found: TabledDelays, row: Mapping[str, int], *, mirrored: bool) -> Iterator[tuple[int, IntArray]]:
+    """Yield each later time of a delay table with its rows of (source index, target index, delay, jitter).
+
+    If `mirrored`, a pair that the table only ever gives in one direction applies to both.
+    """
+    listed = set(found.pairs).union(*found.changes.values()) if mirrored else set()
+    for at_ns, pairs in found.changes.items():
+        reverse = {
+            (to, source): value for (source, to), value in pairs.items() if mirrored and (to, source) not in listed
+        }
+        rows = [(row[source], row[target], *value) for (source, target), value in (pairs | reverse).items()]
+        yield at_ns, np.array(rows, dtype=np.int64)

@@ -4,15 +4,17 @@ import math
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from difflib import get_close_matches
 from itertools import chain
 from typing import Final, TypeAlias
 
+from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
-from quorbit.network.table_files import SOURCE, TARGET, Row, TableError, TableFile, is_error
+from quorbit.network.table_files import SOURCE, TARGET, TableError, TableFile, is_error
 from quorbit.scenario.place_names import first_spellings
 from quorbit.scenario.quantities import MAX_TIME_S
+from quorbit.scenario.time_windows import LAST_UNIX_S, parse_timestamp_ns
 
 _SPREADS: Final = {"std": None, "p90": math.log(10), "p95": math.log(20), "p99": math.log(100)}
 """Supported columns for the spread of delays. Each percentile maps to its value in an exponential distribution with
@@ -70,6 +72,8 @@ class TabledDelays:
     labelled: bool = True
     round_trips: bool = False
     """True if the table was a matrix of round-trip times, so a pair given in one direction applies to both."""
+    changes: dict[int, Pairs] = field(default_factory=dict)
+    """The pairs that change at each later time in ns, ascending. The delay is `UNREACHABLE` if a link ends."""
 
 
 def parse_delay_rows(table: TableFile) -> TabledDelays | None:
@@ -94,19 +98,26 @@ class _Measured:
         self.least_ns += least_ns
         self.jitter_ns += jitter_ns
 
+    def mean(self) -> tuple[int, int]:
+        """Return the mean minimum delay and the mean jitter in ns. Without measurements the delay is `UNREACHABLE`."""
+        if not self.count:
+            return UNREACHABLE, 0
+        return (self.least_ns + self.count // 2) // self.count, (self.jitter_ns + self.count // 2) // self.count
+
 
 def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
     columns, repeated = _delay_columns(table, header), "timestamp" in header.places
     header = header.only({"source", "target", "at_s", "timestamp", *columns.names})
     source_at, target_at = header.places["source"], header.places["target"]
-    found: dict[tuple[str, str], _Measured] = {}
-    for line, cells in _rows_of_first_time(table, header):
+    time_at = header.places.get("at_s")
+    found: dict[tuple[str, str, str], _Measured] = {}
+    for line, cells in table.below(header):
         if len(cells) < len(header.names):
             raise TableError(table.file, line, f"has {len(cells)} cells under {len(header.names)} column names")
         pair = cells[source_at], cells[target_at]
         if not all(pair) or any(map(is_error, pair)):
             raise TableError(table.file, line, f'needs a source and a target, and has "{pair[0]}" and "{pair[1]}"')
-        measured = found.setdefault(pair, _Measured(line))
+        measured = found.setdefault(("" if time_at is None else cells[time_at], *pair), _Measured(line))
         if measured.count and not repeated:
             raise _duplicate_pair_error(table, line, pair)
         if cells[columns.centre]:
@@ -115,42 +126,44 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
         raise TableError(table.file, header.line, "has no rows under its header")
     for name in table.unread:
         if _WINDOW.fullmatch(name_key(name)):
-            table.unread[name] = "every link exists for the whole run"
+            table.unread[name] = 'every link exists for the whole run, unless network.model = "contacts"'
     return _merge_spellings(table, found, repeated)
 
 
 def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:
     names = ", ".join(f'"{name}"' for name in table.unread)
-    why = f"; a pair has one delay for the whole run, and these columns are not read: {names}" if names else ""
+    why = f"; a pair has one delay at a time, and these columns are not read: {names}" if names else ""
     return TableError(table.file, line, f"gives {pair[0]} to {pair[1]} a second time{why}")
 
 
-def _merge_spellings(table: TableFile, found: dict[tuple[str, str], _Measured], repeated: bool) -> TabledDelays:
-    """Average the measurements in `found` into one delay for each pair of locations.
+def _merge_spellings(table: TableFile, found: dict[tuple[str, str, str], _Measured], repeated: bool) -> TabledDelays:
+    """Average the measurements in `found`, keyed by (time as written, source, target), into one delay per key.
 
     Spellings such as "New York" and "new-york" normally count as one location. If `repeated` is false, a pair that
     occurs twice raises TableError.
     """
-    names = list(dict.fromkeys(chain((source for source, _ in found), (target for _, target in found))))
+    names = list(dict.fromkeys(chain((source for _, source, _ in found), (target for _, _, target in found))))
     spelled = first_spellings(names)
     # A nonzero delay between two spellings shows that they are different locations. Then merge no spellings at all.
-    if any(one != other and spelled[one] == spelled[other] and each.least_ns for (one, other), each in found.items()):
+    if any(
+        one != other and spelled[one] == spelled[other] and each.least_ns for (_, one, other), each in found.items()
+    ):
         spelled = {name: name for name in names}
-    united: dict[tuple[str, str], _Measured] = {}
-    for (source, target), each in found.items():
+    times_ns = _parse_times_ns(table, {time: each.line for (time, _, _), each in reversed(found.items())})
+    united: dict[int, dict[tuple[str, str], _Measured]] = {at_ns: {} for at_ns in sorted(times_ns.values())}
+    for (time, source, target), each in found.items():
         pair = spelled[source], spelled[target]
-        before = united.setdefault(pair, _Measured(each.line))
+        before = united[times_ns[time]].setdefault(pair, _Measured(each.line))
         if before.count and each.count and not repeated:
             raise _duplicate_pair_error(table, each.line, pair)
         before.add(each.count, each.least_ns, each.jitter_ns)
-    pairs = {
-        pair: ((each.least_ns + each.count // 2) // each.count, (each.jitter_ns + each.count // 2) // each.count)
-        for pair, each in united.items()
-        if each.count
-    }
+    pairs = {pair: each.mean() for pair, each in united[0].items() if each.count}
+    changes = {at_ns: {pair: each.mean() for pair, each in same.items()} for at_ns, same in united.items() if at_ns}
     places = list(dict.fromkeys(spelled.values()))
-    table.warnings += _typo_warnings(table, places, united)
-    return TabledDelays(places, pairs)
+    table.warnings += _typo_warnings(
+        table, places, {pair: each for same in united.values() for pair, each in same.items()}
+    )
+    return TabledDelays(places, pairs, changes=changes)
 
 
 def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
@@ -233,28 +246,24 @@ def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None
         raise TableError(table.file, header.line, f'needs a unit in the name "{bare[0]}", as "{other[0]}" has one')
 
 
-def _rows_of_first_time(table: TableFile, header: Header) -> Iterator[Row]:
-    """Yield the rows with the first value of the `at_s` column, and warn about the rest. Without that column, yield all
-    rows."""
-    if "at_s" not in header.places:
-        yield from table.below(header)
-        return
-    place = header.places["at_s"]
-    first, skipped = None, []
-    for line, cells in table.below(header):
-        cell = "".join(cells[place : place + 1])
-        first = cell if first is None else first
-        if cell == first or (
-            table.is_number(cell) and table.is_number(first) and table.number(cell) == table.number(first)
-        ):
-            yield line, cells
-        else:
-            skipped.append(line)
-    if skipped:
-        table.warnings.append(
-            f"{table.file}:{skipped[0]}: delays do not change over time: those at {header.names[place]} = {first} hold"
-            f" for the whole run, and the rows of other instants ({len(skipped):,}) are not read"
-        )
+def _parse_times_ns(table: TableFile, first_lines: Mapping[str, int]) -> dict[str, int]:
+    """Convert the distinct cells of the column `at_s`, given with their first lines, to ns from the start.
+
+    The earliest time becomes 0. If the cells are dates or Unix times, the others count from that one.
+    """
+    if len(first_lines) == 1:
+        return dict.fromkeys(first_lines, 0)
+    times_ns = {}
+    for cell, line in first_lines.items():
+        try:
+            times_ns[cell] = parse_timestamp_ns(cell) if ":" in cell else round(table.quantity(cell, SECONDS) * 1e9)
+        except (ValueError, OverflowError):
+            times_ns[cell] = -1
+        if not 0 <= times_ns[cell] < LAST_UNIX_S * 1e9:
+            raise table.refusal(line, "at_s", cell, "a number of seconds, 0 or more")
+    first_ns = min(times_ns.values())
+    origin_ns = first_ns if first_ns >= MAX_TIME_S * 1e9 else 0
+    return {cell: 0 if time_ns == first_ns else time_ns - origin_ns for cell, time_ns in times_ns.items()}
 
 
 def parse_delay_ns(table: TableFile, line: int, cell: str, scale: float) -> int:

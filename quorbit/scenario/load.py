@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from copy import deepcopy
 from pathlib import Path
 from typing import TypeGuard
@@ -17,6 +18,7 @@ from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
+from quorbit.scenario.contact_files import read_contacts
 from quorbit.scenario.crosscheck import cross_check
 from quorbit.scenario.data_files import read_stations
 from quorbit.scenario.exclusive_keys import convert_duration, drop_replaced_keys, fill_in_block_size
@@ -29,6 +31,7 @@ from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import did_you_mean, existing_file
+from quorbit.scenario.time_windows import datetime_of
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
@@ -111,6 +114,7 @@ def _build(
     lines, placed, problems = _apply_settings(tables, overrides, sources.lines)
     shells = _name_shells(tables)
     expand_all_shells(_tables(tables, "committee"), shells)
+    _fill_in_contact_defaults(tables, folder)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
     command = resolve_command(tables, folder, placed)
@@ -198,6 +202,19 @@ def _fill_in_rates(tables: dict[str, object]) -> None:
             workload.setdefault("transactions_per_s", None)
             if "application" in tables:
                 workload.setdefault("mempool_max_bytes", APPLICATION_MEMPOOL_BYTES)
+
+
+def _fill_in_contact_defaults(tables: dict[str, object], folder: Path) -> None:
+    """Turn store-and-forward on for model = "contacts", and start at the first contact if the plan has dates."""
+    network = tables.get("network")
+    if not isinstance(network, dict) or network.get("model") != "contacts":
+        return
+    network.setdefault("store_and_forward", True)
+    if "start" not in tables and isinstance(file := network.get("file"), str | Path):
+        with suppress(ValueError):  # a missing or invalid file is reported later
+            plan = read_contacts(existing_file(Path(file), {"folder": folder}))
+            if plan.absolute:
+                tables["start"] = datetime_of(min(each.begin_ns for each in plan.contacts))
 
 
 def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:

@@ -14,6 +14,7 @@ from quorbit.network.space.elements import median_epoch, read_elements
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
+from quorbit.scenario.contact_files import read_contacts
 from quorbit.scenario.data_files import DelayMatrix, read_regions
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.network_keys import Elements, Shell, Walker
@@ -203,6 +204,16 @@ class Places:
         """The number of replicas without a physical position, whose endpoints are lab/0, lab/1 and so on."""
         return sum(self.members(block) for block in self.draft.committee if block.on == LABORATORY)
 
+    @cached_property
+    def contact_nodes(self) -> list[str]:
+        """The names of a contact plan's nodes, in the order of the endpoints lab/0, lab/1 and so on; empty if the
+        scenario has no such plan."""
+        network = self.draft.network
+        try:
+            return [] if network.contact_file is None else read_contacts(network.contact_file).ordered(network.nodes)
+        except TableError:
+            raise UnreadableError("file") from None  # the file has its own check
+
     def target_mistake(self, target: str) -> str | None:
         """Return an error message if a fault target matches nothing in the scenario, else None."""
         kind, _, rest = target.partition("/")
@@ -235,7 +246,7 @@ class Places:
             case "gs" | "net":
                 return self._station_mistake(rest)
             case "lab":
-                return _number_mistake("lab", rest, self.laboratory_members)
+                return _number_mistake("lab", rest, max(self.laboratory_members, len(self.contact_nodes)))
             case _:
                 others = "lab/0, plane/SHELL/4, shell/NAME, operator/NAME, link/A~B, ground or all"
                 meant = self.suggest_endpoint(endpoint) or f"; a target is replica/3, {self.kinds}, {others}"

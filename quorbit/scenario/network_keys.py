@@ -51,6 +51,7 @@ from quorbit.scenario.quantities import (
     MicrosecondsOrZero,
     MillisecondsOrZero,
     Name,
+    NodeNames,
     NonNegativeInteger,
     PathOr,
     PlaceName,
@@ -353,7 +354,7 @@ else:
 
 
 class Network(_WithDeclared):
-    """Links, rates and delays. The models fixed, normal, uniform, pairs, matrix and internet replace
+    """Links, rates and delays. The models fixed, normal, uniform, pairs, matrix, contacts and internet replace
     all geometry."""
 
     compact: CompactTable = Field(default_factory=CompactTable.model_construct)
@@ -429,7 +430,7 @@ class Network(_WithDeclared):
     store_and_forward: Annotated[Flag, Label("Store and forward")] = False
     """If true, a message without a route waits at a satellite or a station, and travels on at the next contact. The
     longest wait is then the default of `consensus.delta_ms`. The first view lasts a little longer than the slowest
-    decision, and there is one block per pass."""
+    decision, and there is one block per pass. With model = "contacts" it is true unless set to false."""
     bookings: Annotated[DataFile | None, Label("Booked passes")] = None
     """Table of booked passes, with the columns station, satellite, start and end, as UTC times or seconds from the
     start. Under `store_and_forward`, ground links then exist only during these passes."""
@@ -464,7 +465,12 @@ class Network(_WithDeclared):
     a matrix with a label on each row and column. In place of one_way_ms there can be one_way_p50_ms, a median, or for
     round trips, which are halved, rtt_ms or rtt_p50_ms. With a column of their spread, such as one_way_std_ms or
     rtt_p90_ms (std, p90, p95 or p99), each message gets a random delay: a minimum plus exponentially distributed
-    jitter."""
+    jitter. With a column at_s, each row holds from that time on. model = "contacts": Contact plan, as a table with the
+    columns source, target, start and end and optionally rate_mbps and one_way_ms, as ION's commands, or as HDTN's
+    JSON."""
+    nodes: Annotated[NodeNames, Label("Nodes of the contact plan")] = ()
+    """model = "contacts": Nodes of the contact plan that become lab/0, lab/1 and so on, and so host the replicas. The
+    other nodes follow, ascending if they are numbers and otherwise in file order. All nodes relay messages."""
     round_trips: Annotated[Flag, Label("Round-trip times")] = False
     """model = "matrix": If true, the numbers of a matrix with labels are round-trip times, which are halved, and a pair
     given in one direction applies to both. A corner label such as "RTT (ms)" or "one way (ms)" overrides this key."""
@@ -509,6 +515,16 @@ class Network(_WithDeclared):
     def isl_rate_of(self, shell: ShellKeys) -> float:
         """Return the bit rate in Gbit/s of a shell's inter-satellite links."""
         return self.isl_rate_gbps if shell.isl_rate_gbps is None else shell.isl_rate_gbps
+
+    @property
+    def contact_file(self) -> Path | None:
+        """The key `file` if it names a contact plan, otherwise None."""
+        return self.file if self.model == "contacts" else None
+
+    @property
+    def delay_file(self) -> Path | None:
+        """The key `file` if it names a table of delays, otherwise None."""
+        return None if self.model == "contacts" else self.file
 
     @property
     def matrix_reader(self) -> Callable[[Path], DelayMatrix]:

@@ -221,6 +221,11 @@ PlaceName = Annotated[
     Field(pattern=r"^[^\s/~]+( [^\s/~]+)*$"),
     Allowed("a name without slashes or tildes, such as New York", kind="text in quotes"),
 ]
+NodeNames = Annotated[
+    tuple[Annotated[str, Strict(), BeforeValidator(lambda name: str(name) if type(name) is int else name)], ...],
+    Allowed("", kind='a list of node names or numbers, such as ["mars", "earth"] or [1, 2]'),
+    WithJsonSchema({"type": "array", "items": {"anyOf": [{"type": "string"}, {"type": "integer"}]}}),
+]
 Flag = Annotated[bool, Strict(), Allowed("true or false", kind="")]
 
 

@@ -27,12 +27,10 @@ def _time_column(name: str, *words: str) -> Column:
 
 START: Final = _time_column("start_s", "start", "begin", "aos", "rise")
 END: Final = _time_column("end_s", "end", "stop", "los", "set", "until")
-DURATION: Final = Column("duration_s", units=_TIME_UNITS)
-"""A column that repeats what the start and the end say."""
 
 _UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_LAST_UNIX_S: Final = 8e9
-"""The year 2223. Later times do not fit into 64-bit nanoseconds."""
+LAST_UNIX_S: Final = 4.5e9
+"""The year 2112. Sums of later times would not fit into 64-bit nanoseconds."""
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _ZONE: Final = r"(?P<zone>z|utcg?|gmt|[-+][\d:]+)?"
 _CLOCK: Final = rf"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(?P<half>[ap]m)? ?{_ZONE}"
@@ -146,7 +144,7 @@ class WindowReader:
     def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
         if ":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell):
             time_s = self._table.quantity(cell, _TIME_UNITS)
-            if not (math.isfinite(time_s) and 0 <= time_s < _LAST_UNIX_S):
+            if not (math.isfinite(time_s) and 0 <= time_s < LAST_UNIX_S):
                 raise ValueError(cell)
             return round(time_s * 1e6) * 1000 if time_s >= MAX_TIME_S else round(time_s * 1e9), time_s >= MAX_TIME_S
         if slashed := _SLASHED.match(cell):
@@ -157,7 +155,7 @@ class WindowReader:
             day, month = (one, other) if self._day_first else (other, one)
             cell = f"{year if len(year) > 2 else f'20{year}'}/{month}/{day}{cell[slashed.end() :]}"
         time_ns = parse_timestamp_ns(cell)
-        if not 0 <= time_ns < _LAST_UNIX_S * SECOND_NS:
+        if not 0 <= time_ns < LAST_UNIX_S * SECOND_NS:
             raise ValueError(cell)
         return time_ns, True
 

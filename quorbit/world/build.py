@@ -397,7 +397,10 @@ def _build_directory(scenario: Scenario, members: Sequence[str], constellation: 
     for table in scenario.ground_station:
         operators.setdefault(table.operator or "", []).extend((f"gs/{table.name}", f"net/{table.name}"))
     clients = [client.at for client in scenario.client]
-    return Directory(members, constellation, relays, clients=clients, hybrid=network.hybrid, operators=operators)
+    nodes = [f"lab/{node}" for node in range(len(Places(scenario).contact_nodes))]
+    return Directory(
+        members, constellation, relays, clients=clients, relays=nodes, hybrid=network.hybrid, operators=operators
+    )
 
 
 def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:

@@ -15,7 +15,8 @@ import numpy as np
 
 from quorbit.network.model import DAY_NS
 from quorbit.network.routes.contact_graph import ContactGraph
-from quorbit.network.routes.contacts import ContactPlan, longest_wait_ns
+from quorbit.network.routes.contacts import ContactPlan
+from quorbit.network.routes.slowest_delivery import longest_delivery_ns
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
@@ -28,7 +29,7 @@ LONGEST_DAYS: Final = 32
 MOST_NAMED: Final = 3
 """Number of replicas that a message lists by name; the rest are counted."""
 
-_cached_wait_ns = lru_cache(maxsize=8)(longest_wait_ns)
+_cached_wait_ns = lru_cache(maxsize=8)(longest_delivery_ns)
 
 
 def contacts_until(world: World, until_ns: int) -> ContactPlan:
@@ -49,7 +50,7 @@ def always_linked(world: World, until_ns: int) -> bool:
     Replicas that all share one endpoint use no links, so the result is then False.
     """
     plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
-    return len(set(plan.members[:n])) > 1 and longest_wait_ns(plan, n, until_ns) == 0
+    return len(set(plan.members[:n])) > 1 and longest_delivery_ns(plan, n, until_ns) == 0
 
 
 def longest_wait_s(world: World) -> int | None:

@@ -65,11 +65,12 @@ class Directory:
         stations: Sequence[str] = (),
         *,
         clients: Sequence[str] = (),
+        relays: Sequence[str] = (),
         hybrid: bool = False,
         operators: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         """Index the replicas and clients by endpoint. `operators` maps each operator to its shells (shell/NAME) and
-        stations."""
+        stations. `relays` are further endpoints that forward messages."""
         self._operators = operators or {}
         self._hybrid = hybrid
         self._constellation = constellation
@@ -84,7 +85,7 @@ class Directory:
         grounds = [f"{kind}/{name}" for kind in ("gs", "net") for name in stations]
         self._resolved: dict[str, Target] = {}
         """Cache of resolved names, because a lookup among a million satellites takes seconds."""
-        self._others = frozenset((*map(self._place, grounds), *self._sites))
+        self._others = frozenset((*map(self._place, grounds), *relays, *self._sites))
 
     def resolve(self, targets: Iterable[str]) -> Target:
         """Return the union of everything that the target names cover. Names that match nothing are ignored."""

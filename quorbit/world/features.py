@@ -32,6 +32,7 @@ class Feature(Enum):
     QUEUED_LINKS = "links with queues"
     RANDOM_DELAYS = "random delays"
     INTERNET = "Internet regions"
+    CONTACT_PLAN = "a contact plan"
     ACCESS_JITTER = "jitter on ground links"
     STORE_AND_FORWARD = "store and forward"
     STORAGE_LIMIT = "limited relay storage"
@@ -86,6 +87,7 @@ SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     "network.model": {
         "latency": Feature.ROUTED_DELAYS,
         "links": Feature.QUEUED_LINKS,
+        "contacts": Feature.CONTACT_PLAN,
         "normal": Feature.RANDOM_DELAYS,
         "uniform": Feature.RANDOM_DELAYS,
         "internet": Feature.INTERNET,
@@ -138,7 +140,7 @@ DETAILS: Final = (
     | _keys("application", "name folder parameters abci command")
     | _keys("committee", "region receiver")
     | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
-    | _keys("", "network.bookings ground_station.setup_s")
+    | _keys("", "network.nodes network.bookings ground_station.setup_s")
     | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")
     | _keys("network", "regions_file uplink small_below_bytes small_message_ms")
     | _keys("network.gossip", "peers peers_file lazy announcement_bytes request_bytes round_ms")

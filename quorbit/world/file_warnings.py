@@ -13,6 +13,7 @@ from quorbit.network.pair_files import read_pair_rows
 from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S
 from quorbit.network.space.terrestrial import MILLISECOND_NS, great_circle_km
 from quorbit.network.spreading.gossip import GossipRules
+from quorbit.scenario.contact_files import read_contacts
 from quorbit.scenario.data_files import read_region_table, read_rtts, read_transactions
 from quorbit.scenario.load import station_warnings
 from quorbit.scenario.name_lookup import Places
@@ -31,10 +32,14 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
     """Yield the warnings about all of a scenario's data files, except element sets, which the constellation reports."""
     network = scenario.network
     yield from station_warnings(scenario)
-    if network.file is not None:
-        yield from network.matrix_reader(network.file).warnings
+    if network.delay_file is not None:
+        yield from network.matrix_reader(network.delay_file).warnings
+    if network.contact_file is not None:
+        yield from read_contacts(network.contact_file).warnings
     if isinstance(network.terrestrial, Path):
         yield from read_rtts(network.terrestrial).warnings
+        if read_rtts(network.terrestrial).changes:
+            yield f"{network.terrestrial}: fibre does not change over time, so only the rows of the first at_s are used"
         yield from _round_trip_warnings(scenario, network.terrestrial)
     for trace in {client.trace: None for client in scenario.client if client.trace is not None}:
         yield from read_transactions(trace, scenario.workload.transaction_bytes).warnings

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 ARRIVALS_KNOWN: Final = frozenset(
     {
+        Feature.CONTACT_PLAN,
         *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER),
         *(Feature.STORE_AND_FORWARD, Feature.STORAGE_LIMIT, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),

@@ -8,10 +8,12 @@ from pathlib import Path
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
-from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage
+from quorbit.network.delay_map import DelayMap, DelayStep, MatrixDelays, Outage
 from quorbit.network.delivery.delay_models import MODELS, Draws
 from quorbit.network.delivery.internet import InternetRules
 from quorbit.network.model import DelaysOnly, DrawnDelays, InternetRegions, NetworkModel, QueuedLinks, WaitForContacts
+from quorbit.network.routes.contacts import Contact
+from quorbit.network.routes.listed_contacts import ListedContacts
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS, Fibre
 from quorbit.network.space.constants import SECOND_NS
@@ -25,9 +27,11 @@ from quorbit.network.space.walker import WalkerShell
 from quorbit.node.random_streams import numpy_random
 from quorbit.scenario import Elements, Scenario, WalkerDelta, WalkerStar
 from quorbit.scenario import Shell as ShellTable
+from quorbit.scenario.contact_files import read_contacts
 from quorbit.scenario.data_files import read_regions, read_rtts
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, milliseconds, seconds
+from quorbit.scenario.time_windows import unix_ns
 from quorbit.world.bookings import bookings_of
 from quorbit.world.replica_placement import region_indices
 
@@ -137,7 +141,7 @@ def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
     """Build the network model that delivers a scenario's messages over a delay map. No other code branches on the kind
     of model."""
     network, duration_ns = scenario.network, seconds(scenario.duration_s)
-    if network.store_and_forward and isinstance(delays, OrbitDelays):
+    if network.store_and_forward and isinstance(delays, OrbitDelays | ListedContacts):
         lifetime_ns = inf if network.message_lifetime_s >= MAX_TIME_S else seconds(network.message_lifetime_s)
         room_bytes = network.storage_mb * 1e6
         jittery = [station for station in stations_of(scenario) if station.access_jitter_ms]
@@ -166,7 +170,7 @@ def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
         return InternetRegions(delays, duration_ns, rules)
     if MODELS[network.model].draw is not None:
         return DrawnDelays(delays, duration_ns, Draws(network.model, network.values_ms))
-    return DelaysOnly(delays, duration_ns, transmission=not network.laboratory)
+    return DelaysOnly(delays, duration_ns, transmission=not network.laboratory or network.contact_file is not None)
 
 
 def build_delay_map(
@@ -183,12 +187,36 @@ def build_delay_map(
     default all do.
     """
     receivers = len(members) if receivers is None else receivers
+    if scenario.network.contact_file is not None:
+        return _listed_delay_map(scenario, scenario.network.contact_file, members, outages, receivers)
     if scenario.network.laboratory:
         return _laboratory_delay_map(scenario, members, outages, receivers)
     fibre_alone = bool(members) and all(member.startswith("net/") for member in members) and not scenario.network.hybrid
     if topology is None or fibre_alone:
         return _fibre_delay_map(scenario, members, outages, receivers)
     return _orbit_delay_map(scenario, members, topology, outages, receivers)
+
+
+def _listed_delay_map(
+    scenario: Scenario, file: Path, members: Sequence[str], outages: Sequence[Outage], receivers: int
+) -> ListedContacts:
+    plan, processing_ns = read_contacts(file), _processing_ns(scenario)
+    node_of = {name: node for node, name in enumerate(plan.ordered(scenario.network.nodes))}
+    origin_ns = unix_ns(scenario.start) if plan.absolute and scenario.start is not None else 0
+    contacts = [
+        Contact(
+            node_of[source],
+            node_of[target],
+            max(begin_ns - origin_ns, 0),
+            end_ns - origin_ns,
+            delay_ns + processing_ns,
+            ns_per_byte,
+        )
+        for _, source, target, begin_ns, end_ns, delay_ns, ns_per_byte in plan.contacts
+        if end_ns > origin_ns
+    ]
+    names = [f"lab/{node}" for node in node_of.values()]
+    return ListedContacts(members, names, contacts, outages=outages, receivers=receivers)
 
 
 def _laboratory_delay_map(
@@ -199,9 +227,17 @@ def _laboratory_delay_map(
     among = np.ix_(places, places[:receivers])
     if network.file is not None:
         matrix = network.matrix_reader(network.file)
-        jitter_ns = matrix.jitter_ns[among].astype(np.float64) if matrix.jitter_ns.any() else None
-        delay_ns = _add_processing_ns(scenario, matrix.delay_ns[among])
-        return MatrixDelays(members, delay_ns, jitter_ns=jitter_ns, outages=outages, receivers=receivers)
+        first, *later = (
+            DelayStep(
+                at_ns,
+                _add_processing_ns(scenario, delay_ns[among]),
+                jitter_ns[among].astype(np.float64) if matrix.has_jitter else None,
+            )
+            for at_ns, delay_ns, jitter_ns in matrix.steps()
+        )
+        return MatrixDelays(
+            members, first.delay_ns, jitter_ns=first.jitter_ns, outages=outages, receivers=receivers, later=later
+        )
 
     def delays_ns() -> IntArray:
         found_ns = _laboratory_delays_ns(scenario, max(places, default=-1) + 1)

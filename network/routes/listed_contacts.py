@@ -1,0 +1,160 @@
+"""The delay map of a network whose contacts (the periods in which each link is up) are listed in a file."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from functools import cached_property
+from heapq import heappop, heappush
+from typing import Final
+
+import numpy as np
+
+from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.cache import Cache
+from quorbit.network.delay_map import DelayMap, Outage, Snapshot
+from quorbit.network.routes.contacts import Contact, ContactPlan
+from quorbit.network.routes.mesh import LinkClass, Mesh
+from quorbit.network.routes.routing import Graph, ShortestPaths
+
+NEGLIGIBLE_DELAY_NS: Final = 50_000_000
+"""Link delay up to which waits are computed without delays. A route of 20 such links stays within the second of margin
+that Δ has."""
+_CACHED_STEPS: Final = 256
+
+
+class ListedContacts(DelayMap):
+    """The delays and routes between replicas and clients over a given list of contacts. Every node relays."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        node_names: Sequence[str],
+        contacts: Sequence[Contact],
+        *,
+        outages: Sequence[Outage] = (),
+        receivers: int | None = None,
+    ) -> None:
+        """Set up routing between `endpoints`, which must be among `node_names`. Contacts of one link must not overlap.
+
+        If `receivers` is given, delays are computed only to the first `receivers` endpoints.
+        """
+        self.endpoints = tuple(endpoints)
+        self.node_names = tuple(node_names)
+        self.outages = tuple(outages)
+        node_of = {name: node for node, name in enumerate(node_names)}
+        self.senders: IntArray = np.array([node_of[name] for name in endpoints], dtype=np.int64)
+        self.receivers = self.senders
+        self._receiving = len(endpoints) if receivers is None else receivers
+        self._contacts = sorted(contacts)
+        self._plans: dict[int, ContactPlan] = {}
+        self._snapshots: Cache[int, Snapshot] = Cache(limit=_CACHED_STEPS)
+        self._meshes: Cache[int, Mesh] = Cache(limit=_CACHED_STEPS)
+
+    @property
+    def constant(self) -> bool:
+        """Always False, because every contact ends."""
+        return False
+
+    def contacts(self, until_ns: int) -> ContactPlan:
+        """Return the contacts up to `until_ns`, for store-and-forward routing. Outages are not considered."""
+        if until_ns not in self._plans:
+            self._plans[until_ns] = ContactPlan(
+                names=self.node_names,
+                members=tuple(self.senders.tolist()),
+                contacts=tuple(
+                    each if each.end_ns <= until_ns else each._replace(end_ns=until_ns)
+                    for each in self._contacts
+                    if each.begin_ns < until_ns
+                ),
+                within_ns=(0,) * len(self.endpoints),
+                until_ns=until_ns,
+                complete=bool((self._spans_ns[:, 0] < until_ns).all()),
+                instant_links=self._instant_links,
+            )
+        return self._plans[until_ns]
+
+    @cached_property
+    def _instant_links(self) -> bool:
+        if any(each.delay_ns > NEGLIGIBLE_DELAY_NS for each in self._contacts):
+            return False
+        periods = {each[:4] for each in self._contacts}
+        return all((head, tail, begin_ns, end_ns) in periods for tail, head, begin_ns, end_ns in periods)
+
+    @cached_property
+    def _spans_ns(self) -> IntArray:
+        return np.array([(each.begin_ns, each.end_ns) for each in self._contacts], dtype=np.int64).reshape(-1, 2)
+
+    @cached_property
+    def _changes_ns(self) -> list[int]:
+        outages_ns = [time_ns for outage in self.outages for time_ns in outage.boundaries_ns]
+        return sorted({*self._spans_ns.ravel().tolist(), *outages_ns})
+
+    def changes_ns(self, until_ns: int) -> list[int]:
+        """Return the times in (0, `until_ns`] at which a contact or an outage begins or ends, ascending."""
+        return self._changes_ns[bisect_right(self._changes_ns, 0) : bisect_right(self._changes_ns, until_ns)]
+
+    def at(self, now_ns: int) -> Snapshot:
+        """Return the delays of the fastest routes over the links that are up at `now_ns`."""
+        step = bisect_right(self._changes_ns, now_ns)
+        return self._snapshots.get(step) or self._snapshots.put(step, self._snapshot(now_ns))
+
+    def mesh(self, now_ns: int) -> Mesh:
+        """Return the graph of the links that are up at `now_ns`."""
+        step = bisect_right(self._changes_ns, now_ns)
+        return self._meshes.get(step) or self._meshes.put(step, self._mesh(now_ns))
+
+    def _down(self, now_ns: int) -> frozenset[str]:
+        return frozenset[str]().union(*(outage.endpoints for outage in self.outages if outage.active(now_ns)))
+
+    def _links_at(self, now_ns: int) -> list[Contact]:
+        """Return the contacts that are in progress at `now_ns` and are not interrupted by an outage."""
+        down = self._down(now_ns)
+        cut = {frozenset(link) for outage in self.outages if outage.active(now_ns) for link in outage.links}
+        current = np.flatnonzero((self._spans_ns[:, 0] <= now_ns) & (now_ns < self._spans_ns[:, 1]))
+        return [
+            each
+            for each in map(self._contacts.__getitem__, current.tolist())
+            if (ends := frozenset((self.node_names[each.tail], self.node_names[each.head]))) not in cut
+            and not ends & down
+        ]
+
+    def _mesh(self, now_ns: int) -> Mesh:
+        links, down = self._links_at(now_ns), self._down(now_ns)  # sorted, as the edges of a graph are
+        tail, head, _, _, delay_ns = np.array([each[:5] for each in links], dtype=np.int64).reshape(-1, 5).T
+        return Mesh(
+            ways=ShortestPaths(Graph(len(self.node_names), tail, head), delay_ns),
+            delay_ns=delay_ns,
+            ns_per_byte=np.array([each.ns_per_byte for each in links], dtype=np.float64),
+            link_class=np.full(len(links), LinkClass.TERRESTRIAL, dtype=np.int64),
+            within_ns=np.array([UNREACHABLE if name in down else 0 for name in self.endpoints], dtype=np.int64),
+        )
+
+    def _snapshot(self, now_ns: int) -> Snapshot:
+        leaving: dict[int, list[Contact]] = {}
+        for link in self._links_at(now_ns):
+            leaving.setdefault(link.tail, []).append(link)
+        shape, targets = (len(self.endpoints), self._receiving), self.senders[: self._receiving].tolist()
+        delay_ns, hops, ns_per_byte = np.full(shape, UNREACHABLE), np.zeros(shape, np.int64), np.zeros(shape)
+        down = self._down(now_ns)
+        for source, start in enumerate(self.senders.tolist()):
+            routes = {} if self.endpoints[source] in down else _fastest_routes(start, leaving)
+            for target, node in enumerate(targets):
+                if node in routes:
+                    delay_ns[source, target], hops[source, target], ns_per_byte[source, target] = routes[node]
+        np.fill_diagonal(delay_ns, 0)
+        return Snapshot(delay_ns, hops, ns_per_byte)
+
+
+def _fastest_routes(start: int, leaving: dict[int, list[Contact]]) -> dict[int, tuple[int, int, float]]:
+    """Map each node that `start` reaches to its route's delay, hop count, and ns per byte on the slowest link."""
+    # `routing.find_routes` is exact only for delays up to 2,199 s, and links in deep space take longer.
+    found: dict[int, tuple[int, int, float]] = {}
+    queue = [(0, 0, 0.0, start)]
+    while queue:
+        delay_ns, hops, ns_per_byte, node = heappop(queue)
+        if node not in found:
+            found[node] = delay_ns, hops, ns_per_byte
+            for link in leaving.get(node, ()):
+                heappush(queue, (delay_ns + link.delay_ns, hops + 1, max(ns_per_byte, link.ns_per_byte), link.head))
+    return found

@@ -1,0 +1,163 @@
+"""Reader for the `network.file` of model = "contacts": a table, HDTN's JSON, or ION's commands."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_MBPS
+from quorbit.network.table_columns import MEGABITS, MILLISECONDS, SECONDS, Column, Header
+from quorbit.network.table_files import SOURCE, TARGET, TableError, TableFile, is_error
+from quorbit.network.table_formats import ION_COMMAND
+from quorbit.network.text_files import cached_by_file, read_text
+from quorbit.scenario.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked
+from quorbit.scenario.delay_rows import NS_PER_MS, parse_delay_ns
+from quorbit.scenario.ion_plans import LOWEST_BYTES_PER_S, ListedContact, parse_ion_plan
+from quorbit.scenario.place_names import first_spellings
+from quorbit.scenario.time_windows import END, START, WindowReader, check_overlaps
+
+MAX_NODES: Final = 5_000
+"""Maximum number of nodes in a contact plan. At this size the matrix of waits between nodes takes 200 MB."""
+_TWO_WAY_ENDS: Final = (
+    (Column("node_a", fallbacks=("node 1",)), Column("node_b", fallbacks=("node 2",))),
+    (STATION, SATELLITE),
+)
+_RATE: Final = Column(
+    "rate_mbps", also=("bandwidth", "data rate", "bit rate"), perhaps=("rate", "bandwidth", "data rate"), units=MEGABITS
+)
+_DELAY: Final = Column("one_way_ms", also=("delay", "latency"), perhaps=("delay", "latency"), units=MILLISECONDS)
+_HDTN_RATE: Final = Column("rateBitsPerSec")
+_LIGHT_TIME: Final = Column("owlt_s", also=("owlt",), units=SECONDS)
+"""The one-way light time, which HDTN gives in seconds."""
+
+
+@dataclass(frozen=True)
+class ContactFile:
+    """The contacts of a file. Times count from 1970 if `absolute`, and otherwise from the start of the run.
+
+    `nodes` has the names of all nodes: ascending if they are numbers, and otherwise in order of first appearance.
+    """
+
+    nodes: tuple[str, ...]
+    contacts: tuple[ListedContact, ...]
+    absolute: bool
+    warnings: tuple[str, ...]
+
+    def ordered(self, first: Sequence[str]) -> list[str]:
+        """Return the names of all nodes, beginning with those in `first`. Node i of the result is lab/i."""
+        return list(dict.fromkeys((*first, *self.nodes)))
+
+
+@cached_by_file
+def read_contacts(path: Path) -> ContactFile:
+    """Read a contact plan in any supported format. Raises TableError for a malformed or overlapping contact."""
+    try:
+        text = read_text(path).text
+    except (OSError, ValueError):
+        text = ""  # the table reader reports the reason
+    if ION_COMMAND.search(text):
+        nodes, contacts, absolute, warnings = parse_ion_plan(path, text)
+    else:
+        table = TableFile(path)
+        contacts, absolute = _parse_table(table)
+        nodes, warnings = [name for each in contacts for name in (each.source, each.target)], table.all_warnings()
+    nodes = list(dict.fromkeys(nodes))
+    contacts = [each for each in contacts if each.source != each.target]  # a node always reaches itself
+    if not contacts:
+        raise TableError(path, 1, "has no contact between two different nodes")
+    if len(nodes) > MAX_NODES:
+        raise TableError(path, 1, f"has {len(nodes):,} different nodes; at most {MAX_NODES:,} are possible")
+    check_overlaps(path, contacts, lambda each: each[1:3], lambda each: f"contact from {each.source} to {each.target}")
+    if all(name.isdecimal() and len(name) < 30 for name in nodes):
+        nodes.sort(key=int)
+    links = {each[1:3] for each in contacts}
+    if not any((target, source) in links for source, target in links):
+        warnings += (f"{path}: a contact carries messages in one direction, and no link is listed in both",)
+    return ContactFile(tuple(nodes), tuple(contacts), absolute, warnings)
+
+
+def _find_header(table: TableFile) -> tuple[Header, int, int, bool]:
+    """Return a contact table's header, the positions of a link's two ends, and whether a row means both directions."""
+    is_hdtn = any(cells == ["contacts"] for _, cells in table.captions())
+    # HDTN's former key "rate" is in Mbit/s. Elsewhere the unit of such a column is unknown.
+    rate = replace(_RATE, fallbacks=("rate",), perhaps=()) if is_hdtn else _RATE
+    others = (START, END, rate, _HDTN_RATE, _DELAY, _LIGHT_TIME, STATUS, Column("contact"), *PASS_DETAILS)
+    for ends in ((SOURCE, TARGET), *_TWO_WAY_ENDS):
+        if header := table.find([*(replace(end, needed=True) for end in ends), *others]):
+            break
+    else:
+        ends, header = (SOURCE, TARGET), table.header([SOURCE, TARGET, *others])
+    for preferred, other in ((_HDTN_RATE, _RATE), (_DELAY, _LIGHT_TIME)):
+        if preferred.name in header.places:
+            header = header.only(header.places.keys() - {other.name})
+    return header, header.places[ends[0].name], header.places[ends[1].name], ends != (SOURCE, TARGET)
+
+
+def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
+    """Return the contacts of a table, and whether their times count from 1970."""
+    header, source_at, target_at, two_way = _find_header(table)
+    windows = WindowReader(table, header)
+    contacts = list(_parse_rows(table, header, windows, source_at, target_at))
+    if not contacts:
+        raise TableError(table.file, header.line, "has no contacts under its header")
+    windows.check_seconds(contacts)
+    spelled = first_spellings(dict.fromkeys(name for each in contacts for name in each[1:3]))
+    if any(name != first for name, first in spelled.items()):
+        contacts = [each._replace(source=spelled[each.source], target=spelled[each.target]) for each in contacts]
+    if two_way:
+        contacts += [each._replace(source=each.target, target=each.source) for each in contacts]
+    return contacts, bool(windows.absolute)
+
+
+def _parse_rows(
+    table: TableFile, header: Header, windows: WindowReader, source_at: int, target_at: int
+) -> Iterator[ListedContact]:
+    places, width, line = header.places, len(header.names), header.line
+    rate_at = places.get(_HDTN_RATE.name, places.get(_RATE.name))
+    delay_at, status_at = places.get(_DELAY.name, places.get(_LIGHT_TIME.name)), places.get(STATUS.name)
+
+    # Most plans repeat a few names, rates and delays many times. These functions read `line` when they are called.
+    @cache
+    def node(cell: str) -> str:
+        if not cell or is_error(cell):
+            raise TableError(table.file, line, f'needs the names of two nodes, and has "{cell}" for one')
+        return cell.removesuffix(".0") if cell.removesuffix(".0").isdecimal() else cell  # as pandas writes an integer
+
+    @cache
+    def delay_ns(cell: str) -> int:
+        in_seconds = _DELAY.name not in places and table.is_number(cell)
+        return parse_delay_ns(table, line, f"{cell} s" if in_seconds else cell, NS_PER_MS) if cell else 0
+
+    @cache
+    def ns_per_byte(cell: str) -> float:
+        return _parse_ns_per_byte(table, line, cell, in_bits=_HDTN_RATE.name in places) if cell else 0.0
+
+    for line, cells in table.below(header):
+        cells.extend([""] * (width - len(cells)))
+        if status_at is None or is_booked(table, line, cells[status_at]):
+            yield ListedContact(
+                line,
+                node(cells[source_at]),
+                node(cells[target_at]),
+                *windows.read(line, cells),
+                0 if delay_at is None else delay_ns(cells[delay_at]),
+                0.0 if rate_at is None else ns_per_byte(cells[rate_at]),
+            )
+
+
+def _parse_ns_per_byte(table: TableFile, line: int, cell: str, *, in_bits: bool) -> float:
+    """Parse a rate in Mbit/s, or HDTN's rate in bit/s, into the time to transmit one byte; 0 means no limit."""
+    try:
+        rate_mbps = table.number(cell) / 1e6 if in_bits else table.quantity(cell, MEGABITS)
+    except ValueError:
+        rate_mbps = math.nan
+    if in_bits and rate_mbps == 0:  # HDTN's value for no limit
+        return 0.0
+    if not rate_mbps * 1e6 / 8 >= LOWEST_BYTES_PER_S:
+        unit, unlimited = ("bit/s", "0") if in_bits else ("Mbit/s", "inf")
+        raise table.refusal(line, "rate", cell, f"a number of {unit}, more than 0, or {unlimited} for no limit")
+    return NS_PER_BYTE_AT_1_MBPS / rate_mbps

@@ -1,0 +1,204 @@
+"""Parser for the contact plans of ION, NASA's implementation of delay-tolerant networking; see its manual ionrc(5)."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.table_files import TableError
+from quorbit.scenario.quantities import MAX_TIME_S
+from quorbit.scenario.time_windows import LAST_UNIX_S, check_overlaps, parse_timestamp_ns
+
+LOWEST_BYTES_PER_S: Final = 1.25e-4
+"""The lowest rate of a link, as for the rates in a scenario: a bit in 1,000 seconds."""
+_SYNTAX: Final = {
+    ("a", "contact"): "START STOP FROM TO BYTES_PER_S [CONFIDENCE]",
+    ("a", "range"): "START STOP FROM TO LIGHT_SECONDS [CONFIDENCE]",
+    ("c", "contact"): "START FROM TO BYTES_PER_S [CONFIDENCE]",
+    ("d", "contact"): "START FROM TO",
+    ("d", "range"): "START FROM TO",
+}
+_LOCAL_COMMANDS: Final = frozenset("1sxmevilhqt?^")
+"""Commands that manage or query the local node, and do not change any contact."""
+_Link = tuple[str, str]
+
+
+class ListedContact(NamedTuple):
+    """A period [begin_ns, end_ns) in which the node `source` can send to the node `target`, and its line in a file."""
+
+    line: int
+    source: str
+    target: str
+    begin_ns: int
+    end_ns: int
+    delay_ns: int
+    ns_per_byte: float
+
+
+def parse_ion_plan(file: Path, text: str) -> tuple[list[str], list[ListedContact], bool, tuple[str, ...]]:
+    """Return the nodes of an ION plan, its contacts, whether their times count from 1970, and warnings.
+
+    Raises TableError for a malformed command.
+    """
+    plan, in_other_section = _IonPlan(file), False
+    for line, written in enumerate(text.split("\n"), start=1):
+        words = written.split()
+        if words[:2] in (["##", "begin"], ["##", "end"]):  # ionstart reads the commands of several programs
+            in_other_section = words[1] == "begin" and words[2:3] != ["ionadmin"]
+        elif not in_other_section and (words := written.partition("#")[0].split() if "#" in written else words):
+            plan.execute(line, words)
+    contacts = list(plan.contacts_with_delays())
+    warnings = tuple(
+        f"{file}:{lines[0]}: {note}" + (f" (also on {len(lines) - 1:,} more)" if len(lines) > 1 else "")
+        for note, lines in plan.notes.items()
+    )
+    return list(plan.nodes.values()), contacts, bool(plan.absolute), warnings
+
+
+class _IonPlan:
+    """The state of a contact plan while its commands are executed in order."""
+
+    def __init__(self, file: Path) -> None:
+        self.nodes: dict[str, str] = {}
+        """The number of each node without leading zeros, by its spelling in the file."""
+        self.absolute: bool | None = None
+        self.notes: dict[str, list[int]] = {}
+        """The lines to which each warning applies."""
+        self._file, self._line = file, 0
+        self._reference_ns, self._reference_is_absolute = 0, False
+        self._entries: dict[str, dict[_Link, list[ListedContact]]] = {"contact": {}, "range": {}}
+
+    def execute(self, line: int, words: Sequence[str]) -> None:
+        """Apply the command on one line to the plan. Raises TableError if the command is malformed."""
+        self._line, syntax = line, _SYNTAX.get((words[0], words[1])) if len(words) > 1 else None
+        if words[0] == "@" and len(words) == 2:
+            self._reference_ns, self._reference_is_absolute = self._parse_time(words[1])
+        elif syntax is None:
+            if words[0] not in _LOCAL_COMMANDS:
+                self._note("this line is not a command of a contact plan, and is not read")
+        elif not syntax.count(" ") - ("[" in syntax) <= len(words) - 3 <= syntax.count(" "):
+            raise TableError(self._file, line, f'must have the form "{words[0]} {words[1]} {syntax}"')
+        elif words[0] == "a":
+            self._add(*words[1:])
+        else:
+            self._revise(*words)
+
+    def _add(
+        self, kind: str, start: str, stop: str, source: str, target: str, value: str, confidence: str = "1"
+    ) -> None:
+        link = self._node(source), self._node(target)
+        if start == "-1":  # registers a node
+            return
+        if kind == "contact" and stop == "0":
+            self._note("a hypothetical contact has no time, and is not used")
+            return
+        begin_ns, end_ns = self._time_ns(start), self._time_ns(stop)
+        if end_ns <= begin_ns:
+            raise self._refusal("stop time", stop, f'later than the start time, "{start}"')
+        if kind == "contact":
+            entry = ListedContact(self._line, *link, begin_ns, end_ns, 0, self._ns_per_byte(value, confidence))
+        elif 0 <= (range_s := _number(value)) < MAX_TIME_S:
+            entry = ListedContact(self._line, *link, begin_ns, end_ns, round(range_s * 1e9), 0.0)
+        else:
+            raise self._refusal("range", value, "a number of light seconds, 0 or more")
+        self._entries[kind].setdefault(link, []).append(entry)
+
+    def _revise(self, verb: str, kind: str, start: str, source: str, target: str, *values: str) -> None:
+        """Change the rate of a contact, or delete contacts or ranges. A `start` of * means all of the link's."""
+        if start in ("-1", "0"):  # a registration or a hypothetical contact
+            return
+        entries = self._entries[kind].setdefault((self._node(source), self._node(target)), [])
+        begin_ns = None if start == "*" else self._time_ns(start)
+        named = [index for index, each in enumerate(entries) if begin_ns in (None, each.begin_ns)]
+        if not named:
+            self._note(f"no {kind} begins at that time, so the command has no effect")
+        for index in reversed(named):
+            if verb == "d":
+                del entries[index]
+            else:
+                entries[index] = entries[index]._replace(ns_per_byte=self._ns_per_byte(*values))
+
+    def contacts_with_delays(self) -> Iterator[ListedContact]:
+        """Yield the contacts with the delays of their ranges. A contact is divided where its range changes."""
+        ranges = self._entries["range"]
+        for same in ranges.values():
+            check_overlaps(self._file, same, lambda _: 0, lambda each: f"range from {each.source} to {each.target}")
+            same.sort(key=lambda each: each.begin_ns)
+        for (source, target), contacts in self._entries["contact"].items():
+            # A range from the lower to the higher node number also holds in reverse, unless that has its own.
+            own, implied = ranges.get((source, target), []), ranges.get((target, source), [])
+            for contact in contacts if source != target else ():
+                during = _overlapping(own, contact) or _overlapping(
+                    implied if int(target) < int(source) else [], contact
+                )
+                if not during:
+                    self._note('the contact has no "a range", so its delay is 0; ION would not use it', contact.line)
+                    yield contact
+                begin_ns = contact.begin_ns
+                for index, each in enumerate(during, start=1):
+                    if index == len(during) or during[index].delay_ns != each.delay_ns:
+                        end_ns = contact.end_ns if index == len(during) else during[index].begin_ns
+                        yield ListedContact(*contact[:3], begin_ns, end_ns, each.delay_ns, contact.ns_per_byte)
+                        begin_ns = end_ns
+
+    def _node(self, word: str) -> str:
+        if word not in self.nodes:
+            if not (word.isdecimal() and len(word) <= 20):
+                raise self._refusal("node", word, "a node number")
+            self.nodes[word] = str(int(word))
+        return self.nodes[word]
+
+    def _ns_per_byte(self, rate: str, confidence: str = "1") -> float:
+        if not (bytes_per_s := _number(rate)) >= LOWEST_BYTES_PER_S:
+            raise self._refusal("rate", rate, "a number of bytes per second, more than 0")
+        if not 0 < (probability := _number(confidence)) <= 1:
+            raise self._refusal("confidence", confidence, "more than 0 and at most 1")
+        if probability < 1:
+            self._note("the confidence is not used: every contact takes place")
+        return SECOND_NS / bytes_per_s
+
+    def _time_ns(self, word: str) -> int:
+        time_ns, absolute = self._parse_time(word)
+        if self.absolute not in (None, absolute):
+            wanted = 'of the same kind as the times before it; put "@ yyyy/mm/dd-hh:mm:ss" first to use both kinds'
+            raise self._refusal("time", word, wanted)
+        self.absolute = absolute
+        return time_ns
+
+    def _parse_time(self, word: str) -> tuple[int, bool]:
+        """Return a time in ns, and whether it counts from 1970."""
+        try:
+            if word[0] == "+":
+                time_ns, absolute = self._reference_ns + round(float(word) * 1e9), self._reference_is_absolute
+            else:
+                time_ns, absolute = parse_timestamp_ns(word), True
+        except (ValueError, OverflowError):
+            time_ns, absolute = -1, False
+        if not 0 <= time_ns < LAST_UNIX_S * SECOND_NS:
+            raise self._refusal("time", word, "+SECONDS or yyyy/mm/dd-hh:mm:ss")
+        return time_ns, absolute
+
+    def _note(self, text: str, line: int | None = None) -> None:
+        self.notes.setdefault(text, []).append(line or self._line)
+
+    def _refusal(self, name: str, word: str, wanted: str) -> TableError:
+        return TableError(self._file, self._line, f'{name} "{word}" must be {wanted}')
+
+
+def _number(word: str) -> float:
+    try:
+        return float(word)
+    except ValueError:
+        return math.nan
+
+
+def _overlapping(ranges: Sequence[ListedContact], contact: ListedContact) -> Sequence[ListedContact]:
+    """Return those of the sorted, disjoint `ranges` that overlap `contact` in time."""
+    first = last = bisect_right(ranges, contact.begin_ns, key=lambda each: each.end_ns)
+    while last < len(ranges) and ranges[last].begin_ns < contact.end_ns:
+        last += 1
+    return ranges[first:last]
