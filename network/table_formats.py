@@ -6,6 +6,7 @@ The content of a file decides its format, not its name.
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -20,7 +21,8 @@ Row: TypeAlias = tuple[int, list[str]]
 FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
 
 _JSON: Final = re.compile(r'\s*+(//.*+\s*+)*+(\{\s*["}]|\[\s*[\[{\]])')
-_JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[{}\n]')
+_NEXT_BRACE: Final = re.compile(r'(?:[^"{}]++|"(?:[^"\\]++|\\.)*+")*+([{}]|\Z)')
+"""Matches JSON text up to and including the next brace that is not within a string."""
 _MARKUP: Final = re.compile(r"\s*<(\?xml|!--|!doctype|(\w+:)?(kml|gpx|html|table)\b)", re.IGNORECASE)
 ION_COMMAND: Final = re.compile(r"^[ \t]*a[ \t]+(contact|range)[ \t]+[-+\d]\S*[ \t]+[-+\d]", re.MULTILINE)
 """Matches the beginning of a line that adds a contact or a range to a contact plan of ION."""
@@ -139,6 +141,8 @@ def _parse_with_lines(text: str) -> Any:
         raise FormatError(error.lineno, f"is not JSON: {error.msg} (column {error.colno}); {FORMATS}") from None
     for (made, pairs), line in zip(objects, _opening_lines(text), strict=True):
         made.line = line
+        if len(made) == len(pairs):
+            continue
         if twice := [key for key, value in pairs if value is not made[key] and value != made[key]]:
             raise FormatError(line, f'has the key "{twice[0]}" twice, with different values; keep one of them')
     return document
@@ -150,12 +154,11 @@ def _opening_lines(text: str) -> Iterator[int]:
     Objects are ordered by their closing braces, which is the order in which the parser creates them.
     """
     line, opened = 1, []
-    for token in _JSON_TOKEN.findall(text):
-        if token == "\n":
-            line += 1
-        elif token == "{":
+    for found in _NEXT_BRACE.finditer(text):
+        line += found[0].count("\n")
+        if found[1] == "{":
             opened.append(line)
-        elif token == "}":
+        elif found[1] == "}":
             yield opened.pop()
 
 
@@ -195,6 +198,8 @@ _Fields: TypeAlias = Sequence[tuple[str, Any]]
 
 
 def _flatten(record: _Object) -> _Fields:
+    if record.keys().isdisjoint(_NESTED_PLACES):
+        return list(record.items())
     nested = [key for key in _NESTED_PLACES if isinstance(record.get(key), dict)]
     own = [(key, value) for key, value in record.items() if key not in nested]
     inner = ((outer, key, value) for outer in nested for key, value in record[outer].items())
@@ -274,6 +279,8 @@ def _record_rows(records: Iterable[tuple[int, _Fields]], first: Iterable[str] = 
 
 
 def _cell(value: object) -> str:
+    if type(value) is int or (type(value) is float and math.isfinite(value)):
+        return repr(value)  # the same text as `json.dumps`, ten times faster
     if isinstance(value, str):
         return value.strip().encode(errors="replace").decode()  # JSON can escape half of a surrogate pair
     return "" if value is None or value != value else json.dumps(value)  # pandas writes NaN for an empty cell

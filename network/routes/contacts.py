@@ -8,7 +8,6 @@ link's greatest length, so no message is faster than light.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple
 
@@ -77,7 +76,7 @@ class ContactFinder:
         self._stations, self._bookings = topology.stations, bookings
         self._scheduled = bookings is not None or any(each.antennas is not None for each in self._stations)
         if self._scheduled:  # antennas are assigned to whole passes, after those have been found
-            topology = topology.serving([replace(each, antennas=None) for each in self._stations])
+            topology = topology.with_unlimited_antennas()
         self._topology = topology
         self._nodes = nodes
         self._rates = rates

@@ -14,8 +14,6 @@ from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot
 from quorbit.network.routes.contacts import Contact, ContactPlan
-from quorbit.network.routes.mesh import LinkClass, Mesh
-from quorbit.network.routes.routing import Graph, ShortestPaths
 
 NEGLIGIBLE_DELAY_NS: Final = 50_000_000
 """Link delay up to which waits are computed without delays. A route of 20 such links stays within the second of margin
@@ -40,16 +38,14 @@ class ListedContacts(DelayMap):
         If `receivers` is given, delays are computed only to the first `receivers` endpoints.
         """
         self.endpoints = tuple(endpoints)
-        self.node_names = tuple(node_names)
+        self._names = tuple(node_names)
         self.outages = tuple(outages)
         node_of = {name: node for node, name in enumerate(node_names)}
-        self.senders: IntArray = np.array([node_of[name] for name in endpoints], dtype=np.int64)
-        self.receivers = self.senders
+        self._members = tuple(node_of[name] for name in endpoints)
         self._receiving = len(endpoints) if receivers is None else receivers
         self._contacts = sorted(contacts)
         self._plans: dict[int, ContactPlan] = {}
         self._snapshots: Cache[int, Snapshot] = Cache(limit=_CACHED_STEPS)
-        self._meshes: Cache[int, Mesh] = Cache(limit=_CACHED_STEPS)
 
     @property
     def constant(self) -> bool:
@@ -60,8 +56,8 @@ class ListedContacts(DelayMap):
         """Return the contacts up to `until_ns`, for store-and-forward routing. Outages are not considered."""
         if until_ns not in self._plans:
             self._plans[until_ns] = ContactPlan(
-                names=self.node_names,
-                members=tuple(self.senders.tolist()),
+                names=self._names,
+                members=self._members,
                 contacts=tuple(
                     each if each.end_ns <= until_ns else each._replace(end_ns=until_ns)
                     for each in self._contacts
@@ -99,11 +95,6 @@ class ListedContacts(DelayMap):
         step = bisect_right(self._changes_ns, now_ns)
         return self._snapshots.get(step) or self._snapshots.put(step, self._snapshot(now_ns))
 
-    def mesh(self, now_ns: int) -> Mesh:
-        """Return the graph of the links that are up at `now_ns`."""
-        step = bisect_right(self._changes_ns, now_ns)
-        return self._meshes.get(step) or self._meshes.put(step, self._mesh(now_ns))
-
     def _down(self, now_ns: int) -> frozenset[str]:
         return frozenset[str]().union(*(outage.endpoints for outage in self.outages if outage.active(now_ns)))
 
@@ -115,29 +106,17 @@ class ListedContacts(DelayMap):
         return [
             each
             for each in map(self._contacts.__getitem__, current.tolist())
-            if (ends := frozenset((self.node_names[each.tail], self.node_names[each.head]))) not in cut
-            and not ends & down
+            if (ends := frozenset((self._names[each.tail], self._names[each.head]))) not in cut and not ends & down
         ]
-
-    def _mesh(self, now_ns: int) -> Mesh:
-        links, down = self._links_at(now_ns), self._down(now_ns)  # sorted, as the edges of a graph are
-        tail, head, _, _, delay_ns = np.array([each[:5] for each in links], dtype=np.int64).reshape(-1, 5).T
-        return Mesh(
-            ways=ShortestPaths(Graph(len(self.node_names), tail, head), delay_ns),
-            delay_ns=delay_ns,
-            ns_per_byte=np.array([each.ns_per_byte for each in links], dtype=np.float64),
-            link_class=np.full(len(links), LinkClass.TERRESTRIAL, dtype=np.int64),
-            within_ns=np.array([UNREACHABLE if name in down else 0 for name in self.endpoints], dtype=np.int64),
-        )
 
     def _snapshot(self, now_ns: int) -> Snapshot:
         leaving: dict[int, list[Contact]] = {}
         for link in self._links_at(now_ns):
             leaving.setdefault(link.tail, []).append(link)
-        shape, targets = (len(self.endpoints), self._receiving), self.senders[: self._receiving].tolist()
+        shape, targets = (len(self.endpoints), self._receiving), self._members[: self._receiving]
         delay_ns, hops, ns_per_byte = np.full(shape, UNREACHABLE), np.zeros(shape, np.int64), np.zeros(shape)
         down = self._down(now_ns)
-        for source, start in enumerate(self.senders.tolist()):
+        for source, start in enumerate(self._members):
             routes = {} if self.endpoints[source] in down else _fastest_routes(start, leaving)
             for target, node in enumerate(targets):
                 if node in routes:

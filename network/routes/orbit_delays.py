@@ -30,8 +30,8 @@ from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.orbit_interval import LazyMesh, OrbitInterval, OrbitRoutes
 from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
-from quorbit.network.space.constants import SECOND_NS
-from quorbit.network.space.isl import crosses_planes
+from quorbit.network.space.constants import DAY_S, SECOND_NS
+from quorbit.network.space.isl import crosses_planes, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
 
 
@@ -59,12 +59,15 @@ class OrbitDelays(DelayMap):
         outages: Sequence[Outage] = (),
         receivers: int | None = None,
         bookings: Sequence[GroundWindow] | None = None,
+        by_passes: bool = False,
     ) -> None:
         """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
         If `receivers` is given, routes are computed only to the first `receivers` endpoints. Raises ValueError for an
-        endpoint that is not in the network, and for an interval that is not positive. If `bookings` is given, the
-        contact plan has ground links only during those time windows.
+        endpoint that is not in the network, and for an interval that is not positive. 
+
+        If `bookings` is given, ground links exist only during those time windows. With `by_passes`, a station's antennas
+        serve whole passes, as in the contact plan, instead of being reassigned at each reconfiguration.
         """
         if any(
             interval is not None and interval <= 0 for interval in (update_interval_ns, reconfiguration_interval_ns)
@@ -90,7 +93,10 @@ class OrbitDelays(DelayMap):
         self.outages = tuple(outages)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
         choices = ReconfigurationSchedule(reconfiguration_interval_ns, reconfiguration_offset_ns, boundaries_ns)
-        self.handover = Handover(topology, choices, outages, isl_acquisition_ns)
+        self._scheduled = bookings is not None or (by_passes and any(each.antennas for each in topology.stations))
+        self._served: tuple[int, IntArray] = 0, np.empty((0, 4), dtype=np.int64)
+        """A time, and the ground links until then as rows of (begin in ns, station, satellite, end in ns)."""
+        self.handover = Handover(topology.with_unlimited_antennas() if self._scheduled else topology, choices, outages, isl_acquisition_ns)
         self._now = (0, 0, 0)
         """The most recently queried step, as (`begin_ns`, `instant_ns`, end time)."""
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
@@ -299,6 +305,9 @@ class OrbitDelays(DelayMap):
             # The edges begin with the ISLs, all in one direction and then all in the other. Those that are still being
             # acquired carry nothing yet.
             up[: 2 * len(links.isl)] &= np.tile(self.handover.carries_ns(chosen_ns) <= begin_ns, 2)
+        if self._scheduled:
+            first = 2 * len(links.isl)  # uplinks and downlinks follow the ISLs
+            up[first : first + 2 * len(links.gsl)] &= np.tile(pairs_in(links.gsl, self._served_links(begin_ns)), 2)
         # Grouped by one end, because an outage between two planes names all pairs of their satellites.
         cut: dict[str, list[str]] = {}
         for one, other in {link for outage in active for link in outage.links}:
@@ -326,6 +335,15 @@ class OrbitDelays(DelayMap):
             senders=self.senders,
             receivers=self.receivers[: self._receiving],
         )
+
+    def _served_links(self, now_ns: int) -> IntArray:
+        """Return the sorted (station, satellite) pairs that are booked and have an antenna at `now_ns`."""
+        if now_ns >= self._served[0]:
+            until_ns = max(2 * now_ns, round(DAY_S) * SECOND_NS)
+            served = [each[:4] for each in self.ground_schedule(until_ns).served]
+            self._served = until_ns, np.array(served, dtype=np.int64).reshape(-1, 4)
+        rows = self._served[1]
+        return np.unique(rows[(rows[:, 0] <= now_ns) & (now_ns < rows[:, 3]), 1:3], axis=0)
 
     def _classes(self, links: Links) -> IntArray:
         """Return the kind (`LinkClass`) of each directed link, in the order of `RoutingNodes.edges`."""

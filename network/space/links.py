@@ -122,6 +122,10 @@ class Topology:
         other.ground = GroundSegment(self.constellation, other.stations, self.rules.gsl)
         return other
 
+    def with_unlimited_antennas(self) -> Topology:
+        """Return a copy of this topology in which no ground station has a limit on its antennas."""
+        return self.serving([replace(station, antennas=None) for station in self.stations])
+
     def links_at(self, at_s: float, without: BoolArray | None = None, isl: IntArray | None = None) -> Links:
         """Return all links `at_s` seconds after the start. Satellites in the mask `without` get no links.
 

@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
+from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +19,7 @@ from quorbit.scenario.booking_files import PASS_DETAILS, SATELLITE, STATION, STA
 from quorbit.scenario.delay_rows import NS_PER_MS, parse_delay_ns
 from quorbit.scenario.ion_plans import LOWEST_BYTES_PER_S, ListedContact, parse_ion_plan
 from quorbit.scenario.place_names import first_spellings
-from quorbit.scenario.time_windows import END, START, WindowReader, check_overlaps
+from quorbit.scenario.time_windows import END, START, WindowReader, check_overlaps, warning_on_lines
 
 MAX_NODES: Final = 5_000
 """Maximum number of nodes in a contact plan. At this size the matrix of waits between nodes takes 200 MB."""
@@ -59,7 +60,7 @@ def read_contacts(path: Path) -> ContactFile:
         text = read_text(path).text
     except (OSError, ValueError):
         text = ""  # the table reader reports the reason
-    if ION_COMMAND.search(text):
+    if ION_COMMAND.search(text) or (text and path.suffix == ".ionrc"):
         nodes, contacts, absolute, warnings = parse_ion_plan(path, text)
     else:
         table = TableFile(path)
@@ -80,11 +81,15 @@ def read_contacts(path: Path) -> ContactFile:
     return ContactFile(tuple(nodes), tuple(contacts), absolute, warnings)
 
 
+def _is_hdtn(table: TableFile) -> bool:
+    """Return whether a table is a contact plan of HDTN: JSON with a list "contacts" of objects with a "startTime"."""
+    return (1, ["contacts"]) in table.captions() and "startTime" in next(table.rows(), (1, []))[1]
+
+
 def _find_header(table: TableFile) -> tuple[Header, int, int, bool]:
     """Return a contact table's header, the positions of a link's two ends, and whether a row means both directions."""
-    is_hdtn = any(cells == ["contacts"] for _, cells in table.captions())
     # HDTN's former key "rate" is in Mbit/s. Elsewhere the unit of such a column is unknown.
-    rate = replace(_RATE, fallbacks=("rate",), perhaps=()) if is_hdtn else _RATE
+    rate = replace(_RATE, fallbacks=("rate",), perhaps=()) if _is_hdtn(table) else _RATE
     others = (START, END, rate, _HDTN_RATE, _DELAY, _LIGHT_TIME, STATUS, Column("contact"), *PASS_DETAILS)
     for ends in ((SOURCE, TARGET), *_TWO_WAY_ENDS):
         if header := table.find([*(replace(end, needed=True) for end in ends), *others]):
@@ -102,6 +107,8 @@ def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
     header, source_at, target_at, two_way = _find_header(table)
     windows = WindowReader(table, header)
     contacts = list(_parse_rows(table, header, windows, source_at, target_at))
+    if _is_hdtn(table):
+        contacts = _without_overlaps(table, contacts)
     if not contacts:
         raise TableError(table.file, header.line, "has no contacts under its header")
     windows.check_seconds(contacts)
@@ -113,10 +120,33 @@ def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
     return contacts, bool(windows.absolute)
 
 
+def _without_overlaps(table: TableFile, contacts: Sequence[ListedContact]) -> list[ListedContact]:
+    """Drop empty contacts, and start each contact only when the link's previous one has ended. Warn about both."""
+    # HDTN accepts such contacts, and its own example plans have thousands of them.
+    kept, empty, overlapping, free_ns = [], [], [], dict[tuple[str, str], int]()
+    for each in sorted(contacts, key=attrgetter("begin_ns")):
+        link = each.source, each.target
+        if each.end_ns <= each.begin_ns:
+            empty.append(each.line)
+            continue
+        if each.begin_ns < free_ns.get(link, 0):
+            overlapping.append(each.line)
+            each = each._replace(begin_ns=free_ns[link])
+        if each.begin_ns < each.end_ns:
+            free_ns[link] = each.end_ns
+            kept.append(each)
+    for lines, text in (
+        (empty, "the contact does not end after its start, and is not used"),
+        (overlapping, "the contact overlaps an earlier one of its link, and counts only from the end of that one"),
+    ):
+        table.warnings += [warning_on_lines(table.file, sorted(lines), text)] if lines else []
+    return sorted(kept, key=attrgetter("line"))
+
+
 def _parse_rows(
     table: TableFile, header: Header, windows: WindowReader, source_at: int, target_at: int
 ) -> Iterator[ListedContact]:
-    places, width, line = header.places, len(header.names), header.line
+    places, width, line, is_hdtn = header.places, len(header.names), header.line, _is_hdtn(table)
     rate_at = places.get(_HDTN_RATE.name, places.get(_RATE.name))
     delay_at, status_at = places.get(_DELAY.name, places.get(_LIGHT_TIME.name)), places.get(STATUS.name)
 
@@ -143,7 +173,7 @@ def _parse_rows(
                 line,
                 node(cells[source_at]),
                 node(cells[target_at]),
-                *windows.read(line, cells),
+                *windows.read(line, cells, allow_empty=is_hdtn),
                 0 if delay_at is None else delay_ns(cells[delay_at]),
                 0.0 if rate_at is None else ns_per_byte(cells[rate_at]),
             )

@@ -126,7 +126,7 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
         raise TableError(table.file, header.line, "has no rows under its header")
     for name in table.unread:
         if _WINDOW.fullmatch(name_key(name)):
-            table.unread[name] = 'every link exists for the whole run, unless network.model = "contacts"'
+            table.unread[name] = "every link exists for the whole run, unless network.model is contacts"
     return _merge_spellings(table, found, repeated)
 
 

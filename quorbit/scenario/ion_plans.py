@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.table_files import TableError
 from quorbit.scenario.quantities import MAX_TIME_S
-from quorbit.scenario.time_windows import LAST_UNIX_S, check_overlaps, parse_timestamp_ns
+from quorbit.scenario.time_windows import LAST_UNIX_S, check_overlaps, parse_timestamp_ns, warning_on_lines
 
 LOWEST_BYTES_PER_S: Final = 1.25e-4
 """The lowest rate of a link, as for the rates in a scenario: a bit in 1,000 seconds."""
@@ -52,10 +52,7 @@ def parse_ion_plan(file: Path, text: str) -> tuple[list[str], list[ListedContact
         elif not in_other_section and (words := written.partition("#")[0].split() if "#" in written else words):
             plan.execute(line, words)
     contacts = list(plan.contacts_with_delays())
-    warnings = tuple(
-        f"{file}:{lines[0]}: {note}" + (f" (also on {len(lines) - 1:,} more)" if len(lines) > 1 else "")
-        for note, lines in plan.notes.items()
-    )
+    warnings = tuple(warning_on_lines(file, lines, note) for note, lines in plan.notes.items())
     return list(plan.nodes.values()), contacts, bool(plan.absolute), warnings
 
 

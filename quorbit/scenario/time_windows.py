@@ -47,6 +47,8 @@ _DATES: Final = tuple(
 _SLASHED: Final = re.compile(r"(\d\d?)[-/](\d\d?)[-/](\d{4}|\d\d)(?=[ ,T])")
 """Matches a date that may have the day or the month first."""
 _ISO: Final = re.compile(r"\d{4}-?\d\d-?\d\d(?:[T ]\d|$)")
+_MOST_LINES: Final = 10
+"""Number of further line numbers that a warning lists; the rest are counted."""
 _SPREADSHEET_DAYS: Final = (30_000, 80_000)
 """Range of the day numbers by which spreadsheets store the dates from 1982 to 2119."""
 
@@ -108,11 +110,14 @@ class WindowReader:
         self._places = header.places[START.name], header.places[END.name]
         self._parsed: dict[str, int] = {}
 
-    def read(self, line: int, cells: Sequence[str]) -> tuple[int, int]:
-        """Return the start and the end of one row. Raises TableError if they are invalid or in the wrong order."""
+    def read(self, line: int, cells: Sequence[str], *, allow_empty: bool = False) -> tuple[int, int]:
+        """Return the start and the end of one row. Raises TableError if they are invalid.
+
+        The end must be later than the start, unless `allow_empty` is set.
+        """
         first, last = self._places
         begin_ns, end_ns = self._time_ns(line, first, cells[first]), self._time_ns(line, last, cells[last])
-        if end_ns <= begin_ns:
+        if end_ns <= begin_ns and not allow_empty:
             text = f'ends at "{cells[last]}", which must be later than its start, "{cells[first]}"'
             raise TableError(self._table.file, line, text)
         return begin_ns, end_ns
@@ -142,7 +147,7 @@ class WindowReader:
         return time_ns
 
     def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
-        if ":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell):
+        if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
             time_s = self._table.quantity(cell, _TIME_UNITS)
             if not (math.isfinite(time_s) and 0 <= time_s < LAST_UNIX_S):
                 raise ValueError(cell)
@@ -201,3 +206,12 @@ def check_overlaps(
                 text = f"has a {describe(other)} that overlaps the one on line {min(one.line, other.line)}"
                 remedy = "merge the two, or remove one"
                 raise TableError(file, max(one.line, other.line), f"{text} by {overlap_s:g} s; {remedy}")
+
+
+def warning_on_lines(file: Path, lines: Sequence[int], text: str) -> str:
+    """Format a warning about the first of `lines` in a file, and list the other lines to which it applies."""
+    first, *others = lines
+    listed = ", ".join(map(str, others[:_MOST_LINES]))
+    more = f" and {len(others) - _MOST_LINES:,} more" if len(others) > _MOST_LINES else ""
+    likewise = f" (also line{'s' * (len(others) > 1)} {listed}{more})" if others else ""
+    return f"{file}:{first}: {text}{likewise}"

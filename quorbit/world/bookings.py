@@ -19,14 +19,14 @@ from quorbit.scenario.booking_files import read_bookings
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import seconds, unknown_name_message
-from quorbit.scenario.time_windows import check_overlaps, format_timestamp, unix_ns
+from quorbit.scenario.time_windows import check_overlaps, format_timestamp, unix_ns, warning_on_lines
 
 if TYPE_CHECKING:
     from quorbit.network.routes.orbit_delays import OrbitDelays
     from quorbit.scenario import Scenario
 
-_MOST_LINES: Final = 10
-"""Number of line numbers that a warning lists; the rest are counted."""
+_MOST_NAMES: Final = 10
+"""Number of unknown names that get a warning each; the rest are counted."""
 _STK_CLASSES: Final = ("Facility/", "Place/", "Satellite/")
 
 
@@ -69,7 +69,7 @@ def _match_bookings(scenario: Scenario, file: Path, constellation: Constellation
         else:
             ends = station_of[keys[station]], satellite_of[keys[satellite]]
             windows.append(GroundWindow(begin_ns - origin_ns, *ends, end_ns - origin_ns, line=line))
-    notes = [(unknown[name], _unknown_name(*name, stations, constellation)) for name in list(unknown)[:_MOST_LINES]]
+    notes = [(unknown[name], _unknown_name(*name, stations, constellation)) for name in list(unknown)[:_MOST_NAMES]]
     if not windows:
         raise TableError(file, notes[0][0][0], f"cannot be used, nor can any other: {notes[0][1]}")
     check_overlaps(
@@ -83,7 +83,7 @@ def _match_bookings(scenario: Scenario, file: Path, constellation: Constellation
         begins, start = format_timestamp(start_ns + first.begin_ns), format_timestamp(start_ns)
         text = f"has the first booking, at {begins}, and none lies within the run from {start}; set start to that day"
         raise TableError(file, first.line, text)
-    warnings = [_warning(file, lines, f"is not used: {why}") for lines, why in notes]
+    warnings = [warning_on_lines(file, lines, f"the booking is not used: {why}") for lines, why in notes]
     if len(unknown) > len(notes):
         warnings.append(f"{file}: the bookings of {len(unknown) - len(notes):,} more unknown names are not used")
     return Bookings(tuple(windows), (*read.warnings, *warnings))
@@ -132,15 +132,6 @@ def _unknown_name(kind: str, name: str, stations: Sequence[str], constellation: 
     return f'"{name}" does not name one satellite; write an endpoint, such as {constellation.endpoints[0]}'
 
 
-def _warning(file: Path, lines: Sequence[int], text: str) -> str:
-    """Format a warning about the booking on the first of `lines`, and list the other lines to which it applies."""
-    first, *others = lines
-    listed = ", ".join(map(str, others[:_MOST_LINES]))
-    more = f" and {len(others) - _MOST_LINES:,} more" if len(others) > _MOST_LINES else ""
-    likewise = f" (also line{'s' * (len(others) > 1)} {listed}{more})" if others else ""
-    return f"{file}:{first}: the booking {text}{likewise}"
-
-
 def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator[str]:
     """Yield warnings about bookings with unknown names, outside the satellite's passes, or without a free antenna."""
     file = scenario.network.bookings
@@ -158,11 +149,11 @@ def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator
     for number, booking in enumerate(bookings.windows):
         if 0 < booking.end_ns <= until_ns:
             station, wanted_ns = stations[booking.station], booking.end_ns - max(booking.begin_ns, 0)
-            link = f"of {constellation.endpoints[booking.satellite]} at {station.name}"
+            link = f"the booking of {constellation.endpoints[booking.satellite]} at {station.name}"
             for kind, text in _losses(station, wanted_ns, in_view_ns[number], served_ns[number], step_ns):
                 problems.setdefault(kind, []).append((booking.line, f"{link} {text}"))
     for same in problems.values():
-        yield _warning(file, [line for line, _ in same], same[0][1])
+        yield warning_on_lines(file, [line for line, _ in same], same[0][1])
 
 
 def _losses(

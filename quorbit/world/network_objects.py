@@ -350,6 +350,7 @@ def _orbit_delay_map(
         outages=outages,
         receivers=receivers,
         bookings=None if bookings is None else bookings.windows,
+        by_passes=network.store_and_forward,
     )
 
 

@@ -140,11 +140,11 @@ def test_the_warning_reaches_each_command_and_the_stored_result(write, tmp_path,
         assert f'{table}: this column is not read: "status"' in stored["warnings"]
 
 
-def test_delays_of_later_instants_are_named(write):
+def test_delays_of_later_instants_are_read(write):
     matrix = read_delays(write("at_s,source,target,one_way_ms\n0,a,b,10\n0.0,b,a,11\n2,a,b,100\n2,b,a,100\n"))
     assert delays_ms(matrix) == [[0, 10], [11, 0]]
-    (warning,) = matrix.warnings
-    assert ":4: delays do not change over time: those at at_s = 0 hold for the whole run" in warning
+    assert [(at_ns, delay_ns[0, 1]) for at_ns, delay_ns, _ in matrix.steps()] == [(0, 10**7), (2 * 10**9, 10**8)]
+    assert not matrix.warnings
     with pytest.raises(TableError, match=r'3: gives a to b a second time; .* not read: "start_s", "end_s"'):
         read_delays(write("source,target,start_s,end_s,one_way_ms\na,b,0,30,1\na,b,60,90,1\n"))
 
@@ -227,7 +227,7 @@ def test_what_is_left_out_of_a_document_is_named(write):
     (warning,) = read_stations(write(collection(area, *FEATURES))).warnings
     assert warning.endswith(":4: features that are not points are not read: 1 in all")
     (warning,) = read_stations(write({"next": "page 2", "results": [PINE | {"antenna": [{"band": "UHF"}]}]})).warnings
-    assert warning.endswith('not read: "next", "antenna"')
+    assert warning.endswith('not read: "next", "antenna" (call it antennas if it is that)')
     (warning,) = read_rtts(write("||a|b|\n|-|-|-|\n|a||4|\n\n||c|\n|-|-|\n|a|9|\n")).warnings
     assert ":5: only the first table of the page is read" in warning
     matrix = read_rtts(write(",a,b\na,0,4\nb,4,0\nTotal,4,4\n"))
