@@ -21,6 +21,7 @@ from quorbit.network.routes.isl_cache import CACHED_STEPS, IslCache, Lasers
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, pairs_in, unique_pairs
 from quorbit.network.space.links import Links, Topology
+from quorbit.network.space.passes import POSITIONS_PER_BLOCK
 
 
 def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
@@ -171,10 +172,24 @@ class Handover:
                 self._record_counts(at_ns, before, self.links(at_ns))
         return [self._turns[at_ns] for at_ns in times_ns]
 
-    def constant_counts(self) -> ReconfigurationCounts | None:
-        """Return the counts that every reconfiguration has if no link can ever change, and None otherwise."""
-        pairs = None if self._outages or self._topology.stations else self._topology.constant_isls()
-        return None if pairs is None else ReconfigurationCounts(0, 0, len(pairs))
+    def vectorised_counts(self, times_ns: Sequence[int]) -> list[ReconfigurationCounts] | None:
+        """Return the counts of the reconfigurations at `times_ns`, which must be all after time 0, all at once.
+
+        Returns None unless inter-satellite links never change and stations link to all satellites in view.
+        """
+        topology, ground = self._topology, self._topology.ground
+        pairs = topology.constant_isls() if ground.all_in_sight and not self._outages else None
+        if pairs is None:
+            return None
+        times_s, handovers = np.array([0, *times_ns]) / SECOND_NS, np.zeros(len(times_ns), dtype=np.int64)
+        serving = ground.serving(len(topology.constellation))
+        at_once = max(1, POSITIONS_PER_BLOCK // len(serving))
+        for first in range(0, len(times_ns) if topology.stations else 0, at_once):
+            track_km = topology.constellation.tracks_itrs_km(times_s[first : first + at_once + 1])[serving]
+            for station in range(len(topology.stations)):
+                seen = ground.in_sight(station, track_km.reshape(-1, 3))[0].reshape(track_km.shape[:2])
+                handovers[first : first + at_once] += (seen[:, 1:] & ~seen[:, :-1]).sum(axis=0)
+        return [ReconfigurationCounts(count, 0, len(pairs)) for count in handovers.tolist()]
 
     def _record_counts(self, chosen_ns: int, before: Links, links: Links) -> None:
         held = self.lasers(self.choices.last_ns(chosen_ns - 1)).held

@@ -64,14 +64,12 @@ class OrbitDelays(DelayMap):
         """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
         If `receivers` is given, routes are computed only to the first `receivers` endpoints. Raises ValueError for an
-        endpoint that is not in the network, and for an interval that is not positive. 
+        endpoint that is not in the network, and for an interval that is not positive.
 
-        If `bookings` is given, ground links exist only during those time windows. With `by_passes`, a station's antennas
+        If `bookings` is given, ground links exist only during those time windows. With `by_passes`, antennas
         serve whole passes, as in the contact plan, instead of being reassigned at each reconfiguration.
         """
-        if any(
-            interval is not None and interval <= 0 for interval in (update_interval_ns, reconfiguration_interval_ns)
-        ):
+        if any(each is not None and each <= 0 for each in (update_interval_ns, reconfiguration_interval_ns)):
             raise ValueError("the update and reconfiguration intervals must be more than 0 ns")
         self.endpoints = tuple(endpoints)
         self.topology = topology
@@ -96,7 +94,9 @@ class OrbitDelays(DelayMap):
         self._scheduled = bookings is not None or (by_passes and any(each.antennas for each in topology.stations))
         self._served: tuple[int, IntArray] = 0, np.empty((0, 4), dtype=np.int64)
         """A time, and the ground links until then as rows of (begin in ns, station, satellite, end in ns)."""
-        self.handover = Handover(topology.with_unlimited_antennas() if self._scheduled else topology, choices, outages, isl_acquisition_ns)
+        self.handover = Handover(
+            topology.with_unlimited_antennas() if self._scheduled else topology, choices, outages, isl_acquisition_ns
+        )
         self._now = (0, 0, 0)
         """The most recently queried step, as (`begin_ns`, `instant_ns`, end time)."""
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
@@ -104,13 +104,14 @@ class OrbitDelays(DelayMap):
         self._snapshots: Cache[int, Snapshot] = Cache(limit=CACHED_STEPS)
         self._meshes: Cache[int, Mesh] = Cache(limit=CACHED_STEPS)
         self._contacts: dict[int, ContactPlan] = {}
-        begins = Counter(time for outage in outages for time in outage.boundaries_ns)
-        self._lone_outage_starts_ns = {
-            outage.begin_ns for outage in outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1
-        }
-        """Times at which exactly one outage begins and no other begins or ends."""
         self._struck: dict[int, IntArray] = {}
         """Cached results of `struck`, by the start time of the outage."""
+
+    @cached_property
+    def _lone_outage_starts_ns(self) -> set[int]:
+        """Times at which exactly one outage begins and no other begins or ends."""
+        begins = Counter(time for outage in self.outages for time in outage.boundaries_ns)
+        return {outage.begin_ns for outage in self.outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1}
 
     @property
     def constant(self) -> bool:

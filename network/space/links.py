@@ -167,6 +167,8 @@ class Topology:
 
         Outages are not considered.
         """
+        if (possible := self.lasers_within_limits()) is not None and not len(possible):
+            return possible
         # The satellites of a Walker shell at one altitude keep their formation, so one orbit shows every distance that
         # will occur. Squared distances are sinusoids with two periods per orbit, whose peaks 48 samples miss by under
         # 0.5 %. The limits are tightened by 1 % to cover that.
@@ -174,7 +176,7 @@ class Topology:
         altitudes_km = [each.altitudes_km if isinstance(each, WalkerShell) else () for each in shells]
         if any(len(each) != 1 or each[0] > _HIGHEST_FORMATION_KM for each in altitudes_km):
             return None
-        if self._searches or self.lasers_within_limits() is None or (np.diff(shell_of[pairs]) != 0).any():
+        if self._searches or possible is None or (np.diff(shell_of[pairs]) != 0).any():
             return None
         limits = self.rules.isl_limits
         higher_km = limits.grazing_altitude_km + 0.01 * (EARTH_EQUATORIAL_RADIUS_KM + max(altitudes_km)[0])

@@ -51,9 +51,8 @@ def handover_rows(
     times_ns = sorted(handover.choices.until_ns(until_ns))
     if not times_ns:
         return []
-    if len(times_ns) >= CHECK_CONSTANT_FROM and (constant := handover.constant_counts()) is not None:
-        turns = [constant] * len(times_ns)
-    else:
+    turns = handover.vectorised_counts(times_ns) if len(times_ns) >= CHECK_CONSTANT_FROM else None
+    if turns is None:
         for at_ns in each([0, *times_ns]):
             handover.links(at_ns)  # records the changes since the previous reconfiguration
         turns = handover.turns(times_ns[-1])

@@ -87,7 +87,7 @@ def survey(
         "shells": list(_shell_rows(world)),
         "planes": list(_plane_rows(world)),
         "conditions": condition_rows(world, at_s[0], max(at_s) or scenario.duration_s),
-        "stations": station_rows(world, watched_s(at_s)),
+        "stations": station_rows(world, watched_s(world, at_s)),
         "handovers": handover_rows(
             world.topology, world.network, until_ns, lambda times: each(times, "counting handovers")
         ),

@@ -15,10 +15,13 @@ as much as `MOVING` extra stations."""
 MOVING: Final = 14
 
 
-def watched_s(at_s: Sequence[float]) -> float:
-    """Return the duration over which satellite passes are counted: one day, or the latest time in `at_s` if that is
-    longer."""
-    return max(DAY_S, *at_s)
+def watched_s(world: World, at_s: Sequence[float]) -> float:
+    """Return the duration over which satellite passes are counted, which is at least a day.
+
+    It ends at the latest time in `at_s`. Without a time after 0, it is the run's duration if that is not too much work.
+    """
+    duration_s = world.scenario.duration_s
+    return max(DAY_S, max(at_s) or (duration_s if why_uncounted(world, duration_s) is None else 0))
 
 
 def why_uncounted(world: World, until_s: float) -> str | None:

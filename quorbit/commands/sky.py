@@ -167,7 +167,7 @@ def _show_network(
     warn(world.warnings)
     if "contacts" in found and found["contacts"]["longest_wait_s"] is None:
         warn([describe_disconnected_replicas(world)])
-    if "stations" in found and (why := why_uncounted(world, watched_s(at_s))) is not None:
+    if "stations" in found and (why := why_uncounted(world, watched_s(world, at_s))) is not None:
         warn([why])
     if as_json:
         print_json(found)

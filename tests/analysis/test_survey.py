@@ -255,7 +255,7 @@ def test_links_that_never_change_are_counted_without_computing_every_reconfigura
     found = scenario(shell=[grid], ground_station=[], network=network)
     world = build_world(found)
     handover = world.network.orbits.handover
-    assert (handover.constant_counts() is not None) == constant
+    assert (handover.vectorised_counts([10**9]) is not None) == constant
     (row,) = survey(found, [7200.0], world)["handovers"]
     assert row["acquisitions"] == sum(turn.acquisitions for turn in handover.turns(7200 * SECOND_NS))
     assert (row["acquisitions"] == 0) == constant

@@ -11,6 +11,7 @@ from skyfield.api import EarthSatellite, load, wgs84
 from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.cli import main
 from quorbit.network.routes.ground_schedule import GroundWindow, assign_antennas
+from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.passes import find_passes
 from quorbit.node.protocol_registry import load_protocol
@@ -65,7 +66,11 @@ def test_only_the_booked_part_of_a_pass_is_a_contact(passes, tmp_path):
     world = build_world(booked(tmp_path, HEADER + rows(wanted)))
     assert uplinks(world) == wanted
     between = world.plan_between(link)
-    assert [between.at(round(at_s * S)).reachable[0, 1] for at_s in (begin, begin + 30, end - 60)] == [False, True, False]
+    assert [between.at(round(at_s * S)).reachable[0, 1] for at_s in (begin, begin + 30, end - 60)] == [
+        False,
+        True,
+        False,
+    ]
     assert not world.warnings
 
 
@@ -285,3 +290,11 @@ def test_a_geostationary_satellite_stays_at_its_longitude():
     world = build_world(make_scenario(tables | {"consensus": {"protocol": "pbft"}}), warn=False)
     x_km, y_km, _ = world.constellation.tracks_itrs_km(np.array([0.0, 40_000, 86_400]))[0].T
     assert np.degrees(np.arctan2(y_km, x_km)) == pytest.approx(19.2, abs=0.1)
+
+
+def test_handovers_counted_at_once_equal_those_counted_one_by_one(tmp_path):
+    world = build_world(load_scenario(one_satellite(tmp_path, elevation_mask_deg=0), to_run=False), to_run=False)
+    handover = Handover(world.topology, ReconfigurationSchedule(120 * S))
+    counts = handover.vectorised_counts(sorted(handover.choices.until_ns(20_000 * S)))
+    assert counts == handover.turns(20_000 * S)
+    assert sum(each.handovers for each in counts) > 0

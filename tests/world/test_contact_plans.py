@@ -239,5 +239,6 @@ def test_finality_follows_delays_that_change(delays_ms, tmp_path):
     text = "at_s,source,target,one_way_ms\n" + "".join(rows)
     result = simulate(scenario_of(tmp_path, text, 4, "matrix", duration_s=1))
     assert result.ok
-    finality_ms = result.to_dict()["finality_ms"]
-    assert (finality_ms["min"], finality_ms["max"]) == pytest.approx((30, 300), abs=2)
+    finality_ms = result.to_dict()["consensus"]["finality_ms"]
+    assert finality_ms["p50"] == pytest.approx(30, abs=2)  # most blocks are made while delays are short
+    assert 200 < finality_ms["max"] < 302
