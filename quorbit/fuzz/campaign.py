@@ -45,6 +45,11 @@ SHRINKING_DELIVERIES = 200_000
 machine."""
 REPEATED_SCENARIOS = 4
 """Number of scenarios that a replica program runs twice before its campaign."""
+REPEATED_LINES = 2_000
+"""Number of lines after which each of those scenarios may stop."""
+PROGRAM_HEAD_START = 10
+"""Number of tasks of step schedules that a replica program gets before its first batch of Twins schedules. Such a batch
+takes many seconds, because a program's state cannot be copied, and a campaign that has failed must wait for it."""
 SEARCH_BATCH = 50
 """Number of runs of the liveness search in one task. Each run may build on the earlier runs of its task."""
 
@@ -178,7 +183,7 @@ def find_hidden_randomness(protocol: str, seed: int) -> str | None:
     if command_of(protocol) is None:
         return None
     scenarios = (make_scenario(draw_for_campaign(protocol, seed, number)) for number in range(REPEATED_SCENARIOS))
-    return find_nondeterminism(scenarios)
+    return find_nondeterminism(scenarios, REPEATED_LINES)
 
 
 def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:
@@ -190,7 +195,13 @@ def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, step
         _twins_tasks(campaign, schedules),
         _search_tasks(campaign) if schedules and runs is None else (),
     )
-    for _, task in merge(*map(enumerate, strategies), key=lambda each: each[0] / TASK_SHARES[each[1].kind]):
+    delay = 0 if command_of(campaign.protocol) is None else PROGRAM_HEAD_START / TASK_SHARES["steps"]
+
+    def position(numbered: tuple[int, Task]) -> float:
+        number, task = numbered
+        return number / TASK_SHARES[task.kind] + (0 if task.kind in ("steps", "drawn") else delay)
+
+    for _, task in merge(*map(enumerate, strategies), key=position):
         yield task
 
 

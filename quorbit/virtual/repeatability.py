@@ -23,10 +23,10 @@ MAX_LINES: Final = 20_000
 _CONTEXT_BYTES: Final = 40
 
 
-def find_nondeterminism(scenarios: Iterable[Scenario]) -> str | None:
+def find_nondeterminism(scenarios: Iterable[Scenario], max_lines: int = MAX_LINES) -> str | None:
     """Run scenarios of one replica program, and describe the first line that it answers differently in a replay.
 
-    Returns None if all answers are the same.
+    Each run stops soon after `max_lines` lines. Returns None if all answers are the same.
     """
     inputs: list[bytes] = []
     outputs: list[bytes] = []
@@ -37,7 +37,7 @@ def find_nondeterminism(scenarios: Iterable[Scenario]) -> str | None:
         suppress(ProtocolError, ScenarioError, TimeStandsStillError),
     ):
         for scenario in scenarios:
-            _run_briefly(scenario, inputs)
+            _run_briefly(scenario, inputs, len(inputs) + max_lines)
     name = scenarios[0].consensus.protocol
     assert isinstance(name, CommandName), "callers check only replica programs"
     try:
@@ -57,9 +57,8 @@ def find_nondeterminism(scenarios: Iterable[Scenario]) -> str | None:
     return None
 
 
-def _run_briefly(scenario: Scenario, recorded: list[bytes]) -> None:
-    """Simulate a scenario until it ends, or has added `MAX_LINES` to the list `recorded`."""
-    limit = len(recorded) + MAX_LINES
+def _run_briefly(scenario: Scenario, recorded: list[bytes], limit: int) -> None:
+    """Simulate a scenario until it ends, or until the list `recorded` has more than `limit` lines."""
     if simulate(scenario, enough=lambda: len(recorded) > limit).partial and len(recorded) <= limit:
         raise KeyboardInterrupt  # `simulate` has turned Ctrl-C into a partial result
 

@@ -14,6 +14,7 @@ from quorbit.fuzz.steps.run import RECOVERIES, STALLED, Run
 from quorbit.fuzz.steps.script import Script
 from quorbit.fuzz.trial import Trial
 from quorbit.network.arrays import IntArray
+from quorbit.node.external.command import command_of
 from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
 from quorbit.report.trace.event_lines import Line
@@ -23,6 +24,8 @@ from quorbit.report.trace.transcript import Occurrence
 
 SHRINKING_EVENTS: Final = 150_000
 """Limit on the total events spent on shrinking a script. Unlike a time limit, it is the same on every machine."""
+PROGRAM_SHRINKING_EVENTS: Final = 25_000
+"""The same limit for a replica program, whose events take several times as long."""
 FAIR_LINES: Final = 30
 """The number of lines shown of the fair phase. All are shown if it ends with a safety violation."""
 
@@ -42,10 +45,11 @@ def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
     usual time to recover in these attempts. The final script is checked again with the full time.
     """
     shorter, events = [script], 0
+    limit = SHRINKING_EVENTS if command_of(script.protocol) is None else PROGRAM_SHRINKING_EVENTS
 
     def keep_if_failing(candidate: Script) -> None:
         nonlocal events
-        if events < SHRINKING_EVENTS and candidate != shorter[-1]:
+        if events < limit and candidate != shorter[-1]:
             trial = replay(candidate, STALLED / 4)
             events += trial.deliveries
             if check in trial.failed:
