@@ -20,6 +20,7 @@ from quorbit.node.signing import SigningKey
 from quorbit.node.watchdog import patience_s
 
 DONE, FAILED, MISTAKE = 0, 1, 2
+MAX_CLOCK_OFFSET_MS = 100 * 365 * 86_400_000
 
 E = TypeVar("E", bound=BaseException)
 
@@ -76,6 +77,22 @@ def _parser() -> argparse.ArgumentParser:
         action="append",
         help="its store [default: quorbit-RUN-N.sqlite, here]; remove it after",
     )
+    parser.add_argument(
+        "--shared-store", action="store_true", help="let other processes read the stores during the run (slower)"
+    )
+    parser.add_argument(
+        "--clock-offset-ms",
+        metavar="MS",
+        type=float,
+        default=0.0,
+        help="how far this machine's clock is ahead of the launcher's [default: 0]",
+    )
+    parser.add_argument(
+        "--protocol-folder",
+        metavar="DIR",
+        type=Path,
+        help="the folder with your own protocol and application on this machine [default: the same as on the launcher's]",
+    )
     return parser
 
 
@@ -88,6 +105,10 @@ def _assignment(given: argparse.Namespace) -> NodeAssignment:
         raise ValueError(f"--replica {min(given.replica)}: must be 0 or more")
     if len(set(given.replica)) < len(given.replica):
         raise ValueError(f"--replica {max(given.replica, key=given.replica.count)}: is given twice")
+    if not abs(given.clock_offset_ms) < MAX_CLOCK_OFFSET_MS:
+        raise ValueError(f"--clock-offset-ms {given.clock_offset_ms:g}: must be less than 100 years")
+    if given.protocol_folder is not None and not given.protocol_folder.is_dir():
+        raise ValueError(f"--protocol-folder {given.protocol_folder}: no such folder")
     stores = given.store or [Path(f"quorbit-{given.run}-{replica}.sqlite") for replica in given.replica]
     for option, files in (("--key", given.key), ("--store", stores)):
         if len(files) != len(given.replica):
@@ -103,8 +124,12 @@ def _assignment(given: argparse.Namespace) -> NodeAssignment:
     except ValueError as error:
         option = "--password-file " if str(error).startswith(str(given.password_file)) else ""
         raise ValueError(f"{option}{error}") from None
-    replicas = tuple(map(ReplicaAssignment, given.replica, map(_key, given.key), stores))
-    return NodeAssignment(address, given.run, replicas, patience_s(os.environ))
+    replicas = tuple(
+        ReplicaAssignment(replica, _key(key), store, given.shared_store)
+        for replica, key, store in zip(given.replica, given.key, stores, strict=True)
+    )
+    offset_ns = round(given.clock_offset_ms * 1e6)
+    return NodeAssignment(address, given.run, replicas, patience_s(os.environ), offset_ns, given.protocol_folder)
 
 
 def _key(file: Path) -> SigningKey:

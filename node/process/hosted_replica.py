@@ -37,6 +37,8 @@ class ReplicaAssignment:
     replica: int
     key: SigningKey
     store: Path
+    shared_store: bool = False
+    """True if other processes must be able to read the store during the run."""
 
 
 class NodeReport(msgspec.Struct, frozen=True, array_like=True):
@@ -57,7 +59,7 @@ class HostedReplica:
         self.number = assignment.replica
         self.key = assignment.key
         try:
-            self.store = SqliteStore(assignment.store, f"{run}/{self.number}")
+            self.store = SqliteStore(assignment.store, f"{run}/{self.number}", shared=assignment.shared_store)
         except sqlite3.Error as error:
             raise NodeError(f"the store {assignment.store} cannot be used: {error}") from None
         except ValueError as error:

@@ -12,6 +12,7 @@ import contextlib
 import gc
 import time
 from dataclasses import dataclass
+from pathlib import Path
 
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.mqtt.broker_address import BrokerAddress
@@ -49,6 +50,10 @@ class NodeAssignment:
     replicas: tuple[ReplicaAssignment, ...]
     handler_patience_s: float = watchdog.HANDLER_TIMEOUT_S
     """The wall-clock limit for a replica's handling of one event."""
+    clock_offset_ns: int = 0
+    """How far this machine's clock is ahead of the launcher's."""
+    protocol_folder: Path | None = None
+    """The folder with the user's protocol and application; None if it is the same as on the launcher's machine."""
 
 
 class Node:
@@ -70,6 +75,8 @@ class Node:
         self._by_config_topic = {topics.node_config(run, each.number): each for each in self._replicas}
         self._status_topics = (topics.run_status(run), topics.last_will(run))
         self._handler_patience_s = assignment.handler_patience_s
+        self._clock_offset_ns = assignment.clock_offset_ns
+        self._protocol_folder = assignment.protocol_folder
         self._status = RunStatus()
         self._status_changed = asyncio.Event()
         self._launcher_lost: asyncio.TimerHandle | None = None
@@ -161,7 +168,8 @@ class Node:
 
     async def _run_replicas(self, shared: SharedParts, time_scale: float) -> None:
         """Start all replicas on one clock, and run them until the end of the run."""
-        self._clock = clock = RealTimeClock(self._status.start_unix_ns, shared.config.duration_ns, time_scale)
+        start_unix_ns = self._status.start_unix_ns + self._clock_offset_ns
+        self._clock = clock = RealTimeClock(start_unix_ns, shared.config.duration_ns, time_scale)
         hosts = [runner.start(clock) for runner in self._runners.values()]
         self._dispatcher = Dispatcher(shared, self._runners, clock, self._first.counters)
         self._link.on_connect = self._greet
@@ -197,7 +205,8 @@ class Node:
             usage, counters = resource.getrusage(resource.RUSAGE_SELF), replica.counters
             counters.cpu_s = usage.ru_utime + usage.ru_stime
             counters.peak_rss_mb = usage.ru_maxrss * 1024 / 1e6
-            counters.outages = list(self._link.outages)
+            offset_ns = self._clock_offset_ns
+            counters.outages = [(begin_ns - offset_ns, end_ns - offset_ns) for begin_ns, end_ns in self._link.outages]
             counters.verifications = 0 if self._shared is None else self._shared.notary.verifications
         replica.save()
 
@@ -243,7 +252,7 @@ class Node:
             else:
                 frame = self._launcher.read_config(payload, configured.number)
                 if not configured.config.done():
-                    configured.config.set_result(unpack(frame.config))
+                    configured.config.set_result(unpack(frame.config).with_code_in(self._protocol_folder))
                 elif configured.runner is not None and configured.runner.config.rpc is not None:
                     configured.runner.renew_delays(unpack(frame.config))
         except Refused as refused:

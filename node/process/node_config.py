@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import zlib
+from pathlib import Path
 
 import msgspec
 import numpy as np
+from msgspec.structs import replace
 
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.delay_map import Jitter
@@ -56,6 +58,14 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     clients: ClientConfig | None = None
     rpc: RpcSettings | None = None
     """None unless the chain is served. Then the delays cover a limited period, and later configurations renew them."""
+
+    def with_code_in(self, folder: Path | None) -> NodeConfig:
+        """Return this configuration with the user's protocol and application taken from `folder`, unless it is None."""
+        if folder is None:
+            return self
+        path, application = str(folder.absolute()), self.run.application
+        application = application and replace(application, folder=path)
+        return replace(self, run=replace(self.run, protocol_folder=path, application=application))
 
     def timetable(self) -> Timetable:
         """Decode and return the network delays from this node to all others, as they change during the run."""

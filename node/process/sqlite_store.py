@@ -13,9 +13,10 @@ import sqlite3
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -35,6 +36,7 @@ _PUT = (
     "INSERT INTO promises (key, type, value) VALUES (?, ?, ?)"
     " ON CONFLICT (key) DO UPDATE SET type = excluded.type, value = excluded.value"
 )
+_COUNTERS = "SELECT counters FROM incarnations WHERE counters IS NOT NULL ORDER BY number"
 _encode = msgspec.msgpack.Encoder().encode
 _decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
 
@@ -42,19 +44,20 @@ _decode_records = msgspec.msgpack.Decoder(list[bytes]).decode
 class SqliteStore:
     """A SQLite file that holds a replica's persisted state, archive and trace records, and its process's counters."""
 
-    def __init__(self, file: Path, owner: str = "") -> None:
+    def __init__(self, file: Path, owner: str = "", *, shared: bool = False) -> None:
         """Open or create the store in `file`, and give this start of the process a new, higher `incarnation` number.
 
         `owner` names the run and replica that the store belongs to. Raises ValueError if the store has another owner or
-        was written by a later release. Raises sqlite3.Error if the file is not a store.
+        was written by a later release. Raises sqlite3.Error if the file is not a store. Only a `shared` store can be
+        read by other processes while it is open.
         """
         self._database = sqlite3.connect(file, isolation_level=None)
         (number,) = self._database.execute("PRAGMA user_version").fetchone()
         if number > _FORMAT:
             self._database.close()
             raise ValueError("was written by a later release of Quorbit: update Quorbit")
-        # No other process reads while the node runs, and an exclusive lock makes a commit a third faster.
-        self._database.execute("PRAGMA locking_mode = EXCLUSIVE")
+        if not shared:
+            self._database.execute("PRAGMA locking_mode = EXCLUSIVE")  # makes a commit a third faster
         self._database.execute("PRAGMA journal_mode = WAL")
         self._database.execute("PRAGMA synchronous = OFF")
         self._database.executescript(_SCHEMA)
@@ -112,8 +115,7 @@ class SqliteStore:
 
     def counters(self) -> list[bytes]:
         """Return the encoded counters that were saved for each start of the node's process, oldest first."""
-        rows = self._database.execute("SELECT counters FROM incarnations WHERE counters IS NOT NULL ORDER BY number")
-        return [counters for (counters,) in rows]
+        return [counters for (counters,) in self._database.execute(_COUNTERS)]
 
     def commit(self) -> None:
         """Write all pending values and trace records in one transaction, so that they survive a crash of this
@@ -142,6 +144,26 @@ class SqliteStore:
 @cache
 def _decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
     return msgspec.msgpack.Decoder(kind)
+
+
+class TraceChunk(NamedTuple):
+    """Consecutive trace records of a store, the position of the last of them, and all of the store's counters."""
+
+    records: list[bytes]
+    position: int
+    counters: list[bytes]
+
+
+def read_trace(file: Path, after: int) -> TraceChunk:
+    """Read the trace records that follow the position `after` (0 for all) from a store, without changing the store.
+
+    Raises sqlite3.Error if the store does not exist yet, or is open and not shared.
+    """
+    with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as database:
+        rows = database.execute("SELECT place, records FROM trace WHERE place > ? ORDER BY place", (after,)).fetchall()
+        counters = [counters for (counters,) in database.execute(_COUNTERS)]
+    records = [record for _, batch in rows for record in _decode_records(batch)]
+    return TraceChunk(records, rows[-1][0] if rows else after, counters)
 
 
 def _known_type(name: str) -> type[msgspec.Struct]:

@@ -5,12 +5,12 @@ import os
 import sys
 import webbrowser
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
@@ -26,6 +26,7 @@ from quorbit.commands.terminal import (
     exit_code,
     print_json,
     print_table,
+    report_scheduler_errors,
     report_user_errors,
     report_write_errors,
     uninterrupted,
@@ -35,6 +36,7 @@ from quorbit.commands.unix_only import why_no_nodes
 from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
+    from quorbit.launch.cluster import Cluster
     from quorbit.launch.launcher import NodesProgress, Options
     from quorbit.report.globe.live import LiveView
     from quorbit.result.model import Result
@@ -43,6 +45,16 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
     BeginLive = Callable[[World], LiveView]
+
+
+class _NodeOptions(NamedTuple):
+    """The options of `quorbit run` that say where and how real nodes run, and that are not keys of the scenario."""
+
+    processes: int | None
+    by_hand: list[int]
+    password_file: Path | None
+    scheduler: str | None
+    listen: str | None
 
 
 @report_user_errors
@@ -67,6 +79,14 @@ def run(
     processes: Annotated[
         int | None, typer.Option(metavar="N", min=1, help="With --bus mqtt: number of processes that run the replicas.")
     ] = None,
+    scheduler: Annotated[
+        str | None,
+        typer.Option(metavar="URL", help="With --bus mqtt: run the nodes on a Dask cluster, e.g. tcp://host:8786."),
+    ] = None,
+    listen: Annotated[
+        str | None,
+        typer.Option(metavar="ADDRESS", help="With --bus mqtt: start the broker on this address instead of loopback."),
+    ] = None,
     password_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="With --bus mqtt: file with the broker's password.")
     ] = None,
@@ -86,11 +106,8 @@ def run(
 ) -> int:
     """Run a scenario, print a summary, store the result."""
     # Check all input before the run starts.
-    _check_bus(bus, broker, save_lines)
-    if bus != "mqtt":
-        _refuse_mqtt(
-            broker=broker, time_scale=time_scale, processes=processes, by_hand=by_hand, password_file=password_file
-        )
+    nodes = _NodeOptions(processes, by_hand or [], password_file, scheduler, listen)
+    _check_bus(bus, broker, save_lines, time_scale=time_scale, **nodes._asdict())
     if is_script(scenario):
         return run_script(scenario, out, as_json, save_lines, seed=seed, set=sets, bus=bus == "mqtt", live=live)
     from quorbit.scenario import load_scenario
@@ -103,15 +120,15 @@ def run(
     with ExitStack() as cleanup:
         begin_live = partial(start_live_view, cleanup) if live else None
         if bus == "mqtt":
-            result = _run_nodes(loaded, processes, frozenset(by_hand or ()), password_file, begin_live)
+            result = _run_nodes(loaded, nodes, begin_live)
         else:
             with saving_lines(save_lines, loaded.consensus.protocol):
                 result = _simulate_with_progress(loaded, begin_live)
         return print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
 
 
-def _check_bus(bus: str, broker: str | None, save_lines: Path | None) -> None:
-    """Raise BadParameter if the value of `--bus` or `--broker` is invalid, or if the bus cannot save lines."""
+def _check_bus(bus: str, broker: str | None, save_lines: Path | None, **for_mqtt: object) -> None:
+    """Raise BadParameter if the value of `--bus` or `--broker` is invalid, or if an option is for the other bus."""
     if bus not in ("virtual", "mqtt"):
         raise typer.BadParameter(f"{bus}: must be virtual or mqtt", param_hint="--bus")
     if bus == "mqtt" and (why := why_no_nodes()) is not None:
@@ -120,6 +137,8 @@ def _check_bus(bus: str, broker: str | None, save_lines: Path | None) -> None:
         _check_broker(broker)
     if bus == "mqtt" and save_lines is not None:
         raise typer.BadParameter("works in virtual time only; leave out --bus mqtt", param_hint="--save-lines")
+    if bus != "mqtt":
+        _refuse_mqtt(broker=broker, **for_mqtt)
 
 
 def _check_broker(broker: str) -> None:
@@ -168,6 +187,8 @@ def print_and_store(
         print(f"repeat with: {repeat}   (quorbit {result.quorbit})", file=sys.stderr)
         if result.safety.first_violation is not None:
             print(f"what led to it: {command_line('quorbit', 'trace', folder)}", file=sys.stderr)
+    if any(worker.lost for worker in result.engine.workers or ()):
+        return FAILED  # the exit code of a partial result would claim a Ctrl-C
     return exit_code(partial=result.partial, ok=result.ok, invalid=result.invalid)
 
 
@@ -233,27 +254,24 @@ def build_with_progress(scenario: "Scenario") -> "World":
     return world
 
 
-def _run_nodes(
-    scenario: "Scenario",
-    processes: int | None,
-    by_hand: frozenset[int],
-    password_file: Path | None,
-    begin_live: "BeginLive | None",
-) -> "Result":
-    """Run a scenario as real node processes, showing a live table. The user starts the replicas in `by_hand`."""
+def _run_nodes(scenario: "Scenario", given: _NodeOptions, begin_live: "BeginLive | None") -> "Result":
+    """Run a scenario as real node processes, showing a live table."""
     from quorbit.launch.access import broker_named
     from quorbit.launch.launcher import Options
     from quorbit.launch.supported_on_nodes import check_for_nodes
 
     check_for_nodes(scenario)
     world = build_with_progress(scenario)
+    by_hand = frozenset(given.by_hand)
     _check_by_hand(world, by_hand)
     try:
-        broker = broker_named(scenario.mqtt.broker, os.environ, password_file)
+        broker = broker_named(scenario.mqtt.broker, os.environ, given.password_file)
     except (ValueError, OSError) as error:
         raise typer.BadParameter(str(error), param_hint="--broker") from None
-    view = begin_live(world) if begin_live is not None else None
-    return launch_with_progress(scenario, world, Options(by_hand=by_hand, broker=broker, processes=processes), view)
+    listen = _listening_address(given.listen, scenario.mqtt.broker)
+    with _connect_cluster(given.scheduler, scenario) as cluster:
+        options = Options(by_hand=by_hand, broker=broker, processes=given.processes, cluster=cluster, listen=listen)
+        return launch_with_progress(scenario, world, options, begin_live(world) if begin_live is not None else None)
 
 
 def launch_with_progress(scenario: "Scenario", world: "World", options: "Options", view: "LiveView | None") -> "Result":
@@ -276,6 +294,30 @@ def launch_with_progress(scenario: "Scenario", world: "World", options: "Options
         view.finish(result)
     warn(warning for warning in result.warnings if warning not in world.warnings)
     return result
+
+
+def _listening_address(listen: str | None, broker: str | None) -> str:
+    """Return the address on which to start the broker. Raises BadParameter if `--listen` is invalid."""
+    from quorbit.launch.brokers import LOOPBACK, listening_address
+
+    if listen is None:
+        return LOOPBACK
+    if broker is not None and "://" in broker:
+        raise typer.BadParameter(f"is for a broker that Quorbit starts, not for {broker}", param_hint="--listen")
+    try:
+        return listening_address(listen)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--listen") from None
+
+
+def _connect_cluster(scheduler: str | None, scenario: "Scenario") -> "AbstractContextManager[Cluster | None]":
+    """Connect to the Dask cluster that `--scheduler` names, if any. Raises BadParameter if it cannot run nodes."""
+    if scheduler is None:
+        return nullcontext()
+    with report_scheduler_errors():
+        from quorbit.launch.cluster import Cluster
+
+        return Cluster(scheduler, scenario)
 
 
 def _show_nodes(

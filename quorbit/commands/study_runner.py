@@ -20,6 +20,7 @@ from quorbit.commands.terminal import (
     print_json,
     print_line,
     print_table,
+    report_scheduler_errors,
     report_write_errors,
     uninterrupted,
     warn,
@@ -201,15 +202,11 @@ def _choose_executor(options: StudyRunOptions) -> "Execute":
         from quorbit.study.workers import on_all_cores
 
         return partial(on_all_cores, workers=options.workers)
-    try:
-        from quorbit.study.cluster import check_scheduler, on_cluster
-    except ModuleNotFoundError:
-        why = 'needs Dask: pip install "quorbit[cluster]"'
-        raise typer.BadParameter(why, param_hint="--scheduler") from None
-    try:
-        check_scheduler(options.scheduler)
-    except ValueError as error:
-        raise typer.BadParameter(str(error), param_hint="--scheduler") from None
+    with report_scheduler_errors():
+        from quorbit.launch.dask_client import connect
+        from quorbit.study.cluster import on_cluster
+
+        connect(options.scheduler).close()
     return partial(on_cluster, address=options.scheduler)
 
 

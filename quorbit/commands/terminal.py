@@ -166,3 +166,14 @@ def uninterrupted() -> Iterator[None]:
         yield
     finally:
         signal.signal(signal.SIGINT, before)
+
+
+@contextmanager
+def report_scheduler_errors() -> Iterator[None]:
+    """Report a missing Dask, or a ValueError from connecting to a cluster, as a mistake in `--scheduler`."""
+    try:
+        yield
+    except ModuleNotFoundError:
+        raise typer.BadParameter('needs Dask: pip install "quorbit[cluster]"', param_hint="--scheduler") from None
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--scheduler") from None

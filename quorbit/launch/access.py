@@ -48,12 +48,16 @@ def broker_named(
 
 
 def open_broker(
-    chosen: Broker | BrokerAddress, run: str, groups: Sequence[Sequence[int]], cleanup: CleanupProcess
+    chosen: Broker | BrokerAddress,
+    run: str,
+    groups: Sequence[Sequence[int]],
+    cleanup: CleanupProcess,
+    host: str = LOOPBACK,
 ) -> Access:
     """Return MQTT broker addresses with credentials for the launcher and each node.
 
     `groups` lists the replicas of each node; its account may publish only as those replicas.
-    Unless `chosen` is the address of an external broker, the chosen broker is started first.
+    Unless `chosen` is the address of an external broker, the chosen broker is started first, listening on `host`.
     """
     if isinstance(chosen, BrokerAddress):
         return Access(chosen.url, chosen, (chosen,) * len(groups))
@@ -65,11 +69,11 @@ def open_broker(
         )
         for group in groups
     ]
-    port = free_port()
-    cleanup.keep_running(chosen.prepare(cleanup.folder, port, [launcher, *nodes]))
+    port = free_port(host)
+    cleanup.keep_running(chosen.prepare(cleanup.folder, port, [launcher, *nodes], host=host))
 
     def address_of(account: BrokerAccount) -> BrokerAddress:
-        return BrokerAddress(LOOPBACK, port, user=account.user, password=account.password)
+        return BrokerAddress(host, port, user=account.user, password=account.password)
 
     return Access(chosen.name, address_of(launcher), tuple(map(address_of, nodes)))
 

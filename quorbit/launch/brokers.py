@@ -1,8 +1,8 @@
 """Embedded brokers: three MQTT servers that a run can start for itself when no broker's URL is given.
 
-Each listens on the loopback address alone, refuses clients without an account, and lets an account write and read only
-the topics it was given. Passwords are stored in files of mode 0600 in the run's private folder, and never in a command
-line or an environment, which other users could read.
+Each listens on one address, which is loopback unless the user names another. It refuses clients without an account, and
+lets an account write and read only the topics it was given. Passwords are stored in files of mode 0600 in the run's
+private folder, and never in a command line or an environment, which other users could read.
 
 A broker must never lose a message silently, so all limits of its queues to slow readers are lifted.
 """
@@ -71,18 +71,36 @@ class Broker(Protocol):
     def available(self) -> bool: ...
 
     def prepare(
-        self, folder: Path, port: int, accounts: Sequence[BrokerAccount], max_packet_bytes: int = MAX_PACKET_BYTES
+        self,
+        folder: Path,
+        port: int,
+        accounts: Sequence[BrokerAccount],
+        max_packet_bytes: int = MAX_PACKET_BYTES,
+        host: str = LOOPBACK,
     ) -> list[str]:
         """Write the files that the broker reads at each start, and return its command line."""
 
 
-def free_port() -> int:
-    """Choose a random unused port on the loopback address."""
+def listening_address(host: str) -> str:
+    """Resolve `host` to an IPv4 address on which a broker can listen. Raises ValueError with a message for the user."""
+    try:
+        with socket.socket() as probe:
+            probe.bind((host, 0))
+            address: str = probe.getsockname()[0]
+    except (OSError, TypeError):
+        raise ValueError(f"{host}: is not an IPv4 address or a name of this machine") from None
+    if address == "0.0.0.0":
+        raise ValueError(f"{host}: must be the one address at which the other machines reach this one")
+    return address
+
+
+def free_port(host: str = LOOPBACK) -> int:
+    """Choose a random unused port on `host`, which must be an address of this machine."""
     while True:
         port = secrets.choice(PORTS)
         with socket.socket() as probe:
             try:
-                probe.bind((LOOPBACK, port))
+                probe.bind((host, port))
             except OSError:
                 continue
             return port
@@ -110,13 +128,18 @@ class Mosquitto:
         return shutil.which("mosquitto") or shutil.which("mosquitto", path="/usr/sbin:/usr/local/sbin")
 
     def prepare(
-        self, folder: Path, port: int, accounts: Sequence[BrokerAccount], max_packet_bytes: int = MAX_PACKET_BYTES
+        self,
+        folder: Path,
+        port: int,
+        accounts: Sequence[BrokerAccount],
+        max_packet_bytes: int = MAX_PACKET_BYTES,
+        host: str = LOOPBACK,
     ) -> list[str]:
         passwords, topics, configuration = (folder / f"mosquitto.{end}" for end in ("passwords", "topics", "conf"))
         write_privately(passwords, "".join(f"{one.user}:{self.digest(one.password)}\n" for one in accounts))
         write_privately(topics, "\n".join(self._rules(one) for one in accounts))
         settings = [
-            f"listener {port} {LOOPBACK}",
+            f"listener {port} {host}",
             "allow_anonymous false",
             f"password_file {passwords}",
             f"acl_file {topics}",
@@ -179,7 +202,12 @@ class Nats:
         return next((os.path.normpath(path) for path in paths if path.exists()), None)
 
     def prepare(
-        self, folder: Path, port: int, accounts: Sequence[BrokerAccount], max_packet_bytes: int = MAX_PACKET_BYTES
+        self,
+        folder: Path,
+        port: int,
+        accounts: Sequence[BrokerAccount],
+        max_packet_bytes: int = MAX_PACKET_BYTES,
+        host: str = LOOPBACK,
     ) -> list[str]:
         configuration = folder / "nats.conf"
         settings = {
@@ -194,7 +222,7 @@ class Nats:
             # Sessions and retained messages live in JetStream.
             "jetstream": {"store_dir": str(folder / "nats"), "max_mem": 1 << 30, "max_file": 1 << 34},
             # A session may have 65,535 pending acks. Each QoS 1 subscription reserves this many; one with "#", twice.
-            "mqtt": {"listen": f"{LOOPBACK}:{port}", "max_ack_pending": 4_096},
+            "mqtt": {"listen": f"{host}:{port}", "max_ack_pending": 4_096},
         }
         write_privately(configuration, json.dumps(settings, indent=1))
         return [str(self._binary()), "-c", str(configuration)]
@@ -233,7 +261,12 @@ class Amqtt:
         return importlib.util.find_spec("amqtt") is not None
 
     def prepare(
-        self, folder: Path, port: int, accounts: Sequence[BrokerAccount], max_packet_bytes: int = MAX_PACKET_BYTES
+        self,
+        folder: Path,
+        port: int,
+        accounts: Sequence[BrokerAccount],
+        max_packet_bytes: int = MAX_PACKET_BYTES,
+        host: str = LOOPBACK,
     ) -> list[str]:
         # amqtt has no limit to a packet's size.
         configuration = folder / "amqtt.json"
@@ -245,7 +278,7 @@ class Amqtt:
             }
             for one in accounts
         }
-        write_privately(configuration, json.dumps({"bind": f"{LOOPBACK}:{port}", "users": users}))
+        write_privately(configuration, json.dumps({"bind": f"{host}:{port}", "users": users}))
         # By its path, and without that folder on the search path: it works from any directory, installed or not.
         return [sys.executable, "-P", str(Path(__file__).with_name("amqtt_broker.py")), str(configuration)]
 

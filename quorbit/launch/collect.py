@@ -120,6 +120,14 @@ def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[
     return whole
 
 
+def cut_trace(records: Sequence[TraceRecord], end_ns: int) -> list[TraceRecord]:
+    """Return a node's trace `records` up to the time `end_ns`."""
+    kept = [record for record in records if record.now_ns <= end_ns]
+    # Deliveries are recorded in batches, so the next batch may begin with deliveries before the end.
+    later = next((each for each in records[len(kept) :] if isinstance(each, DeliveredRecord)), None)
+    return kept if later is None else [*kept, replace(later, now_ns=end_ns)]
+
+
 class Undelivered(NamedTuple):
     """Counts of the messages that should have arrived by the end of a run, but that no node reported as delivered."""
 

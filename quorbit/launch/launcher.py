@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -18,12 +19,12 @@ from quorbit.atomic_files import scratch_folder
 from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
-from quorbit.launch.brokers import Broker
+from quorbit.launch.brokers import LOOPBACK, Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.grouping import group_replicas
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
 from quorbit.launch.node_configs import node_configs
-from quorbit.launch.node_process import LocalProcess, NodeProcess, NodeSpec
+from quorbit.launch.node_process import LocalProcess, NodeSpec
 from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.serving import ServedRun, Serving
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
@@ -37,6 +38,7 @@ from quorbit.node.signing import SigningKey
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
+    from quorbit.launch.cluster import Cluster
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
@@ -84,8 +86,10 @@ class Options:
     """The broker to use in place of the one that the scenario names."""
     processes: int | None = None
     """The number of node processes that share the replicas; None for the default of `group_replicas`."""
-    make_process: Callable[[NodeSpec, CleanupProcess], NodeProcess] = LocalProcess
-    """Function that prepares each node process, and so decides on which machine it runs."""
+    cluster: Cluster | None = None
+    """The Dask cluster on which the node processes run; None for this machine."""
+    listen: str = LOOPBACK
+    """The address of this machine on which a broker that the launcher starts accepts connections."""
     serving: Serving | None = None
     """If set, the nodes answer RPC requests, and Ctrl-C is the ordinary end of the run."""
 
@@ -114,9 +118,9 @@ class Interruption:
 def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None = None) -> Result:
     """Run a scenario over real processes and a broker, in real time, and return what happened.
 
-    Ctrl-C ends the run early: the result holds what was measured so far and is marked partial. Raises `LaunchError`
-    if the broker is unreachable, or a node fails or never gets ready. Raises `ProtocolError` if the protocol caused the
-    failure, and ValueError for an invalid choice of broker.
+    Ctrl-C or the loss of a Dask worker ends the run early: the result holds what was measured so far and is marked
+    partial. Raises `LaunchError` if the broker is unreachable, or a node fails or never gets ready. Raises
+    `ProtocolError` if the protocol caused the failure, and ValueError for an invalid choice of broker.
     """
     options = options or Options()
     check_for_nodes(scenario, served=options.serving is not None)
@@ -155,6 +159,7 @@ class _Run:
         self._began_s = time.perf_counter()
         self._config = setup.config
         self._options = options
+        self._cluster = cluster = options.cluster
         self._cleanup = cleanup
         self._interruption = interruption
         self._n = setup.committee.n
@@ -173,8 +178,9 @@ class _Run:
             crashing=[i for i in range(self._n) if self._down[i]],
             byzantine=setup.config.faulty,
             by_hand=options.by_hand,
+            cores=None if cluster is None else cluster.cores,
         )
-        self._access = open_broker(broker, run, self._grouping.groups, cleanup)
+        self._access = open_broker(broker, run, self._grouping.groups, cleanup, options.listen)
         configs = partial(
             node_configs, setup, self._members, self._time_scale, self._grouping.simulated, watched=options.watched
         )
@@ -191,8 +197,8 @@ class _Run:
             if spec.number in options.by_hand:
                 self._by_hand[spec.number] = node_arguments(cleanup.folder, run, spec.keys, address)
                 continue
-            process, finished = options.make_process(spec, cleanup), partial(self._have_reported, group)
-            self._nodes.append(NodeSupervisor(spec.number, process, finished))
+            process = LocalProcess(spec, cleanup) if cluster is None else cluster.place(spec)
+            self._nodes.append(NodeSupervisor(spec.number, process, partial(self._have_reported, group)))
             self._supervisors |= dict.fromkeys(group, self._nodes[-1])
 
     def explain(self, errors: BaseExceptionGroup[BaseException]) -> str:
@@ -206,10 +212,12 @@ class _Run:
     async def gather(self) -> Gathered | None:
         """Start the nodes, wait for the run to end and collect their reports. Returns None if interrupted before the
         start."""
-        channel = self._channel
+        channel, cluster = self._channel, self._cluster
         async with asyncio.TaskGroup() as group:
             background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]
             await self._until_connected()
+            if cluster is not None:
+                await cluster.prepare(self._access.launcher)
             for sentence in by_hand_sentences(self._by_hand):
                 self._options.tell(sentence)
             nodes = [group.create_task(supervisor.run()) for supervisor in self._nodes]
@@ -223,7 +231,12 @@ class _Run:
             await channel.clear()
             for task in (*background, *nodes):
                 task.cancel()
-        return self._gathered(partial=not complete) if channel.start_unix_ns else None
+        if not channel.start_unix_ns:
+            if cluster is not None and cluster.loss:
+                raise LaunchError(f"{cluster.loss} before the run began")
+            return None
+        gathered = self._gathered(partial=not complete)
+        return gathered if cluster is None else replace(gathered, workers=await cluster.report(complete=complete))
 
     def _gathered(self, *, partial: bool) -> Gathered:
         channel, supervisors = self._channel, [self._supervisors.get(i) for i in range(self._n)]
@@ -286,25 +299,27 @@ class _Run:
         self._stopped_unix_ns = time.time_ns()
         end_ns = None if self.served is None else self.served.end(start_unix_ns)
         channel.stop(end_ns)
-        try:
+        with suppress(LaunchError):
             await self._until_all(
-                channel.has_report, "send their traces", INTERRUPTED_REPORT_TIMEOUT_S, interruptible=False
+                self._reported_or_lost, "send their traces", INTERRUPTED_REPORT_TIMEOUT_S, interruptible=False
             )
-        except LaunchError:
-            await self._read_missing_reports()
+        await self._read_missing_reports()
         return end_ns is not None
+
+    def _reported_or_lost(self, replica: int) -> bool:
+        return self._channel.has_report(replica) or (self._cluster is not None and self._cluster.is_lost(replica))
 
     async def _until_all(
         self, done: Callable[[int], bool], what: str, timeout_s: float, *, interruptible: bool = True
     ) -> bool:
-        """Wait until `done(replica)` is true for every node. Returns True, or False if Ctrl-C ended the wait.
+        """Wait until `done(replica)` is true for every node. Returns True, or False if the wait was interrupted.
 
-        Ctrl-C has that effect only if `interruptible` is set. Raises `LaunchError` after `timeout_s`. `what` names the
-        awaited action in the error message, such as "get ready".
+        Ctrl-C and the loss of a Dask worker interrupt it if `interruptible` is set. Raises `LaunchError` after
+        `timeout_s`. `what` names the awaited action in the error message, such as "get ready".
         """
         deadline_s, told = time.monotonic() + timeout_s, False
         while late := [i for i in range(self._n) if not done(i)]:
-            if interruptible and self._interruption.requested:
+            if interruptible and (self._interruption.requested or (self._cluster is not None and self._cluster.loss)):
                 return False
             if time.monotonic() > deadline_s and not told:
                 ours = [i for i in late if i in self._supervisors]

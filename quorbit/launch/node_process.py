@@ -8,7 +8,6 @@ import os
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Protocol
 
 from quorbit.launch.access import node_arguments
@@ -66,14 +65,14 @@ class LocalProcess:
     def __init__(self, spec: NodeSpec, cleanup: CleanupProcess) -> None:
         """Write the files with the keys and the password. `run` starts the process later."""
         self._run = spec.run
-        self._folder = cleanup.folder
         self._process_group = cleanup.process_group
         self._log = cleanup.folder / f"{spec.number}.log"
         # -P, because the folder in which we run may have a package named quorbit.
         self.command = [sys.executable, "-P", "-m", "quorbit.node"]
         self.command += node_arguments(cleanup.folder, spec.run, spec.keys, spec.broker)
-        for replica in spec.keys:
-            self.command += ["--store", str(self._store(replica))]
+        self.stores = {replica: cleanup.folder / f"{replica}.sqlite" for replica in spec.keys}
+        for store in self.stores.values():
+            self.command += ["--store", str(store)]
         hidden = (USER, PASSWORD, CA_FILE) if spec.own_broker else ()
         self.environment = {name: value for name, value in os.environ.items() if name not in hidden}
         self._process: asyncio.subprocess.Process | None = None
@@ -111,10 +110,7 @@ class LocalProcess:
         return self._log.read_text(encoding="utf-8", errors="replace") if complete else tail(self._log)
 
     async def read_report(self, replica: int) -> NodeReport | None:
-        if not self._store(replica).exists():
+        if not self.stores[replica].exists():
             return None
-        with contextlib.closing(SqliteStore(self._store(replica), f"{self._run}/{replica}")) as store:
+        with contextlib.closing(SqliteStore(self.stores[replica], f"{self._run}/{replica}")) as store:
             return report_from(store)
-
-    def _store(self, replica: int) -> Path:
-        return self._folder / f"{replica}.sqlite"

@@ -15,8 +15,9 @@ from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
 from quorbit.launch.client_traffic import client_traffic
-from quorbit.launch.collect import ReportAssembler, replay, undelivered, with_stops
+from quorbit.launch.collect import ReportAssembler, cut_trace, replay, undelivered, with_stops
 from quorbit.launch.grouping import Grouping
+from quorbit.launch.worker_report import WorkerReport, complete_until_unix_ns, worker_warnings
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel_stack import channels
@@ -76,6 +77,8 @@ class Gathered:
     outages: Sequence[tuple[int, int]]
     """The (begin, end) Unix times of each period in which the launcher was disconnected from the broker."""
     grouping: Grouping
+    workers: Sequence[WorkerReport] = ()
+    """The Dask workers on which nodes ran; empty for a run on one machine."""
 
 
 class _CountTraffic(Observer):
@@ -123,6 +126,8 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
         return round((unix_ns - gathered.start_unix_ns) / mqtt.time_scale)
 
     traces = _decode_traces(setup, gathered, emulated_ns)
+    if gathered.partial and (until_unix_ns := complete_until_unix_ns(gathered.workers)) is not None:
+        gathered, traces = _cut_at_loss(gathered, traces, emulated_ns(until_unix_ns))
     reached_ns = config.duration_ns
     if gathered.partial:
         reached_ns = min(reached_ns, max((records[-1].now_ns for records in traces.values() if records), default=0))
@@ -157,7 +162,11 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             ),
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
             more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
-            warnings=[*_late_starts(traces, gathered.windows_down), *_simulated_crashes(gathered.grouping)],
+            warnings=[
+                *_late_starts(traces, gathered.windows_down),
+                *_simulated_crashes(gathered.grouping),
+                *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.time_scale),
+            ],
             records=list(_kept_records(traces)),
         ),
     )
@@ -194,6 +203,21 @@ def _decode_traces(
         stops += [at_ns for at_ns in gathered.executed_ns[i] if at_ns == 0 or i in gathered.grouping.simulated]
         traces[ReplicaId(i)] = with_stops(records, stops)
     return traces
+
+
+def _cut_at_loss(
+    gathered: Gathered, traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int
+) -> tuple[Gathered, dict[ReplicaId, list[TraceRecord]]]:
+    """Drop all events and crashes after `end_ns`, the time up to which the traces of lost Dask workers are known.
+
+    Raises `LaunchError` if nothing is left.
+    """
+    # Later events of the other replicas would refer to proposals and votes that are in no trace.
+    if end_ns <= 0:
+        loss = next(worker.loss for worker in gathered.workers if worker.loss)
+        raise LaunchError(f"{loss} before any of its traces had come back: there is nothing to report")
+    executed_ns = [[at_ns for at_ns in each if at_ns <= end_ns] for each in gathered.executed_ns]
+    return replace(gathered, executed_ns=executed_ns), {i: cut_trace(each, end_ns) for i, each in traces.items()}
 
 
 def _simulated_crashes(grouping: Grouping) -> Iterator[str]:
@@ -273,6 +297,7 @@ def _engine_report(
         "frames_resent": account.resent,
         "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
         "node_deaths": sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
+        "workers": [worker.metrics() for worker in gathered.workers] or None,
     }
 
 

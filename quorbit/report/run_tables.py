@@ -449,6 +449,10 @@ def add_nodes(table: Table, engine: EngineMetrics) -> None:
         f"max {format_precise_time(late.max)}, over {engine.broker or ''}, "
         f"{engine.time_scale:g} s for each emulated one",
     )
+    for row, worker in enumerate(engine.workers or ()):
+        clock = f"clock offset {worker.clock_offset_ms:+,.1f} ± {worker.clock_uncertainty_ms:.1f} ms, corrected"
+        state = f"{counted(len(worker.replicas), 'replica')}, {clock}{'; LOST' if worker.lost else ''}"
+        table.add_row("" if row else "Workers", Text(f"{worker.address}: {state}"))
     if engine.broker_outages_s:
         windows = ", ".join(f"{begin:g}-{end:g} s" for begin, end in engine.broker_outages_s)
         table.add_row("Broker unreachable", f"{windows}; {number(engine.frames_resent)} frames resent")

@@ -53,6 +53,21 @@ class LatenessPercentiles(ReportPart, frozen=True, kw_only=True):
     """Largest lateness; infinite if a message never came."""
 
 
+class WorkerMetrics(ReportPart, frozen=True, kw_only=True):
+    """A Dask worker on which nodes ran."""
+
+    address: str
+    """Address of the worker."""
+    replicas: Sequence[int]
+    """Replicas that ran on the worker."""
+    clock_offset_ms: Annotated[float, Unit("ms"), NEITHER]
+    """Wall time by which the worker's clock was ahead of the launcher's before the run. Its nodes corrected for it."""
+    clock_uncertainty_ms: Annotated[float, Unit("ms")]
+    """Largest possible error of `clock_offset_ms`, from the round-trip times of the measurement."""
+    lost: bool
+    """True if the worker died or stopped answering, which ended the run."""
+
+
 class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     """The `engine` part of a result."""
 
@@ -100,6 +115,8 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     """Windows [begin, end] of emulated time in which a node had no broker. Only over MQTT."""
     node_deaths: int | None = None
     """Number of processes that were killed, by the scenario or otherwise. Only over MQTT."""
+    workers: Sequence[WorkerMetrics] | None = None
+    """The Dask workers on which nodes ran. Only with `--scheduler`."""
 
 
 class CheckOutcome(ReportPart, frozen=True, kw_only=True):

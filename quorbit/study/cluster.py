@@ -8,7 +8,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final
 
 import msgspec
 from distributed import Client, Future, KilledWorker, as_completed
@@ -17,9 +16,6 @@ from quorbit.atomic_files import scratch_folder
 from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.bundle_files import Portable
 from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
-
-CONNECT_TIMEOUT_S: Final = 10
-"""Timeout in seconds for connecting to the scheduler."""
 
 
 class PortableJob(msgspec.Struct, frozen=True):
@@ -30,14 +26,6 @@ class PortableJob(msgspec.Struct, frozen=True):
     repetition: int
     scenario: str
     files: Mapping[str, bytes]
-
-
-def check_scheduler(address: str) -> None:
-    """Raise ValueError if no Dask scheduler answers at `address`, so that a study fails before it starts."""
-    try:
-        Client(address, timeout=CONNECT_TIMEOUT_S).close()
-    except (OSError, ValueError) as error:
-        raise ValueError(f"{address}: no Dask scheduler answers there") from error
 
 
 def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Iterator[None]:

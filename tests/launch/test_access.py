@@ -34,10 +34,11 @@ class RecordingBroker:
         return True
 
     def prepare(
-        self, folder: Path, port: int, accounts: Sequence[BrokerAccount], max_packet_bytes: int = 0
+        self, folder: Path, port: int, accounts: Sequence[BrokerAccount], max_packet_bytes: int = 0, host: str = ""
     ) -> list[str]:
         self.accounts = list(accounts)
         self.where = (folder, port)
+        assert host == "127.0.0.1"
         return ["broker", "--serve"]
 
 

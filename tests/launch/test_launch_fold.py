@@ -13,14 +13,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.launch import LaunchError
+from quorbit.launch.clock_offset import ClockOffset
 from quorbit.launch.collect import ReportAssembler
 from quorbit.launch.grouping import group_replicas
 from quorbit.launch.nodes_result import Gathered, fold_nodes, merge_intervals, too_late
+from quorbit.launch.worker_report import UNSAVED_NS, WorkerReport
 from quorbit.node.cpu import Work
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
 from quorbit.node.process.shared_parts import domain
-from quorbit.node.process.trace_log import TraceLog
+from quorbit.node.process.trace_log import TraceLog, record_decoder
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.result.model import Result
 from quorbit.virtual import assemble
@@ -288,6 +291,33 @@ def test_a_run_that_was_interrupted_came_as_far_as_its_last_event(honest: Run) -
     result = folded(logs, replace(nothing, deaths_ns=none, executed_ns=none, windows_down=none)).to_dict()
     assert result["engine"]["virtual_s"] == 0.0
     assert [fault["effect"]["count"] for fault in result["faults"]] == [0, 0, 0, 0]
+
+
+def with_lost_worker(virtual: Result, logs: Logs, until_ns: int) -> Gathered:
+    """Replicas 0 and 1 were on a worker whose traces are complete only up to `until_ns`, and end a little later."""
+    clock = ClockOffset(0, 1000)
+    lost = WorkerReport("tcp://a:1", [0, 1], clock, None, "worker a was lost", unix_ns(until_ns) + UNSAVED_NS)
+    everything = gathered(virtual, logs, partial=True, workers=[lost])
+    decode = record_decoder(load_protocol(virtual.scenario.consensus.protocol).messages)
+    for collection in everything.collections[:2]:
+        *events, deliveries = collection.node_report.records
+        collection.node_report.records[:] = [*(e for e in events if decode(e).now_ns <= until_ns + MS), deliveries]
+    return everything
+
+
+def test_a_result_ends_where_the_traces_of_a_lost_worker_do(honest: Run) -> None:
+    virtual, logs = honest
+    result = folded(logs, with_lost_worker(virtual, logs, 600 * MS))
+    assert (result.partial, result.ok, result.engine.virtual_s, result.engine.undelivered) == (True, True, 0.6, 0)
+    assert 0 < result.consensus.committed_blocks < virtual.consensus.committed_blocks
+    assert [fault.effect.count for fault in result.faults[:2]] == [0, 1]  # replica 2 crashed after the end
+    assert result.engine.workers[0].lost
+    assert any(each.startswith("worker a was lost: the result ends at 0.60 s") for each in result.warnings)
+
+
+def test_a_worker_that_is_lost_at_once_leaves_no_result(honest: Run) -> None:
+    with pytest.raises(LaunchError, match="worker a was lost before any of its traces had come back"):
+        folded(honest[1], with_lost_worker(*honest, 0))
 
 
 def test_deaths_outside_the_run_are_none_of_its_deaths(honest: Run) -> None:

@@ -1,0 +1,68 @@
+"""The launcher's findings about the Dask workers of a run, and the metrics and warnings that follow from them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from quorbit.launch.clock_offset import ClockOffset
+from quorbit.node.process.lifecycle import HEARTBEAT_S
+
+UNSAVED_NS: Final = round(1.5 * HEARTBEAT_S * 1e9)
+"""The greatest age, in wall time, of an event that is not yet in its node's store. Nodes save at every heartbeat."""
+
+
+@dataclass(frozen=True)
+class WorkerReport:
+    """The replicas, clock measurements and fate of one Dask worker."""
+
+    address: str
+    replicas: Sequence[int]
+    clock: ClockOffset
+    """The measurement before the run, for which the worker's nodes corrected their clocks."""
+    clock_at_end: ClockOffset | None
+    """The measurement after the run; None if the worker was lost."""
+    loss: str | None
+    """A description of how the worker was lost; None if it was not."""
+    copied_unix_ns: int
+    """The time at which the launcher last copied the traces from the worker's stores."""
+
+    def metrics(self) -> dict[str, object]:
+        """Return the worker's entry for `engine.workers` in the result."""
+        return {
+            "address": self.address,
+            "replicas": list(self.replicas),
+            "clock_offset_ms": round(self.clock.offset_ns / 1e6, 3),
+            "clock_uncertainty_ms": round(self.clock.uncertainty_ns / 1e6, 3),
+            "lost": self.loss is not None,
+        }
+
+
+def complete_until_unix_ns(workers: Sequence[WorkerReport]) -> int | None:
+    """Return the Unix time up to which the traces of all lost workers are complete; None if no worker was lost."""
+    return min((each.copied_unix_ns - UNSAVED_NS for each in workers if each.loss), default=None)
+
+
+def worker_warnings(workers: Sequence[WorkerReport], reached_ns: int, budget_ns: float) -> Iterator[str]:
+    """Yield a warning for each worker that was lost, whose clock drifted, or whose clock is too uncertain.
+
+    `reached_ns` is the emulated time at which the result ends. `budget_ns` is the limit on lateness, in wall time.
+    """
+    for each in workers:
+        if each.loss:
+            yield (
+                f"{each.loss}: the result ends at {reached_ns / 1e9:.2f} s, up to which all traces had come back; "
+                "its totals of CPU work and of fault effects may include later events"
+            )
+        if each.clock.uncertainty_ns > budget_ns:
+            yield (
+                f"the clock of worker {each.address} is known only to ±{each.clock.uncertainty_ns / 1e6:.1f} ms, and "
+                "so is the lateness of its messages: use a larger mqtt.time_scale, or a closer scheduler"
+            )
+        if each.clock_at_end is not None and not each.clock.agrees_with(each.clock_at_end):
+            yield (
+                f"the clock offset of worker {each.address} changed by "
+                f"{(each.clock_at_end.offset_ns - each.clock.offset_ns) / 1e6:+.1f} ms during the run, which was not "
+                "corrected and may distort lateness: synchronise the machines with NTP"
+            )
