@@ -91,7 +91,7 @@ def _parser() -> argparse.ArgumentParser:
         "--protocol-folder",
         metavar="DIR",
         type=Path,
-        help="the folder with your own protocol and application on this machine [default: the same as on the launcher's]",
+        help="the folder with your own protocol and application on this machine [default: as on the launcher's]",
     )
     return parser
 
