@@ -65,6 +65,8 @@ def world_over(plan: DelayMap, scenario: Scenario) -> Any:
         outage_effect=lambda number: 0,
         directory=directory,
         constellation=None,
+        membership=None,
+        hosts=plan.endpoints,
     )
 
 
