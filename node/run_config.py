@@ -29,12 +29,15 @@ from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_b
 from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.network.delivery.channel_stack import ChannelConfig
+from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import Command, CommandName
 from quorbit.node.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 from quorbit.node.protocol_registry import protocol_of
 from quorbit.node.random_streams import numpy_random, python_random
+from quorbit.node.store import Archive
+from quorbit.node.trace_observers import Trace
 
 _BASE_RECURSION_LIMIT: Final = 1000
 _FRAMES_PER_ADVERSARY: Final = 10
@@ -143,6 +146,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         """Load the protocol's class. Raises `LookupError`, with a message for the user, if that fails."""
         name = self.protocol if self.command is None else CommandName(self.protocol, self.command)
         return protocol_of(name, None if self.protocol_folder is None else Path(self.protocol_folder))
+
+    def executor(self, me: ReplicaId, archive: Archive, trace: Trace) -> Executor | None:
+        """Create the executor of the application at replica `me`, or return None if the run has no application."""
+        return None if self.application is None else Executor(me, self.application, archive, trace)
 
     def spawner(
         self,

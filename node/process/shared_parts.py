@@ -60,9 +60,13 @@ class SharedParts:
         self.members = dict(enumerate(members))
         self.protocol = config.protocol_class()
         self.contract = Contract(config.protocol, self.protocol, n)
-        self.generator = config.application and TransactionGenerator(config.application, config.seed)
+        self.generator = None if config.application is None else TransactionGenerator(config.application, config.seed)
         """The source of the clients' transactions; None without an application."""
-        self.lanes = common.clients and ReplicatedLanes(n, common.clients, self.local, self.generator is not None)
+        self.lanes = (
+            None
+            if common.clients is None
+            else ReplicatedLanes(n, common.clients, self.local, self.generator is not None)
+        )
         """The replicas' own mempools; None without clients."""
         self.mempool: Pool = self.lanes or config.mempool(self.protocol.facts)
         self.rumours = None if common.gossip is None else Rumours(limit=MAX_RUMOURS)

@@ -14,7 +14,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault
-from quorbit.node.applications.execution import Executor, TransactionGenerator
+from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.contract import Contract
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary
@@ -98,7 +98,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
             cpu=config.cpu,
             contract=contract,
             windows_down=down[i],
-            executor=config.application and Executor(ReplicaId(i), config.application, MemoryArchive(), trace),
+            executor=config.executor(ReplicaId(i), MemoryArchive(), trace),
         )
         for i in range(n)
     ]
