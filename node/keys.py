@@ -71,10 +71,10 @@ class Modelled:
 class Notary:
     """Signs messages for replicas and verifies envelopes, with a cache of recently verified signatures."""
 
-    def __init__(self, scheme: SignatureScheme, domain: bytes) -> None:
+    def __init__(self, scheme: SignatureScheme, domain: bytes, cache_size: int = _CACHE_SIZE) -> None:
         self._scheme = scheme
         self._domain = domain
-        self._valid: Cache[tuple[ReplicaId, bytes], bytes] = Cache(limit=_CACHE_SIZE)
+        self._valid: Cache[tuple[ReplicaId, bytes], bytes] = Cache(limit=cache_size)
         self.verifications = 0
         """Number of distinct signatures verified."""
 

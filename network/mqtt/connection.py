@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import socket
 import time
 from collections import deque
@@ -42,6 +43,27 @@ class _Outgoing(NamedTuple):
     topic: str
     payload: bytes
     retain: bool
+
+
+class _Handover(asyncio.Queue[aiomqtt.Message]):
+    """Takes the place of aiomqtt's queue of incoming messages, and passes each message to `receive` at once.
+
+    Reading them from a queue would cost a task and several turns of the event loop per message. The socket is not read
+    while a message is handled, which applies backpressure to the sender.
+    """
+
+    def __init__(self, receive: Receive) -> None:
+        super().__init__()
+        self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        """Fails with the first exception of `receive`, which aiomqtt would take for a lost connection."""
+        self._receive = receive
+
+    def put_nowait(self, item: aiomqtt.Message) -> None:
+        try:
+            self._receive(item.topic.value, item.payload)
+        except Exception as error:
+            if not self.failure.done():
+                self.failure.set_exception(error)
 
 
 class MqttLink:
@@ -79,7 +101,6 @@ class MqttLink:
         self._idle = asyncio.Event()
         self._unanswered = asyncio.Event()
         self._client: aiomqtt.Client | None = None
-        self._incoming: asyncio.Queue[aiomqtt.Message] = asyncio.Queue()
 
     async def subscribe(self, *topics: str) -> None:
         """Subscribe to `topics`. The subscriptions are renewed after every reconnection.
@@ -114,8 +135,9 @@ class MqttLink:
         """Connect, and reconnect with exponential backoff after each loss, until cancelled."""
         lost_at_ns, failed_since, pause_s = 0, time.monotonic(), _FIRST_PAUSE_S
         while True:
+            incoming = _Handover(self._receive)
             try:
-                async with self._new_client() as client:
+                async with self._new_client(incoming) as client:
                     await self._subscribe(client, self._topics)
                     if lost_at_ns:
                         self.outages.append((lost_at_ns, time.time_ns()))
@@ -123,7 +145,7 @@ class MqttLink:
                     self.lost.clear()
                     self.connected.set()
                     self.on_connect()
-                    await self._serve(client)
+                    await self._serve(client, incoming)
             except aiomqtt.MqttError as error:
                 if self.connected.is_set():
                     lost_at_ns, failed_since = time.time_ns(), time.monotonic()
@@ -134,10 +156,8 @@ class MqttLink:
                 await asyncio.sleep(pause_s)
                 pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
-    def _new_client(self) -> aiomqtt.Client:
+    def _new_client(self, incoming: _Handover) -> aiomqtt.Client:
         address = self._address
-        incoming: asyncio.Queue[aiomqtt.Message] = asyncio.Queue()
-        self._incoming = incoming
         return aiomqtt.Client(
             address.host,
             address.port,
@@ -169,15 +189,15 @@ class MqttLink:
         if topics:
             await client.subscribe([(topic, 0) for topic in topics], timeout=_SUBSCRIBE_TIMEOUT_S)
 
-    async def _serve(self, client: aiomqtt.Client) -> None:
+    async def _serve(self, client: aiomqtt.Client, incoming: _Handover) -> None:
         """Read and write until the connection is lost, then raise the error of the first task that failed."""
         self._unanswered.clear()
-        each = (self._read(client), self._write(client), self._notice_silence())
+        each = (self._notice_loss(client), self._write(client), self._notice_silence())
         tasks = [asyncio.create_task(one) for one in each]
         try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                task.result()
+            done, _ = await asyncio.wait([*tasks, incoming.failure], return_when=asyncio.FIRST_COMPLETED)
+            for finished in done:
+                finished.result()
         finally:
             for task in tasks:
                 task.cancel()
@@ -188,21 +208,17 @@ class MqttLink:
         await self._unanswered.wait()
         raise aiomqtt.MqttError("a subscription was not answered")
 
-    async def _read(self, client: aiomqtt.Client) -> None:
-        async for message in client.messages:
-            self._receive(message.topic.value, message.payload)
-            # Drain the queue without awaiting: an await costs as much as reading three messages, so a flood would fill
-            # memory. The socket is not read meanwhile, which applies backpressure to the sender.
-            while not self._incoming.empty():
-                message = self._incoming.get_nowait()
-                self._receive(message.topic.value, message.payload)
+    async def _notice_loss(self, client: aiomqtt.Client) -> None:
+        # No message ever waits in the queue, so this only raises the error of a lost connection.
+        await anext(client.messages)
 
     async def _write(self, client: aiomqtt.Client) -> None:
         queue = self._queue
         while True:
             while queue:
                 message = queue[0]
-                await client.publish(message.topic, message.payload, retain=message.retain)
+                # A timeout would cost a task per message. The keepalive detects a broker that has stopped reading.
+                await client.publish(message.topic, message.payload, retain=message.retain, timeout=math.inf)
                 queue.popleft()
             self._idle.set()
             self._work.clear()

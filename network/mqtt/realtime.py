@@ -7,6 +7,7 @@ due time, and lateness does not accumulate from hop to hop.
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Callable
 from heapq import heappop, heappush
@@ -86,7 +87,8 @@ class RealTimeClock:
         due_ns = self._heap[0][0] if self._heap and self._heap[0][0] <= self._end_ns else last_ns
         self._timer_ns = due_ns
         wait_ns = self._origin_ns + due_ns * self._scale - time.monotonic_ns()
-        self._timer = self._loop.call_later(max(0.0, wait_ns / 1e9), self._on_timer)
+        # Event loops sleep for whole milliseconds. uvloop rounds a shorter wait to none, which would be a busy wait.
+        self._timer = self._loop.call_later(max(0, math.ceil(wait_ns / 1e6)) / 1e3, self._on_timer)
 
     def _on_timer(self) -> None:
         try:

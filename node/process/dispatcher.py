@@ -33,12 +33,13 @@ class Dispatcher:
         """Prepare to serve `runners`, which are keyed by replica number. Dropped frames are counted in `counters`."""
         self._shared = shared
         self._runners = runners
+        self._first = next(iter(runners.values()))
         self._counters = counters
         self._by_topic_name: dict[str, tuple[int, Sequence[ReplicaRunner]]] = {
             topics.name_of(ALL): (ALL, list(runners.values())),
             **{topics.name_of(number): (number, [runner]) for number, runner in runners.items()},
         }
-        self._inbox = Inbox(clock, self._earliest_due_ns, self._accept)
+        self._inbox = Inbox(clock, self._needed_ns, self._accept)
         self._decode = decoder(shared.protocol.messages).decode
         self._early_receipts: Cache[tuple[int, int], set[int]] = Cache(limit=MAX_RUMOURS)
         """For each gossiped broadcast that this process has not seen yet, the replicas that have received it."""
@@ -56,17 +57,11 @@ class Dispatcher:
         """Verify the frames that are still queued at the end of the run, so that invalid ones are counted."""
         self._inbox.release()
 
-    def _earliest_due_ns(self, frame: Frame, message: MessageFrame) -> int:
-        """Return the earliest time at which `message` is due at a replica of this process; 0 if it is due at none."""
-        if not 0 <= frame.sender < self._n:
-            raise Refused(Refusal.UNKNOWN_SENDER)
-        if len(message.due_ns) != (self._n - 1 if frame.to == ALL else 1):
-            raise Refused(Refusal.MALFORMED)
-        if frame.to != ALL:
-            return message.due_ns[0]
-        sender, due_ns = frame.sender, message.due_ns
-        local_ns = [due_ns[each - (each > sender)] for each in self._runners if each != sender]
-        return min((at_ns for at_ns in local_ns if at_ns >= 0), default=0)
+    def _needed_ns(self, frame: Frame, message: MessageFrame) -> int:
+        """Return the time by which `message` must be verified. Raises `Refused` if its due times are malformed."""
+        due_ns = self._first.stream.due_ns(frame, message)
+        # Waiting spreads the work of many small processes. A large process would only be woken more often.
+        return due_ns if len(self._runners) == 1 else 0
 
     def _accept(self, received: ReceivedFrame) -> None:
         """Authenticate a received frame, and pass it to each local replica that its topic names."""

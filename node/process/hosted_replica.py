@@ -86,6 +86,7 @@ class HostedReplica:
             blocks=tuple(runner.blocks),
         )
         runner.blocks.clear()
+        runner.forget_old_messages()
         self.tell_launcher(heartbeat)
 
     def request_retained(self) -> None:

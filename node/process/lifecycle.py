@@ -39,6 +39,7 @@ REPORT_RETRY_S = 5.0
 """Interval at which the report is sent again until the launcher confirms it."""
 LAUNCHER_LOST_S = 20.0
 """Time for which a node keeps running after losing its launcher, which may reconnect."""
+_NEVER = 1 << 30
 
 
 @dataclass(frozen=True)
@@ -123,6 +124,8 @@ class Node:
                     await stack.enter_async_context(serve_rpc(runner))
             # Everything loaded so far lives until the end, so the garbage collector need not scan it.
             gc.freeze()
+            # A full collection scans all blocks so far, so its pause would grow. Young cycles are still freed.
+            gc.set_threshold(*gc.get_threshold()[:2], _NEVER)
             heartbeats = group.create_task(self._send_heartbeats())
             await self._until_started()
             await self._run_replicas(shared, config.time_scale)

@@ -116,6 +116,11 @@ class ReliableStream:
             self._buffer_bytes -= len(self._buffer.popleft().payload)
         self._publish(to, payload)
 
+    def forget(self, before_ns: int) -> None:
+        """Evict the oldest messages from the resend buffer, as far as they were due everywhere before `before_ns`."""
+        while self._buffer and max(self._buffer[0].due_ns) < before_ns:
+            self._buffer_bytes -= len(self._buffer.popleft().payload)
+
     def greet(self) -> None:
         """Broadcast how many messages this node has sent, and which sequence numbers it expects next from each peer.
 
@@ -236,4 +241,4 @@ def _receiver_index(receiver: int, sender: int, to: int) -> int:
     """
     if to != ALL:
         return 0
-    return receiver if receiver < sender else receiver - 1
+    return receiver if receiver < sender else max(0, receiver - 1)

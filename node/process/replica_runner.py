@@ -38,6 +38,9 @@ from quorbit.node.process.trace_log import ArrivalLog, BlockLog, TraceLog, recor
 from quorbit.node.random_streams import python_random
 from quorbit.node.trace_observers import Observer, Trace
 
+RESEND_WINDOW_NS = 60_000_000_000
+"""Wall time after its due time for which a message can be resent. A node gives up after a broker outage this long."""
+
 Delivery = tuple[int, object]
 """A received message and how to deliver it: 0 for a direct message, or 1 plus the `step` of a `GossipCopy`."""
 
@@ -222,6 +225,11 @@ class ReplicaRunner:
             self._trace_log.delivered(self._clock.now_ns, self._lateness_us)
             self._lateness_us.clear()
         self._store.commit()
+
+    def forget_old_messages(self) -> None:
+        """Free the sent messages that no peer can still ask for."""
+        if self._clock is not None:
+            self.stream.forget(self._clock.passed_ns - self._clock.emulated_ns(RESEND_WINDOW_NS))
 
     def update_counters(self) -> None:
         """Bring the node's counters up to date."""

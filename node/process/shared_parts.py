@@ -16,6 +16,8 @@ from quorbit.node.process.node_gossip import MAX_RUMOURS, Rumours
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.signing import SIGNATURE_BYTES, SigningKey
 
+_VERIFIED_PER_REPLICA = 128
+"""Number of recent signatures of each replica whose verification a process remembers."""
 _OWN_SIGNATURES = 4096
 """Number of recent signatures and frames of this process that are recognised without verification."""
 
@@ -74,7 +76,7 @@ class SharedParts:
         scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
         if config.signatures == "ed25519":
             scheme = _CachingEd25519(keys, members)
-        self.notary = Notary(scheme, domain(run))
+        self.notary = Notary(scheme, domain(run), _VERIFIED_PER_REPLICA * n)
         self.unflushed: list[Callable[[], None]] = []
         """The flush function of each replica that has queued messages since the last `flush`."""
         self._own_frames: Cache[bytes, bytes] = Cache(limit=_OWN_SIGNATURES)

@@ -60,6 +60,9 @@ class SqliteStore:
             self._database.execute("PRAGMA locking_mode = EXCLUSIVE")  # makes a commit a third faster
         self._database.execute("PRAGMA journal_mode = WAL")
         self._database.execute("PRAGMA synchronous = OFF")
+        # The defaults, 2 MB of cache and 4 MB of log, add up to 600 MB for a hundred stores that mostly append.
+        self._database.execute("PRAGMA cache_size = 32")
+        self._database.execute("PRAGMA wal_autocheckpoint = 64")
         self._database.executescript(_SCHEMA)
         self._database.execute(f"PRAGMA user_version = {_FORMAT}")
         self._database.execute("INSERT INTO owner SELECT ? WHERE NOT EXISTS (SELECT 1 FROM owner)", (owner,))
