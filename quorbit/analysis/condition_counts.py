@@ -57,14 +57,18 @@ def _count(flying: Propagator, members: IntArray, times_s: Sequence[float]) -> d
     """Count the satellites and replicas in each orbital condition, such as eclipse, at each of `times_s`.
 
     `flying` computes the satellites' positions. `members` has the satellite index of each replica. Returns a list per
-    condition, with one (satellite count, replica count) pair per time.
+    condition, with one (satellite count, replica count) pair per time. A list ends early once it has both extremes, no
+    satellite and all satellites.
     """
     satellites = np.arange(len(flying))
     counts: dict[str, list[tuple[int, int]]] = {name: [] for name in CONDITIONS}
+    unseen = {name: {0, len(flying)} for name in CONDITIONS}
     for time_s in times_s:
         for name, kind in CONDITIONS.items():
-            held = kind().holds(flying, satellites, time_s)
-            counts[name].append((int(held.sum()), int(held[members].sum())))
+            if unseen[name]:
+                held = kind().holds(flying, satellites, time_s)
+                counts[name].append((int(held.sum()), int(held[members].sum())))
+                unseen[name].discard(counts[name][-1][0])
     return counts
 
 

@@ -81,11 +81,19 @@ def read_bookings(path: Path) -> BookingRows:
         if not all(names) or any(map(is_error, names)):
             raise TableError(path, line, f'needs a station and a satellite, and has "{names[0]}" and "{names[1]}"')
         if "status" not in header.places or is_booked(table, line, cells[header.places["status"]]):
-            found.append(BookingRow(line, *names, *windows.read(line, cells)))
+            found.append(BookingRow(line, *(plain_name(table, name) for name in names), *windows.read(line, cells)))
     if not found:
         raise TableError(path, header.line, "has no booked passes under its header")
     windows.check_seconds(found)
     return BookingRows(tuple(found), bool(windows.absolute), table.all_warnings())
+
+
+def plain_name(table: TableFile, cell: str) -> str:
+    """Return a name as written, except that an integer in a spreadsheet's format, such as 43076.0, becomes digits."""
+    if cell[:1].isdecimal() and not cell.isdecimal() and "_" not in cell and table.is_number(cell):
+        number = table.number(cell)
+        return str(int(number)) if number.is_integer() and number < 1e15 else cell
+    return cell
 
 
 def is_booked(table: TableFile, line: int, status: str) -> bool:

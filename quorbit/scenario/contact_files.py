@@ -15,7 +15,7 @@ from quorbit.network.table_columns import MEGABITS, MILLISECONDS, SECONDS, Colum
 from quorbit.network.table_files import SOURCE, TARGET, TableError, TableFile, is_error
 from quorbit.network.table_formats import ION_COMMAND
 from quorbit.network.text_files import cached_by_file, read_text
-from quorbit.scenario.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked
+from quorbit.scenario.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked, plain_name
 from quorbit.scenario.delay_rows import NS_PER_MS, parse_delay_ns
 from quorbit.scenario.ion_plans import LOWEST_BYTES_PER_S, ListedContact, parse_ion_plan
 from quorbit.scenario.place_names import first_spellings
@@ -75,10 +75,17 @@ def read_contacts(path: Path) -> ContactFile:
     check_overlaps(path, contacts, lambda each: each[1:3], lambda each: f"contact from {each.source} to {each.target}")
     if all(name.isdecimal() and len(name) < 30 for name in nodes):
         nodes.sort(key=int)
-    links = {each[1:3] for each in contacts}
-    if not any((target, source) in links for source, target in links):
-        warnings += (f"{path}: a contact carries messages in one direction, and no link is listed in both",)
-    return ContactFile(tuple(nodes), tuple(contacts), absolute, warnings)
+    return ContactFile(tuple(nodes), tuple(contacts), absolute, (*warnings, *_one_way_warning(path, contacts)))
+
+
+def _one_way_warning(path: Path, contacts: Sequence[ListedContact]) -> Iterator[str]:
+    """Yield a warning if some node only sends or only receives, which suggests a typo or a missing direction."""
+    sending, receiving = {each.source for each in contacts}, {each.target for each in contacts}
+    if one_way := sending ^ receiving:
+        line, name = next((each.line, name) for each in contacts for name in each[1:3] if name in one_way)
+        more = f", and {len(one_way) - 1:,} more nodes have only one direction" if len(one_way) > 1 else ""
+        never = "receives" if name in sending else "sends"
+        yield f'{path}:{line}: node "{name}" never {never}{more}; a contact carries messages in one direction'
 
 
 def _is_hdtn(table: TableFile) -> bool:
@@ -155,7 +162,7 @@ def _parse_rows(
     def node(cell: str) -> str:
         if not cell or is_error(cell):
             raise TableError(table.file, line, f'needs the names of two nodes, and has "{cell}" for one')
-        return cell.removesuffix(".0") if cell.removesuffix(".0").isdecimal() else cell  # as pandas writes an integer
+        return plain_name(table, cell)
 
     @cache
     def delay_ns(cell: str) -> int:

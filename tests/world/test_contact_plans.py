@@ -71,7 +71,7 @@ def hdtn(*contacts):
         "a contact +10 +40 1 2 125000\na contact +10 +40 2 1 125000\na range +0 +100 1 2 2\n",
         hdtn((1, 2, 10, 40, 10**6, 2), (2, 1, 10, 40, 10**6, 2)),
         hdtn((1, 2, 10, 40, 1, 2), (2, 1, 10, 40, 1, 2)).replace("rateBitsPerSec", "rate"),
-        "source,target,start_s,end_s,rate_mbps,one_way_ms\n1,2,10,40,1,2000\n2,1,10,40,1,2000\n",
+        "source,target,start_s,end_s,rate_mbps,one_way_ms\n1.0,2.0,10,40,1,2000\n2,1,10,40,1,2000\n",
         "node_a;node_b;Start (s);Stop (s);Rate (kbit/s);OWLT\n1;2;10;40;1000;2\n",
     ],
 )
@@ -100,6 +100,7 @@ def test_the_commands_of_ion_follow_its_manual(read):
         "16: a hypothetical contact",
         "17: this line is",
         "11: the contact has",
+        '11: node "3" never',
     ]
 
 
