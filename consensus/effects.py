@@ -39,6 +39,13 @@ class Broadcast(msgspec.Struct, frozen=True, repr_omit_defaults=True):
     """The recipients, each of which is sent its own copy; None for all. The sender gets a copy only if it is listed."""
 
 
+class Multicast(Broadcast, frozen=True):
+    """A `Broadcast` to the hosts `to` that is sent and recorded as one message, like a broadcast to all.
+
+    Runs with epochs or followers use it for messages to a committee. Protocols do not need it.
+    """
+
+
 class SetTimer(msgspec.Struct, frozen=True):
     """Call `fire(timer)` after `delay_ns`; setting a timer again replaces it."""
 

@@ -13,6 +13,8 @@ import msgspec
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId
 
+_NO_STAMP = (0, 0)
+
 
 class Membership(msgspec.Struct, frozen=True, dict=True):
     """The voters of each epoch and the followers of a run, as plain data without geometry."""
@@ -65,9 +67,9 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
 
 def epoch_of(block: Block) -> int:
     """Return the epoch in which `block` was proposed; 0 in a run without epochs."""
-    return getattr(block.payload, "epoch", 0) or 0
+    return (getattr(block.payload, "stamp", None) or _NO_STAMP)[0]
 
 
 def timestamp_ns(block: Block) -> int:
     """Return the time that the proposer wrote into `block`; 0 if the block has no timestamp."""
-    return getattr(block.payload, "time_ns", 0) or 0
+    return (getattr(block.payload, "stamp", None) or _NO_STAMP)[1]

@@ -76,6 +76,8 @@ class LanePayload:
     lanes: tuple[Span, ...]
     # Only in runs with an application. An unset field is not encoded, so other runs keep their block ids.
     content: Content | msgspec.UnsetType = field(default=msgspec.UNSET, repr=False)
+    # Only in runs with epochs: the block's epoch, and the time in ns at which its proposer built it.
+    stamp: tuple[int, int] | msgspec.UnsetType = field(default=msgspec.UNSET, repr=False)
 
     @property
     def end(self) -> int:
@@ -85,7 +87,8 @@ class LanePayload:
     def emptied(self) -> LanePayload:
         """Return a payload without transactions that starts at the same position in every transaction queue (lane)."""
         content = Content(self.content.time_ns, ()) if isinstance(self.content, Content) else msgspec.UNSET
-        return LanePayload(self.first, 0, 0, tuple((lane, first, 0) for lane, first, _ in self.lanes), content)
+        lanes = tuple((lane, first, 0) for lane, first, _ in self.lanes)
+        return LanePayload(self.first, 0, 0, lanes, content, self.stamp)
 
 
 AnyPayload = Payload | LanePayload

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeVar, runtime_checkable
 
 import numpy as np
 
@@ -31,6 +31,14 @@ class Bus(Protocol[Payload]):
         Returns the arrival time in a one-element array; it is negative if the message was dropped or the time is not
         yet known.
         """
+
+
+@runtime_checkable
+class Multicasts(Protocol):
+    """Interface of a bus that can send one message to a list of receivers in a single call."""
+
+    def multicast(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
+        """Send a copy of the message `parcel` to each of `targets`, and return the arrival time at each."""
 
 
 class Directions:
@@ -74,6 +82,10 @@ class VirtualBus:
         if self._dissemination is None:
             return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
         return self._dissemination.spread(source, targets, size_bytes, parcel, now_ns)
+
+    def multicast(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
+        """Send a copy of the message `parcel` to each of `targets`, which must not include `source`."""
+        return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Send the message `parcel` to `target`, and return its arrival time in a one-element array.

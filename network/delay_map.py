@@ -380,6 +380,29 @@ class Among(DelayMap):
         return self._plan.changes_ns(until_ns)
 
 
+class Selected(DelayMap):
+    """A view of a delay map that keeps only the least delays between some of its members, renumbered from 0."""
+
+    def __init__(self, plan: DelayMap, members: Sequence[int]) -> None:
+        self.endpoints = tuple(plan.endpoints[member] for member in members)
+        self._plan = plan
+        self._members = np.array(members, dtype=np.int64)
+
+    @property
+    def constant(self) -> bool:
+        """True if the underlying delay map never changes."""
+        return self._plan.constant
+
+    def at(self, now_ns: int) -> Snapshot:
+        """Return the least delays at `now_ns` between the selected members, without routes, rates and jitter."""
+        delay_ns = self._plan.at(now_ns).delay_ns[self._members][:, self._members]
+        return OneHop(delay_ns, np.zeros(delay_ns.shape), None, None)
+
+    def changes_ns(self, until_ns: int) -> list[int]:
+        """Return the times in (0, `until_ns`] at which the underlying delay map may change, ascending."""
+        return self._plan.changes_ns(until_ns)
+
+
 def _checked_delays(delay_ns: IntArray, count: int, receivers: int) -> IntArray:
     delays = np.asarray(delay_ns, dtype=np.int64)
     if delays.shape != (count, receivers):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from math import inf
@@ -193,6 +193,11 @@ class NetworkModel(ABC):
     def _delays_from(self, source: int, sent_ns: int) -> IntArray:
         row: IntArray = self.delays.at(sent_ns).delay_ns[source]
         return row
+
+    def nearest_of(self, client: int, replicas: Sequence[int], now_ns: int) -> int:
+        """Return the one among `replicas` that has the least delay from `client` at `now_ns`."""
+        delay_ns = self._delays_from(client, now_ns).take(replicas)
+        return replicas[int(np.where(delay_ns == UNREACHABLE, NEVER_NS, delay_ns).argmin())]
 
     def nearest_replica(self, client: int, n: int) -> Callable[[int], int]:
         """Return a function that gives, for a send time, the replica that a message from `client` reaches first.

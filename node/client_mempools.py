@@ -13,7 +13,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -178,6 +178,8 @@ class Lanes(Observer):
         """The record of each client, by its number; clients are numbered after the replicas. `Intake` fills it in."""
         self.contents = Contents() if with_content else None
         """The bytes of the transactions; None in a run without an application, where they have only a size."""
+        self.after_commit: Callable[[int, ReplicaId, Block], None] | None = None
+        """A function that is called with the time, the replica and the block after each commit."""
         self._max_bytes = max_bytes
         self._known: list[dict[int, KnownRanges]] = [{} for _ in range(n)]
         self._final: list[AnyPayload] = [GENESIS.payload] * n
@@ -272,6 +274,17 @@ class Lanes(Observer):
         """Remove the transactions of the committed `block` from the mempool of `replica`."""
         if block.payload.lanes and (not self._side_by_side or block.proposer == replica):
             self._final[replica] = block.payload
+        if self.after_commit is not None:
+            self.after_commit(now_ns, replica, block)
+
+    def waiting(self, replica: int, now_ns: int) -> Iterator[tuple[int, int, int]]:
+        """Yield (lane, first index, index after the last) for the transactions that `replica` has but has not
+        committed."""
+        for lane in (*self._lanes_at[replica], *self._known[replica]):
+            first, own = end_of(self._final[replica], lane), lane in self._lanes_at[replica]
+            end = self.lanes[lane].entered_by(now_ns) if own else self._known[replica][lane].end_from(first)
+            if first < end:
+                yield lane, first, end
 
     def committed_end(self, replica: int, lane: int) -> int:
         """Return how many transactions `replica` has committed from the queue number `lane`."""

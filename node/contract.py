@@ -17,6 +17,8 @@ from traceback import FrameSummary
 from typing import NoReturn
 
 from quorbit.consensus.effects import Effect
+from quorbit.consensus.epochs.messages import wire_messages
+from quorbit.consensus.membership import Membership
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.effect_validation import EffectValidator, short_repr
@@ -79,13 +81,17 @@ class Contract:
     All hosts in a process share one instance.
     """
 
-    def __init__(self, name: str, protocol: type[Replica], n: int) -> None:
-        """Create the contract for `protocol`. `name` is the protocol's name in the scenario, used in error messages."""
+    def __init__(self, name: str, protocol: type[Replica], n: int, membership: Membership | None = None) -> None:
+        """Create the contract for `protocol` on `n` hosts. `name` is the protocol's name in error messages.
+
+        `membership` is needed in a run with epochs or followers, whose hosts wrap the protocol's messages.
+        """
         self.n = n
+        self.voters = n if membership is None else len(membership.committees[0])
         self.checked: set[type] = set()
         """The types of messages and persisted values of which one instance has been validated."""
         self._name = name
-        self._grammar = EffectValidator(protocol.messages, n)
+        self._grammar = EffectValidator(wire_messages(protocol.messages, membership), n)
         self._file = getattr(sys.modules.get(protocol.__module__), "__file__", None)
 
     def fault_in(self, effect: Effect) -> str | None:

@@ -19,11 +19,13 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
 from operator import itemgetter
 from traceback import FrameSummary, extract_tb
 from typing import ParamSpec, TypeAlias, TypeVar
 
 import msgspec
+import numpy as np
 
 from quorbit.consensus.effects import (
     Adopted,
@@ -33,6 +35,7 @@ from quorbit.consensus.effects import (
     Effect,
     Entered,
     Held,
+    Multicast,
     Persist,
     Proposed,
     Reason,
@@ -45,7 +48,8 @@ from quorbit.consensus.effects import (
 from quorbit.consensus.messages import Message, UnsentProposal
 from quorbit.consensus.replica import NOTHING, StateMachine
 from quorbit.consensus.types import ReplicaId
-from quorbit.network.bus import Bus
+from quorbit.network.arrays import IntArray
+from quorbit.network.bus import Bus, Multicasts
 from quorbit.network.clock import Clock, TimeStandsStillError
 from quorbit.node.applications.execution import Executor
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, BreachError, Contract, ProtocolError, error_text
@@ -110,7 +114,7 @@ class Host:
         self.processor = Processor(cpu)
         """The modelled CPU, which also accounts for its busy time."""
         self._charges = cpu.takes_time
-        self._aggregated = contract.n if cpu.verification == "aggregate" else 0
+        self._aggregated = contract.voters if cpu.verification == "aggregate" else 0
         self._preprocess: Callable[[Envelope, int, int], int | None] | None = None
         """The step that runs before the replica gets a message; None if there is no such step, as in most runs. It
         returns the time at which it finishes, or None if the message is lost."""
@@ -146,6 +150,7 @@ class Host:
             Persist: self._persist,
             Send: self._send,
             Broadcast: self._broadcast,
+            Multicast: self._broadcast,
             SetTimer: self._set_timer,
             CancelTimer: self._cancel_timer,
             Entered: self._record_view,
@@ -161,6 +166,8 @@ class Host:
     def attach(self, bus: Bus[Envelope]) -> None:
         """Connect to the bus, and schedule crashes and restarts. Call `power_on` when all hosts are attached."""
         self._bus = bus
+        if isinstance(bus, Multicasts):
+            self._effect_handlers[Multicast] = partial(self._multicast, bus)
         for begin_ns, end_ns in self._windows_down:
             self._clock.at(begin_ns, self._crash)
             if end_ns is not None:
@@ -394,6 +401,18 @@ class Host:
         due_ns = self._bus.broadcast(self.me, envelope.size_bytes, envelope, self._now_ns)
         self._trace.sent(self._now_ns, envelope, due_ns, taken_ns)
 
+    def _multicast(self, bus: Multicasts, effect: Multicast) -> None:
+        """Send a message to a list of hosts in one call to `bus`, which is much faster than one call for each."""
+        if type(effect.message) not in self.contract.checked:
+            self._validate_new_type(type(effect.message), effect)
+        taken_ns, envelope = self._now_ns, self._seal(effect.message)
+        targets = envelope.targets = _others(effect.to, self.me)
+        if len(targets) < len(effect.to or ()):
+            self._self_messages.append(envelope.message)
+        if len(targets) and not (self._windows_down and self._crashes_first()):
+            due_ns = bus.multicast(self.me, targets, envelope.size_bytes, envelope, self._now_ns)
+            self._trace.sent(self._now_ns, envelope, due_ns, taken_ns)
+
     def _send_each(self, targets: Sequence[ReplicaId], envelope: Envelope, taken_ns: int) -> None:
         """Send a copy of a signed envelope to each of `targets`, except this replica."""
         assert self._bus is not None, "attach() comes first"
@@ -486,6 +505,12 @@ class Host:
 
     def _record_rejected(self, fact: Rejected) -> None:
         self._trace.rejected(self._now_ns, self.me, fact.sender, fact.reason.name.lower())
+
+
+@lru_cache(maxsize=1024)
+def _others(hosts: tuple[ReplicaId, ...], me: ReplicaId) -> IntArray:
+    """Return `hosts` without `me`, as an array."""
+    return np.array([host for host in hosts if host != me], dtype=np.int64)
 
 
 def _describe_handler(event: Event) -> str:

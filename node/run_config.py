@@ -8,6 +8,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -22,6 +23,8 @@ from quorbit.consensus.byzantine import (
     wrap_in_adversaries,
     wrap_in_partitions,
 )
+from quorbit.consensus.epochs.assembly import build_participant
+from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.recent_voters import Elect, among_recent_voters
 from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Seat, StateMachine, honest_member
@@ -80,6 +83,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The application that executes the transactions; None if they have no content."""
     membership: Membership | None = None
     """The voters of each epoch and the followers; None if all hosts always vote."""
+    sync: SyncRules | None = None
+    """How hosts follow the chain and take over from the previous committee; None if all hosts always vote."""
 
     @property
     def hosts(self) -> int:
@@ -177,6 +182,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         scheduled, rounds, leaders = self.scheduled, self.rounds(protocol), self.leaders(protocol)
         if scheduled is not None and rounds is not None and me not in scheduled.replicas:
             make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
+
+        if self.membership is not None and self.sync is not None:
+            make = partial(build_participant, protocol, self.membership, self.sync, mine, misbehaviours)
 
         def spawn() -> StateMachine:
             seat = Seat(

@@ -10,6 +10,7 @@ import msgspec
 
 from quorbit.consensus.messages import Content, Message
 from quorbit.consensus.types import ReplicaId
+from quorbit.network.arrays import IntArray
 
 BLS_SIGNATURE_BYTES: Final = 96
 """Length of a compressed signature of BLS12-381 with public keys of 48 bytes."""
@@ -96,6 +97,7 @@ class Envelope:
     """A signed message in transit. All its receivers in one process share the same object.
 
     - `to` is the receiver, or None for a broadcast.
+    - `targets` are the receivers of a broadcast to some of the hosts, and otherwise None.
     - `size_bytes` is the size of the encoded message plus its transactions.
     - `signatures` holds the sender's signature and all signatures inside the message.
     - `valid` is the result of verifying those signatures, or None until then.
@@ -104,7 +106,17 @@ class Envelope:
       `size_bytes` counts each certificate as one signature plus one bit per replica.
     """
 
-    __slots__ = ("_aggregates", "message", "second_copy", "sender", "signatures", "size_bytes", "to", "valid")
+    __slots__ = (
+        "_aggregates",
+        "message",
+        "second_copy",
+        "sender",
+        "signatures",
+        "size_bytes",
+        "targets",
+        "to",
+        "valid",
+    )
 
     def __init__(
         self,
@@ -116,6 +128,7 @@ class Envelope:
     ) -> None:
         self.sender = sender
         self.to = to
+        self.targets: IntArray | None = None
         self.second_copy = second_copy
         self.message = message
         encoded = _encode(message)
@@ -141,7 +154,7 @@ class Envelope:
         copy = object.__new__(Envelope)
         copy.sender, copy.to, copy.second_copy = self.sender, to, self.second_copy
         copy.message, copy.size_bytes, copy.signatures = self.message, self.size_bytes, self.signatures
-        copy.valid, copy._aggregates = self.valid, self._aggregates
+        copy.valid, copy._aggregates, copy.targets = self.valid, self._aggregates, None
         return copy
 
 

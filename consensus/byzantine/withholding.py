@@ -14,6 +14,7 @@ SLOW_DELAY_SHARE = 0.9
 
 class Silent(Byzantine):
     name = "silent"
+    wraps_host = True
     does = "sends nothing"
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:

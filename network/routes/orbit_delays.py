@@ -32,6 +32,7 @@ from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
 from quorbit.network.space.constants import DAY_S, SECOND_NS
 from quorbit.network.space.isl import crosses_planes, pairs_in
+from quorbit.network.routes.source_routes import SourceRoutes
 from quorbit.network.space.links import LinkRates, Links, Topology
 
 
@@ -60,6 +61,7 @@ class OrbitDelays(DelayMap):
         receivers: int | None = None,
         bookings: Sequence[GroundWindow] | None = None,
         by_passes: bool = False,
+        by_sender: bool = False,
     ) -> None:
         """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
@@ -68,6 +70,7 @@ class OrbitDelays(DelayMap):
 
         If `bookings` is given, ground links exist only during those time windows. With `by_passes`, antennas
         serve whole passes, as in the contact plan, instead of being reassigned at each reconfiguration.
+        With `by_sender`, the routes from each endpoint are computed on first use, which is faster if few of many send.
         """
         if any(each is not None and each <= 0 for each in (update_interval_ns, reconfiguration_interval_ns)):
             raise ValueError("the update and reconfiguration intervals must be more than 0 ns")
@@ -87,6 +90,7 @@ class OrbitDelays(DelayMap):
         self.senders = self._nodes.senders(self.endpoints)
         self.receivers = self._nodes.receivers(self.senders)
         self._receiving = len(self.endpoints) if receivers is None else receivers
+        self._by_sender = by_sender
         self._update_interval_ns = update_interval_ns
         self.outages = tuple(outages)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
@@ -100,7 +104,7 @@ class OrbitDelays(DelayMap):
         self._now = (0, 0, 0)
         """The most recently queried step, as (`begin_ns`, `instant_ns`, end time)."""
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
-        self._routes: Cache[int, OrbitRoutes] = Cache(limit=CACHED_STEPS)
+        self._routes: Cache[int, OrbitRoutes | SourceRoutes] = Cache(limit=CACHED_STEPS)
         self._snapshots: Cache[int, Snapshot] = Cache(limit=CACHED_STEPS)
         self._meshes: Cache[int, Mesh] = Cache(limit=CACHED_STEPS)
         self._contacts: dict[int, ContactPlan] = {}
@@ -277,8 +281,12 @@ class OrbitDelays(DelayMap):
         interval = self._interval(begin_ns)
         routes = self._routes.get(begin_ns)
         if routes is None:
-            routes = OrbitRoutes(self.endpoints, self.node_names, partial(self._interval, begin_ns))
-            self._routes.put(begin_ns, routes)
+            kind = SourceRoutes if self._by_sender else OrbitRoutes
+            routes = self._routes.put(
+                begin_ns, kind(self.endpoints, self.node_names, partial(self._interval, begin_ns))
+            )
+        if isinstance(routes, SourceRoutes):
+            return routes.snapshot(self._delays_ns(interval, begin_ns, instant_ns))
         delay_ns = interval.trees.delays_ns(self._delays_ns(interval, begin_ns, instant_ns), UNREACHABLE)
         return Snapshot(
             delay_ns=np.where(interval.together, interval.within, delay_ns),

@@ -120,11 +120,14 @@ _NONE = np.zeros(0, dtype=np.int64)
 NO_BLOCKS = BlockBounds(_NONE, _NONE, _NONE, incident=())
 
 
-def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, BlockBounds]:
+def compare(
+    setup: Setup, metrics: BlockMetrics, epochs: Mapping[int, BlockMetrics] | None = None
+) -> tuple[BoundComparison, BlockBounds]:
     """Compare a run's measured finality with the lower bound that the network's delays impose.
 
     Return two values: the result's `bound` section, and a table with the lower bound of each final block. The table is
-    empty if the run has no lower bound, or if its message delays are random.
+    empty if the run has no lower bound, or if its message delays are random. In a run with epochs,
+    `epochs` has each epoch's own metrics.
     """
     if isinstance(setup.facts.shape, Lottery):
         forks, stale = _predict_fork_rates(setup, metrics) or (None, None)
@@ -142,7 +145,7 @@ def compare(setup: Setup, metrics: BlockMetrics) -> tuple[BoundComparison, Block
         if isinstance(shape, Dag):
             return _no_bound("there is no bound for a DAG with random message delays"), NO_BLOCKS
         return _monte_carlo_bound(setup, metrics), NO_BLOCKS
-    bounds = bounds_of_blocks(setup, metrics)
+    bounds = bounds_of_blocks(setup, metrics) if epochs is None else _bounds_by_epoch(setup, metrics, epochs)
     return _check_block_bounds(bounds), bounds
 
 
@@ -163,12 +166,29 @@ def _no_bound(why: str, forks: Prediction | None = None, stale: Prediction | Non
 # Deterministic delays: one bound per block
 
 
-def bounds_of_blocks(setup: Setup, metrics: BlockMetrics) -> BlockBounds:
+def _bounds_by_epoch(setup: Setup, chain: BlockMetrics, epochs: Mapping[int, BlockMetrics]) -> BlockBounds:
+    """Compute the lower bound of each final block with its own epoch's committee, for the rows of `chain`."""
+    assert setup.config.membership is not None, "only such runs have epochs"
+    parts, rows = [NO_BLOCKS], []
+    for epoch, metrics in epochs.items():
+        if len(metrics.finality_ns[0]):
+            parts.append(bounds_of_blocks(setup, metrics, setup.config.membership.committees[epoch]))
+            rows += [chain.ledger.row(metrics.ledger.blocks[row].id) for row in parts[-1].rows.tolist()]
+    return BlockBounds(
+        np.array(rows, dtype=np.int64),
+        np.concatenate([part.bound_ns for part in parts]),
+        np.concatenate([part.measured_ns for part in parts]),
+        [incident for part in parts for incident in part.incident],
+    )
+
+
+def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, voters: Sequence[int] | None = None) -> BlockBounds:
     """Compute the lower bound on the finality of each final block.
 
     A block counts as final once half of the replicas that were honest and up at its proposal have committed it.
+    `voters` are the hosts of the committee, if it is that of an epoch.
     """
-    ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns)
+    ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns, voters)
     rows, measured_ns = metrics.finality_ns
     start_ns = ledger.proposed_ns[rows]
     final_ns = start_ns + measured_ns

@@ -18,7 +18,7 @@ import numpy as np
 from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.bounds.zero_load import FAR
 from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
-from quorbit.network.delay_map import DelayMap
+from quorbit.network.delay_map import DelayMap, Selected
 from quorbit.network.model import AHEAD_NS
 from quorbit.network.routes.mesh import Mesh, MeshSource
 from quorbit.network.routes.routing import HOPS, Graph
@@ -128,6 +128,7 @@ class PlanArrivals:
         links: MeshSource | None = None,
         passing_on: Sequence[int] | None = None,
         jumps_ns: Iterable[int] | None = None,
+        members: Sequence[int] | None = None,
     ) -> None:
         """Divide the time up to `until_ns` into steps: the periods between updates of the network's delays in `plan`.
 
@@ -136,7 +137,10 @@ class PlanArrivals:
         - `passing_on` lists the replicas that relay broadcasts, which may be faster than the direct route. It is None
           without relaying.
         - `jumps_ns` has the times of topology changes. It is None if any update may change the topology.
+        - `members` selects the hosts of `plan` that are the replicas 0, 1 and so on. It is None for all.
         """
+        self._members = len(plan.endpoints) if members is None else members
+        plan = plan if members is None else Selected(plan, members)
         every_ns = np.array([0, *plan.changes_ns(until_ns)], dtype=np.int64)
         self.begins_ns = every_ns
         if links is not None and jumps_ns is not None:
@@ -198,7 +202,7 @@ class PlanArrivals:
                     times_ns = sorted({*times_ns, *self._ends_ns[first : last + 1].tolist()})
                 meshes = [self._links.mesh(at_ns) for at_ns in times_ns]
                 slack_ns = SLACK_NS if self._coarse else 0
-                delay_ns = shortest_delays_ns(meshes, self._links, len(self._plan.endpoints), slack_ns)
+                delay_ns = shortest_delays_ns(meshes, self._links, self._members, slack_ns)
             else:
                 found = [self._plan.at(at_ns).delay_ns for at_ns in times_ns]
                 if len(found) == 1 and not self._passing_on and found[0].min(initial=0) >= 0:
@@ -210,10 +214,13 @@ class PlanArrivals:
         return delay_ns
 
 
-def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals | ContactArrivals:
+def earliest_arrivals(
+    world: World, until_ns: int | None = None, voters: Sequence[int] | None = None
+) -> PlanArrivals | ContactArrivals:
     """Return an object that computes the earliest arrival times of messages between replicas, up to `until_ns`.
 
-    Omit `until_ns` to predict arrival times without running the scenario.
+    Omit `until_ns` to predict arrival times without running the scenario. `voters` are the hosts of an epoch's
+    committee, by seat; by default the replicas are those of the first committee.
     """
     # A prediction uses the routes at time 0. In a store-and-forward network it instead uses the link schedule, extended
     # beyond the scenario's duration.
@@ -226,17 +233,21 @@ def earliest_arrivals(world: World, until_ns: int | None = None) -> PlanArrivals
     # Satellites are on the routes anyway.
     around = [replica for replica, endpoint in enumerate(world.plan.endpoints) if place_of(endpoint) != ORBIT]
     return PlanArrivals(
-        world.plan,
+        world.plan if voters is None else world.whole_plan,
         until_ns,
+        members=voters,
         links=orbits if relayed or network.hop_by_hop else None,
         passing_on=around if relayed else None,
         jumps_ns=None if orbits is None else orbits.link_changes_ns(until_ns),
     )
 
 
-def shortest_delays_ns(meshes: Sequence[Mesh], plan: MeshSource, members: int, slack_ns: int = 0) -> IntArray:
-    """Return lower bounds on the delays among the first `members` endpoints of `plan`, indexed [source, target].
+def shortest_delays_ns(
+    meshes: Sequence[Mesh], plan: MeshSource, members: int | Sequence[int], slack_ns: int = 0
+) -> IntArray:
+    """Return lower bounds on the delays among some endpoints of `plan`, indexed [source, target].
 
+    `members` lists these endpoints, or is the number of the first ones.
     `meshes` are snapshots of the link graph at different times. They are merged into one graph, in which each link has
     its lowest delay minus `slack_ns`. The bounds are the shortest paths in that graph.
     """
@@ -246,14 +257,15 @@ def shortest_delays_ns(meshes: Sequence[Mesh], plan: MeshSource, members: int, s
     link_ns = np.full(len(links), FAR)
     np.minimum.at(link_ns, place, np.concatenate([mesh.delay_ns for mesh in meshes]))
     link_ns = np.maximum(link_ns - slack_ns, 0)
-    senders, receivers = plan.senders[:members], plan.receivers[:members]
+    chosen = np.arange(members) if isinstance(members, int) else np.array(members)
+    senders, receivers = plan.senders[chosen], plan.receivers[chosen]
     targets, row = np.unique(receivers, return_inverse=True)
     cost: FloatArray = (link_ns * HOPS + 1).astype(np.float64)
     best = Graph(nodes, *np.divmod(links, nodes)).costs_to(targets, cost)[row][:, senders].T
     delay_ns = np.full(best.shape, FAR)
     reached = np.isfinite(best)
     delay_ns[reached] = best[reached].astype(np.int64) // HOPS
-    within = np.array([mesh.within_ns[:members] for mesh in meshes])
+    within = np.array([mesh.within_ns[chosen] for mesh in meshes])
     within_ns = np.where(within == UNREACHABLE, FAR, within).min(axis=0)
     delay_ns = np.where(senders[:, None] == senders, within_ns[:, None], delay_ns)
     np.fill_diagonal(delay_ns, 0)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
+from quorbit.checks.chain_of_epochs import EpochVoters, InEachEpoch, OneChain
+from quorbit.checks.epoch_router import EpochRouter
 from quorbit.checks.fetched_bytes import FetchedBytes
 from quorbit.checks.invariants import (
     Agreement,
@@ -26,7 +29,10 @@ from quorbit.measure.application import ExecutionCounter
 from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.digest import Digest
+from quorbit.measure.followers import FollowerRecord
+from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
+from quorbit.network.arrays import NEVER_NS
 from quorbit.node.batches import BatchedLanes
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
@@ -52,10 +58,17 @@ class Watch:
     """True for a DAG protocol, whose replicas agree on a total order of blocks that were proposed in parallel."""
     executions: ExecutionCounter | None = None
     """The totals of the application's results; None without an application."""
+    router: EpochRouter | None = None
+    """In a run with epochs or followers, the observer that feeds the ledger, the recorder and each epoch's checks."""
+    handovers: HandoverRecord | None = None
+    followers: FollowerRecord | None = None
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
         first = [self.digest] if self.executions is None else [self.digest, self.executions]
+        if self.router is not None:
+            across = [check for check in self.checks if not isinstance(check, InEachEpoch)]
+            return [*first, *across, *self.router.observers(), *filter(None, (self.handovers, self.followers))]
         if self.in_one_order:
             return [*first, DagAsChain(self.ledger, [self.recorder, *self.checks])]
         return [*first, self.ledger, self.recorder, *self.checks]
@@ -66,33 +79,51 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
 
     The checks verify signatures with `notary`.
     """
-    facts, committee, honest = setup.facts, setup.committee, setup.honest
-    n = committee.n
-    order: list[Check] = [Agreement(setup.config.faulty), CommitOrder(n)]
-    ledger, mined = Ledger(n), isinstance(facts.shape, Lottery)
+    facts, honest, n = setup.facts, setup.honest, setup.committee.n
+    ledger = Ledger(n)
     if isinstance(mempool, BatchedLanes):
         ledger.transaction_bytes = mempool.transaction_bytes
-    if mined:
-        parameters = protocol_parameters(setup.scenario, setup.protocol)
-        order = [Confirmations(n, getattr(parameters, "confirmations", 1))]
     # If arrival times are not known when a message is sent, the recorder must record each arrival.
     recorder = Recorder if setup.messaging.arrivals_known else ListeningRecorder
-    return Watch(
+    watch = Watch(
         ledger=ledger,
         digest=Digest(f"{facts.name}/{n}".encode()),
-        recorder=recorder(ledger, mined=mined),
-        checks=[
-            *order,
-            Validity(facts, committee, notary, mempool, proposer_rule(setup), setup.view_name),
-            NoDoubleVote(facts, honest, setup.view_name),
-            CertificateSoundness(facts, committee, notary, honest, setup.view_name),
-            *([Elections(honest, setup.view_name)] if facts.elected else []),
-            *([FetchedBytes(setup)] if setup.scenario.fault else []),
-            *([StateRoots(honest)] if setup.scenario.application else []),
-        ],
+        recorder=recorder(ledger, mined=isinstance(facts.shape, Lottery)),
+        checks=[StateRoots(honest)] if setup.scenario.application else [],
         in_one_order=isinstance(facts.shape, Dag),
         executions=ExecutionCounter(honest) if setup.scenario.application else None,
     )
+    membership, rules = setup.config.membership, setup.config.sync
+    if membership is None or rules is None:
+        return replace(watch, checks=[*_protocol_checks(setup, honest, mempool, notary), *watch.checks])
+    chain = OneChain(membership, mempool)
+    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, partial(_protocol_checks, setup))
+    return replace(
+        watch,
+        checks=[*router.checks, chain, EpochVoters(membership, setup.committee, honest, chain), *watch.checks],
+        router=router,
+        handovers=None if membership.length_ns is None else HandoverRecord(membership, rules.lead_ns),
+        followers=FollowerRecord(membership) if membership.followers else None,
+    )
+
+
+def _protocol_checks(setup: Setup, honest: frozenset[int], mempool: Pool, notary: Notary) -> list[Check]:
+    """Create the safety checks for one instance of the protocol, in which the replicas `honest` are honest."""
+    facts, committee = setup.facts, setup.committee
+    order: list[Check] = [Agreement(frozenset(range(committee.n)) - honest)]
+    if isinstance(facts.shape, Lottery):
+        parameters = protocol_parameters(setup.scenario, setup.protocol)
+        order = [Confirmations(committee.n, getattr(parameters, "confirmations", 1))]
+    elif setup.scenario.consensus.epochs is None:  # with epochs a voter may skip blocks, which `OneChain` checks
+        order.append(CommitOrder(committee.n))
+    return [
+        *order,
+        Validity(facts, committee, notary, mempool, proposer_rule(setup), setup.view_name),
+        NoDoubleVote(facts, honest, setup.view_name),
+        CertificateSoundness(facts, committee, notary, honest, setup.view_name),
+        *([Elections(honest, setup.view_name)] if facts.elected else []),
+        *([FetchedBytes(setup)] if setup.scenario.fault else []),
+    ]
 
 
 def setup_warnings(setup: Setup) -> Iterator[str]:
@@ -106,10 +137,20 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
     yield from setup.scenario.network.unused_by_transport()
     yield from _quorum_warning(setup)
     yield from _weights_warning(setup)
-    yield from _too_many_byzantine_warning(setup)
-    yield from _lost_quorum_warning(setup)
+    yield from _first_epoch_with(_too_many_byzantine_warning, setup)
+    yield from _first_epoch_with(_lost_quorum_warning, setup)
     yield from _large_default_delta_warning(setup)
     yield from _verification_warning(setup)
+
+
+def _first_epoch_with(warn: Callable[[Setup, Sequence[int], int], Iterator[str]], setup: Setup) -> Iterator[str]:
+    """Yield the warning that `warn(setup, voters, end_ns)` gives for the first committee for which it gives one."""
+    membership = setup.config.membership
+    for epoch, voters in enumerate([range(setup.committee.n)] if membership is None else membership.committees):
+        end_ns = (membership and membership.end_ns(epoch)) or NEVER_NS
+        for warning in warn(setup, voters, end_ns):
+            yield warning if setup.scenario.consensus.epochs is None else f"in epoch {epoch}, {warning}"
+            return
 
 
 def _verification_warning(setup: Setup) -> Iterator[str]:
@@ -135,8 +176,8 @@ def _quorum_warning(setup: Setup) -> Iterator[str]:
     yield f"consensus.quorum = {given} is {kind} for n = {n}: {pair} share an honest replica from {from_votes}"
 
 
-def _too_many_byzantine_warning(setup: Setup) -> Iterator[str]:
-    committee, faulty = setup.committee, setup.config.faulty
+def _too_many_byzantine_warning(setup: Setup, voters: Sequence[int], end_ns: int) -> Iterator[str]:
+    committee, faulty = setup.committee, [seat for seat, host in enumerate(voters) if host not in setup.honest]
     who = f"{len(faulty)} of n = {committee.n} replicas are Byzantine"
     nothing = "the protocol promises nothing"
     if len(faulty) == committee.n:  # perhaps one after the other
@@ -156,10 +197,14 @@ def _too_many_byzantine_warning(setup: Setup) -> Iterator[str]:
         yield f"{who}{with_stakes}, more than f = {most}: {nothing}"
 
 
-def _lost_quorum_warning(setup: Setup) -> Iterator[str]:
-    committee = setup.committee
-    crashed = {replica for replica, windows in enumerate(setup.down) if any(end_ns is None for _, end_ns in windows)}
-    cut_off = _permanently_cut_off(setup) - crashed
+def _lost_quorum_warning(setup: Setup, voters: Sequence[int], end_ns: int) -> Iterator[str]:
+    committee, isolated = setup.committee, _permanently_cut_off(setup, end_ns)
+    crashed = {
+        seat
+        for seat, host in enumerate(voters)
+        if any(restart_ns is None and crash_ns <= end_ns for crash_ns, restart_ns in setup.down[host])
+    }
+    cut_off = {seat for seat, host in enumerate(voters) if host in isolated} - crashed
     gone = [ReplicaId(replica) for replica in sorted(crashed | cut_off)]
     left = committee.total - committee.votes(committee.silenced(gone, most=lambda size: Committee.of(size).spare))
     if gone and left < committee.quorum and not isinstance(setup.facts.shape, Lottery):
@@ -187,14 +232,14 @@ def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
         )
 
 
-def _permanently_cut_off(setup: Setup) -> set[int]:
-    """Return the replicas that a permanent outage isolates. Such a replica can reach no other replica."""
+def _permanently_cut_off(setup: Setup, by_ns: int) -> set[int]:
+    """Return the replicas that a permanent outage has cut off from all others by `by_ns`."""
     return {
         replica
         for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True)
         if FAULTS[fault.kind].harms == "places"
         for episode in episodes
-        if episode.window.end_ns is None
+        if episode.window.end_ns is None and episode.window.begin_ns <= by_ns
         for replica in episode.target.replicas
     }
 

@@ -6,7 +6,7 @@ both a symptom in the run and a cause in the run's settings.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from math import ceil
 from typing import TYPE_CHECKING, Final
 
@@ -14,6 +14,8 @@ import numpy as np
 
 from quorbit.checks.client_warnings import backlog_cause, client_warnings
 from quorbit.checks.transport_warnings import missing_transport, slow_transport
+from quorbit.consensus.membership import epoch_of
+from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE
@@ -93,7 +95,7 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
     if setup.facts.timeout_deltas is None or not (ledger.view_changes_ns or nothing_final):
         return
     calm_until_ns = min((seconds(fault.window_s[0]) for fault in setup.scenario.fault), default=NEVER_NS)
-    changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in ledger.view_changes_ns.values())
+    changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in _own_view_changes_ns(setup, metrics))
     many = changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * np.sum(ledger.proposed_ns < calm_until_ns))
     if consensus.timeout_ms is None and not many:
         return  # `short_delta_warning` warns about a Δ below the delays
@@ -112,6 +114,18 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
     elif nothing_final and len(ledger.views) >= ENOUGH_VIEWS and timeout_ns < 2 * round_trip_ns:
         # Some protocols, such as Simplex, go on without a view change, and only withhold the last vote.
         yield f"{timeout} may be why no block became final in {len(ledger.views):,} views: {needs}"
+
+
+def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:
+    """Return the times of the view changes, except those during a handover, when voters may still be missing."""
+    ledger, membership = metrics.ledger, setup.config.membership
+    if membership is None or membership.length_ns is None:
+        return ledger.view_changes_ns.values()
+    running_ns = {0: 0}
+    for block, _, final_ns in metrics.blocks(*metrics.final_ns):
+        running_ns.setdefault(epoch_of(block), final_ns)
+    changes_ns = ledger.view_changes_ns.items()
+    return [at_ns for view, at_ns in changes_ns if at_ns >= running_ns.get(view >> VIEW_BITS, NEVER_NS)]
 
 
 def _round_trip_ns(setup: Setup) -> int:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
 from typing import Final
 
@@ -110,6 +110,11 @@ class Ledger(Observer):
         last = np.searchsorted(based_ns, end_ns, side="right")
         up: BoolArray = times_up[last] > times_up[first]
         return up
+
+    def last_commits_ns(self, hosts: Iterable[int], at_ns: int) -> dict[int, int]:
+        """Return the time of the last commit, or `NOT_YET`, of each column that is up at `at_ns`, keyed by `hosts`."""
+        last_ns, up = self.committed_ns.max(axis=0, initial=NOT_YET), self.up_within(at_ns, at_ns)
+        return {host: int(last_ns[column]) for column, host in enumerate(hosts) if up[column]}
 
     def down_until(self, end_ns: int) -> tuple[IntArray, BoolArray]:
         """Split the time up to `end_ns` into periods at every crash and restart, and report who is down in each.

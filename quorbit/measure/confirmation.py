@@ -29,9 +29,10 @@ def confirmation_times_ns(metrics: BlockMetrics, lanes: Lanes, network: NetworkM
         payload, committed_ns = ledger.blocks[row].payload, ledger.committed_ns[row]
         senders, submitted_ns = np.array(lanes.senders(payload)), np.array(lanes.arrivals_ns(payload), dtype=np.int64)
         repliers = np.flatnonzero(metrics.honest & (committed_ns != NOT_YET)).tolist()
+        hosts = metrics.hosts[row].tolist()
         for client in np.unique(senders).tolist():
             replies_ns = np.full(committee.n, FAR_NS)
-            replies_ns[repliers] = [network.reply_arrival_ns(i, client, int(committed_ns[i])) for i in repliers]
+            replies_ns[repliers] = [network.reply_arrival_ns(hosts[i], client, int(committed_ns[i])) for i in repliers]
             confirmed_ns = int(reached_at(replies_ns, committee.f + 1, committee.stakes))
             if confirmed_ns <= metrics.duration_ns:
                 found.append(confirmed_ns - submitted_ns[senders == client])

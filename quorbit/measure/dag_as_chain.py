@@ -27,7 +27,7 @@ class DagAsChain(Trace):
         super().proposed(now_ns, replica, block, message)
         row = self._ledger.row(block.id)
         if self._ledger.blocks[row] is block:
-            self._ledger.blocks[row] = _reparent(block, GENESIS.parent, Height(0))
+            self._ledger.blocks[row] = reparent(block, GENESIS.parent, Height(0))
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         last = self._last[replica]
@@ -43,10 +43,10 @@ class DagAsChain(Trace):
 
 def as_child_of(last: Block, block: Block) -> Block:
     """Return a copy of `block` as the child of `last`, the block committed before it."""
-    return _reparent(block, last.id, Height(last.height + 1))
+    return reparent(block, last.id, Height(last.height + 1))
 
 
-def _reparent(block: Block, parent: BlockId, height: Height) -> Block:
+def reparent(block: Block, parent: BlockId, height: Height) -> Block:
     """Return a copy of the block with a new parent and height, but with its original id."""
     placed = Block(parent, height, block.view, block.proposer, block.payload)
     placed.__dict__["id"] = block.id

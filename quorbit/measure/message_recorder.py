@@ -8,7 +8,7 @@ sample can be obtained by repeating the run.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -60,6 +60,21 @@ class Disturbance(NamedTuple):
     view: int | None = None
 
 
+class SeatedEnvelope(Envelope):
+    """The protocol's own message inside the envelope `wrapped` of an epoch, with seats in place of host numbers.
+
+    `voters` has the host of each seat.
+    """
+
+    __slots__ = ("voters", "wrapped")
+
+    def __init__(
+        self, wrapped: Envelope, message: Message, sender: ReplicaId, to: ReplicaId | None, voters: IntArray
+    ) -> None:
+        self.wrapped, self.voters, self.message, self.sender, self.to = wrapped, voters, message, sender, to
+        self.size_bytes, self.second_copy = wrapped.size_bytes, wrapped.second_copy
+
+
 class Sent(NamedTuple):
     """A recorded message with its receivers (`targets`) and its scheduled arrival time at each of them (`due_ns`)."""
 
@@ -68,6 +83,10 @@ class Sent(NamedTuple):
     envelope: Envelope
     targets: IntArray
     due_ns: IntArray
+
+    def hosts(self, replicas: Any) -> Any:
+        """Convert the number of a replica in this message, or an array of them, to host numbers."""
+        return self.envelope.voters[replicas] if isinstance(self.envelope, SeatedEnvelope) else replicas
 
 
 class Recorder(Observer):
@@ -81,7 +100,7 @@ class Recorder(Observer):
         """
         n = ledger.n
         self.disturbances: list[Disturbance] = []
-        self._ledger = ledger
+        self.ledger = ledger
         self._mined = mined
         self._directions = Directions(n)
         self._sent: list[Sent] = []
@@ -150,8 +169,8 @@ class Recorder(Observer):
         due_ns = np.concatenate([_NOTHING, *(self._arrivals_ns(each) for each in sent)])
         table = pa.table(
             {
-                "sender": column([each.envelope.sender for each in sent], np.int32),
-                "target": np.concatenate([_NOTHING, *(each.targets for each in sent)]).astype(np.int32),
+                "sender": column([each.hosts(each.envelope.sender) for each in sent], np.int32),
+                "target": np.concatenate([_NOTHING, *(each.hosts(each.targets) for each in sent)]).astype(np.int32),
                 "kind": pa.DictionaryArray.from_arrays(
                     column([names.index(kind) for kind in kinds], np.int32), pa.array(names, pa.string())
                 ),
@@ -167,17 +186,17 @@ class Recorder(Observer):
 
     def account(self, messages: int, blocks: int) -> KeptMessages:
         """Describe the recorded sample, given its numbers of messages and of fully recorded blocks."""
-        lanes = self._ledger.n if self._lanes is None else MAX_RECORDED_REPLICAS
+        lanes = self.ledger.n if self._lanes is None else MAX_RECORDED_REPLICAS
         return KeptMessages(messages=messages, of=self._messages, blocks=blocks, replicas=lanes)
 
     def _view_and_block_row(self, message: Message) -> tuple[int, int]:
         """Return a message's view and the ledger row of the block that it refers to. Each is -1 if there is none."""
         block = message.proposes()
         if block is not None:
-            return block.view, self._ledger.row(block.id)
+            return block.view, self.ledger.row(block.id)
         view: int = getattr(message, "view", -1)
         try:
-            return view, self._ledger.row(getattr(message, "block", GENESIS.id))
+            return view, self.ledger.row(getattr(message, "block", GENESIS.id))
         except (KeyError, TypeError):  # the block was never proposed, or `block` is not a block id
             return view, -1
 
@@ -230,7 +249,7 @@ class Recorder(Observer):
         proposal until the median replica commits the block (in a mining protocol: receives it).
         """
         # Recording starts at the proposal. The duration is `NEVER_NS` if the median replica never gets that far.
-        ledger = self._ledger
+        ledger = self.ledger
         begin_ns = ledger.proposed_ns
         times_ns = ledger.held_ns if self._mined else ledger.committed_ns
         took_ns = np.where(times_ns == NOT_YET, NEVER_NS, times_ns - begin_ns[:, None])

@@ -175,6 +175,16 @@ class FinalChain:
     """Number of heights, up to the highest final one, that have two or more blocks."""
 
 
+@dataclass(frozen=True, eq=False)
+class Seating:
+    """The hosts behind the columns of a ledger in a run with epochs, where each column is a seat of the committee."""
+
+    hosts: IntArray
+    """The host of each seat in each block's epoch, indexed [block, seat]."""
+    honest: BoolArray
+    """A boolean mask of the honest hosts."""
+
+
 def is_stale(height: IntArray, final: BoolArray) -> BoolArray:
     """Return a boolean mask of the stale blocks: those off the final chain, at a height that the final chain has
     reached.
@@ -189,12 +199,21 @@ def is_stale(height: IntArray, final: BoolArray) -> BoolArray:
 class BlockMetrics:
     """Computes a run's finality, fork and propagation metrics from the block times in its `ledger`.
 
-    `honest` is a boolean mask of the honest replicas. `weights` has each replica's stake or hash power.
+    `honest` is a boolean mask of the honest replicas. `weights` has each replica's stake or hash power. In a
+    run with epochs, `honest` describes the last committee, and `seating` those of all blocks.
     """
 
-    def __init__(self, ledger: Ledger, honest: BoolArray, weights: FloatArray, duration_ns: int) -> None:
+    def __init__(
+        self, ledger: Ledger, honest: BoolArray, weights: FloatArray, duration_ns: int, seating: Seating | None = None
+    ) -> None:
         self.ledger = ledger
-        self.honest = honest
+        # Byzantine hosts report nothing, so with epochs every seat's reports count.
+        self.honest = honest if seating is None else np.ones_like(honest)
+        self.honest_at_end = honest
+        self._seating = seating
+        self.hosts = np.broadcast_to(np.arange(ledger.n), ledger.held_ns.shape) if seating is None else seating.hosts
+        """The host of each of the ledger's columns, indexed [block, column]."""
+        honest = honest if seating is None else seating.honest[seating.hosts]
         self._weights = weights
         self.duration_ns = duration_ns
         self._base: BoolArray = ledger.base & honest if ledger.blocks else np.zeros((0, ledger.n), dtype=bool)
@@ -288,14 +307,14 @@ class BlockMetrics:
         median_ns = _at_share(self._since_proposal(reached_ns), self._base[self.chain.rows].sum(axis=1), 0.5)
         undone = np.setdiff1d(reached, self.chain.rows).tolist()
         return (
-            _summarise_reached_ms(median_ns),
+            summarise_reached_ms(median_ns),
             sum(self.ledger.blocks[row].height <= self.chain.heights for row in undone),
         )
 
     def _never_committed(self) -> list[int]:
         """Return the honest replicas that are up at the end of the run and have committed nothing."""
-        up = self.honest & self.ledger.up_within(self.duration_ns, self.duration_ns)
-        return np.flatnonzero(up & (self.ledger.committed_ns == NOT_YET).all(axis=0)).tolist()
+        up = self.honest_at_end & self.ledger.up_within(self.duration_ns, self.duration_ns)
+        return self.hosts[-1, up & (self.ledger.committed_ns == NOT_YET).all(axis=0)].tolist()  # type: ignore[no-any-return]
 
     @property
     def final_ns(self) -> tuple[IntArray, IntArray]:
@@ -317,6 +336,11 @@ class BlockMetrics:
         """The proposer of each block of the final chain, by height."""
         rows = self.chain.rows.tolist()
         return np.array([self.ledger.blocks[row].proposer for row in rows], dtype=np.int64)
+
+    @cached_property
+    def proposing_hosts(self) -> IntArray:
+        """The host that proposed each block of the final chain, by height. Without epochs it is the `proposers`."""
+        return self.hosts[self.chain.rows, self.proposers]
 
     @property
     def payload_bytes(self) -> int:
@@ -367,6 +391,10 @@ class BlockMetrics:
         transactions = sum(ledger.blocks[row].payload.count for row in chain.rows.tolist())
         speculative_ms, undone = self._speculation()
         ratios, inequality = fairness(self.proposers, self._weights)
+        honest_hosts, host_weights = self.honest, self._weights
+        if self._seating is not None:  # a host's fair share follows from the number of blocks for which it voted
+            honest_hosts = self._seating.honest
+            host_weights = np.bincount(self.hosts[chain.rows].ravel(), minlength=len(endpoints)).astype(np.float64)
         return ConsensusMetrics(
             proposed_blocks=len(ledger.blocks),
             committed_blocks=chain.committed,
@@ -377,8 +405,8 @@ class BlockMetrics:
             max_reorg_depth=ledger.max_reorg_depth,
             finality_ms=self.finality_ms,
             finality_first_ms=summary(first_ns[np.isin(chain.rows, self.finality_ns[0])] / MS),
-            finality_quorum_ms=_summarise_reached_ms(self._quorum_ns(quorum, stakes)),
-            finality_last_ms=_summarise_reached_ms(last_ns),
+            finality_quorum_ms=summarise_reached_ms(self._quorum_ns(quorum, stakes)),
+            finality_last_ms=summarise_reached_ms(last_ns),
             never_committed=self._never_committed() if chain.committed else (),
             speculative_finality_ms=speculative_ms,
             speculations_undone=undone,
@@ -388,11 +416,11 @@ class BlockMetrics:
             views_per_block=views / len(chain.rows) if views and len(chain.rows) else None,
             transactions_per_s=transactions / duration_s if duration_s else None,
             transaction_latency_ms=summary(self._transaction_latencies_ms(mempool), digits=3),
-            chain_quality=chain_quality(self.honest[self.proposers]),
+            chain_quality=chain_quality(honest_hosts[self.proposing_hosts]),
             leader_share_ratio=ratios,
             leader_share_gini=inequality,
             longest_pause_ms=round(float(self.pauses_ns.max()) / MS, 6),
-            plane_share=plane_share(self.proposers, self._weights, endpoints),
+            plane_share=plane_share(self.proposing_hosts, host_weights, endpoints),
         )
 
     def propagation(self, places: Sequence[str] = ()) -> PropagationMetrics:
@@ -406,14 +434,14 @@ class BlockMetrics:
         reached = base & (held != NOT_YET)
         times = np.where(reached, held - ledger.proposed_ns[:, None], NEVER_NS)
         sizes = np.array([ledger.transaction_bytes(block.payload) for block in ledger.blocks], dtype=np.int64)
-        t50, t90, t99, t100 = _coverage_times_ns(times, base, (0.5, 0.9, 0.99, 1.0))
+        t50, t90, t99, t100 = coverage_times_ns(times, base, (0.5, 0.9, 0.99, 1.0))
         return PropagationMetrics(
-            t50_ms=_summarise_reached_ms(t50),
+            t50_ms=summarise_reached_ms(t50),
             effective50_mbps=_effective_mbps(sizes, t50),
-            t90_ms=_summarise_reached_ms(t90),
+            t90_ms=summarise_reached_ms(t90),
             effective90_mbps=_effective_mbps(sizes, t90),
-            t99_ms=_summarise_reached_ms(t99),
-            t100_ms=_summarise_reached_ms(t100),
+            t99_ms=summarise_reached_ms(t99),
+            t100_ms=summarise_reached_ms(t100),
             pooled_ms=summary(times[reached] / MS),
             mean_weighted_ms=self._weighted_mean(times),
             by_place=_by_place(times, base, np.array(places)) if len(set(places)) > 1 else None,
@@ -451,7 +479,7 @@ class BlockMetrics:
         return latencies
 
 
-def _coverage_times_ns(times: IntArray, base: BoolArray, shares: Sequence[float]) -> list[IntArray]:
+def coverage_times_ns(times: IntArray, base: BoolArray, shares: Sequence[float]) -> list[IntArray]:
     """Return, for each of the `shares`, an array of the time that each block took to reach that share of the replicas.
 
     `times[block, replica]` is the time from proposal to receipt, and the mask `base` selects the replicas that count. A
@@ -461,7 +489,7 @@ def _coverage_times_ns(times: IntArray, base: BoolArray, shares: Sequence[float]
     return [_at_share(ascending, sizes, share) for share in shares]
 
 
-def _summarise_reached_ms(at_ns: IntArray) -> Summary | None:
+def summarise_reached_ms(at_ns: IntArray) -> Summary | None:
     """Return summary statistics, in ms, of the times `at_ns`. Entries equal to `NEVER_NS` are ignored."""
     return summary(at_ns[at_ns != NEVER_NS] / MS)
 
@@ -474,9 +502,9 @@ def _by_place(times: IntArray, base: BoolArray, places: npt.NDArray[np.str_]) ->
     found = {}
     for place in sorted(set(places.tolist())):
         there = places == place
-        t50, t90, t100 = _coverage_times_ns(times[:, there], base[:, there], (0.5, 0.9, 1.0))
+        t50, t90, t100 = coverage_times_ns(times[:, there], base[:, there], (0.5, 0.9, 1.0))
         found[place] = PlaceCoverage(
-            t50_ms=_summarise_reached_ms(t50), t90_ms=_summarise_reached_ms(t90), t100_ms=_summarise_reached_ms(t100)
+            t50_ms=summarise_reached_ms(t50), t90_ms=summarise_reached_ms(t90), t100_ms=summarise_reached_ms(t100)
         )
     return found
 

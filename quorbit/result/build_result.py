@@ -29,12 +29,11 @@ from quorbit.checks.observers import Watch, setup_warnings
 from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.consensus.replica import Lottery
 from quorbit.measure.application import NO_TRANSACTIONS, refusal_warnings
-from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.censorship import censorship
 from quorbit.measure.confirmation import confirmation_times_ns
 from quorbit.measure.cpu_load import compute_metrics
 from quorbit.measure.downtime import downtime
-from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics
+from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics, Seating
 from quorbit.measure.network_load import network_metrics
 from quorbit.measure.pauses import standstill_warning
 from quorbit.measure.recovery import FaultRecovery, recovery
@@ -100,10 +99,10 @@ class EngineReport:
 def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Result:
     """Compute all metrics, checks, warnings and tables of a finished run, and return them as a `Result`."""
     scenario, ledger = setup.scenario, watch.ledger
-    honest = np.isin(np.arange(ledger.n), sorted(setup.honest))
-    metrics = BlockMetrics(ledger, honest, np.array(setup.committee.weights), account.reached_ns)
+    metrics, by_epoch = _block_metrics(setup, watch, account.reached_ns)
+    honest = metrics.honest_at_end
     watch.digest.add(account.carried.digest)
-    bound, block_bounds = compare(setup, metrics)
+    bound, block_bounds = compare(setup, metrics, by_epoch)
     turns = turns_until(setup.world.network, account.reached_ns)
     network = network_metrics(
         account.carried,
@@ -135,6 +134,8 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         network=network,
         workload=workload,
         application=None if watch.executions is None else watch.executions.metrics(),
+        epochs=watch.handovers and watch.handovers.metrics(metrics, setup.world.hosts, setup.honest),
+        followers=watch.followers and watch.followers.metrics(metrics, setup.honest),
         bound=replace(
             bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None
         ),
@@ -150,7 +151,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         ],
         recorded=watch.recorder.account(len(messages), len(recorded)),
         blocks=blocks_table(metrics, block_bounds, recorded),
-        arrivals=arrivals_table(ledger),
+        arrivals=arrivals_table(metrics),
         links=links_table(account.carried),
         loads=loads_table(account.carried),
         replicas=replicas_table(setup, metrics, account.carried),
@@ -158,6 +159,20 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         events=events_table(watch.recorder.disturbances, turns),
         records=records_table(account.records),
     )
+
+
+def _block_metrics(setup: Setup, watch: Watch, until_ns: int) -> tuple[BlockMetrics, dict[int, BlockMetrics] | None]:
+    """Return the block metrics of the whole chain and, in a run with epochs, those of each epoch alone."""
+    ledger, membership, weights = watch.ledger, setup.config.membership, np.array(setup.committee.weights)
+    honest = np.isin(np.arange(setup.hosts), sorted(setup.honest))
+    if watch.router is None or membership is None or membership.length_ns is None:
+        return BlockMetrics(ledger, honest[: ledger.n], weights, until_ns), None
+    voters, ledgers = np.array(membership.committees, dtype=np.int64), watch.router.ledgers
+    epochs = {block.id: epoch for epoch, each in ledgers.items() for block in each.blocks}
+    seating = Seating(voters[[epochs[block.id] for block in ledger.blocks]], honest)
+    ledger.max_reorg_depth = max(each.max_reorg_depth for each in ledgers.values())
+    by_epoch = {epoch: BlockMetrics(each, honest[voters[epoch]], weights, until_ns) for epoch, each in ledgers.items()}
+    return BlockMetrics(ledger, honest[voters[watch.router.current]], weights, until_ns, seating), by_epoch
 
 
 def _with_confirmations(workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool) -> WorkloadMetrics:
@@ -205,7 +220,7 @@ def _consensus_metrics(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound
         len(ledger.view_changes_ns),
         len(ledger.views),
         mempool,
-        setup.world.plan.endpoints,
+        setup.world.hosts if setup.scenario.consensus.epochs else setup.world.plan.endpoints,
         setup.committee.stakes,
     )
     quorum = setup.committee.quorum if led else None
@@ -297,7 +312,7 @@ def _safety_report(
     if account.carried.copies is not None:
         vital.append(conservation_verdict(account.carried.copies))
     if expect.progress_after_s is not None:
-        vital.append(_check_recovery(setup, watch.ledger, account, seconds(expect.progress_after_s)))
+        vital.append(_check_recovery(setup, watch, account, seconds(expect.progress_after_s)))
     safe = all(verdict.ok for verdict in safety)
     verdicts = [*safety, *vital]
     violations = [
@@ -316,8 +331,15 @@ def _safety_report(
     )
 
 
-def _check_recovery(setup: Setup, ledger: Ledger, account: EngineReport, after_ns: int) -> Verdict:
-    """Check that every honest replica that is up at the end of the run committed a block after `after_ns`."""
-    up = ledger.up_within(account.reached_ns, account.reached_ns)
-    last_ns = ledger.committed_ns.max(axis=0, initial=NOT_YET)
-    return recovery_verdict({i: int(last_ns[i]) for i in sorted(setup.honest) if up[i]}, after_ns, account.reached_ns)
+def _check_recovery(setup: Setup, watch: Watch, account: EngineReport, after_ns: int) -> Verdict:
+    """Check that each honest voter and follower that is up at the end of the run committed a block after `after_ns`."""
+    ledger, membership, until_ns = watch.ledger, setup.config.membership, account.reached_ns
+    voters = (
+        range(ledger.n) if watch.router is None or membership is None else membership.committees[watch.router.current]
+    )
+    last_ns = ledger.last_commits_ns(voters, until_ns)
+    if watch.followers is not None and membership is not None:
+        last_ns |= watch.followers.ledger.last_commits_ns(membership.followers, until_ns)
+    return recovery_verdict(
+        {host: at_ns for host, at_ns in last_ns.items() if host in setup.honest}, after_ns, until_ns
+    )

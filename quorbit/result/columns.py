@@ -12,7 +12,7 @@ import numpy as np
 
 from quorbit.bounds.compare import BlockBounds
 from quorbit.bounds.zero_load import FAR
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.message_recorder import Disturbance
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.network.arrays import IntArray
@@ -28,7 +28,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
     "blocks": {
         "block": "Hash of the block, in hexadecimal digits.",
         "parent": "Hash of its parent; empty for a child of the genesis block.",
-        "height": "Number of its ancestors.",
+        "height": "Number of its ancestors. With epochs it is 0 for a block after the last one of its epoch.",
         "view": "View in which it was proposed.",
         "proposer": "Replica that proposed it.",
         "transactions": "Number of transactions in it.",
@@ -67,7 +67,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
     "replicas": {
         "replica": "Number of the replica.",
         "endpoint": "Endpoint of the replica in the network.",
-        "weight": "Stake or hash power of the replica, relative to that of the others.",
+        "weight": "Stake or hash power of the replica, relative to that of the others; 0 if it never votes.",
         "honest": "False if the scenario makes it misbehave at any time.",
         "final_blocks": "Number of blocks on the final chain that it proposed.",
         "sent_bytes": "Bytes that it sent. This and the next two columns are null for real nodes before Quorbit 0.3.",
@@ -122,7 +122,7 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
         pa.array([block.parent.hex() for block in blocks], pa.string()),
         pa.array([block.height for block in blocks], pa.int64()),
         pa.array([block.view for block in blocks], pa.int64()),
-        pa.array([block.proposer for block in blocks], pa.int32()),
+        pa.array([int(hosts[block.proposer]) for block, hosts in zip(blocks, metrics.hosts, strict=True)], pa.int32()),
         pa.array([block.payload.count for block in blocks], pa.int64()),
         pa.array([ledger.transaction_bytes(block.payload) for block in blocks], pa.int64()),
         pa.array(ledger.proposed_ns.copy()),
@@ -134,16 +134,17 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
     )
 
 
-def arrivals_table(ledger: Ledger) -> Table:
-    """Build the table `arrivals`: when each replica received and committed each block."""
+def arrivals_table(metrics: BlockMetrics) -> Table:
+    """Build the table `arrivals`: when each voter received and committed each block."""
     import pyarrow as pa
 
+    ledger = metrics.ledger
     shape = ledger.held_ns.shape
     held, committed = ledger.held_ns.reshape(-1), ledger.committed_ns.reshape(-1)
     return _table(
         "arrivals",
         np.repeat(np.arange(shape[0], dtype=np.int64), shape[1]),
-        np.tile(np.arange(shape[1], dtype=np.int32), shape[0]),
+        metrics.hosts.astype(np.int32).reshape(-1),
         pa.array(held, mask=held == NOT_YET),
         pa.array(committed, mask=committed == NOT_YET),
     )
@@ -181,15 +182,17 @@ def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -
     """Build the table `replicas`: each replica's endpoint, weight, final blocks and traffic."""
     import pyarrow as pa
 
-    n = setup.committee.n
+    n, membership, weights = setup.hosts, setup.config.membership, setup.committee.weights
+    if membership is not None:  # all voters of a run with epochs have the same weight
+        weights += tuple(weights[0] if host in membership.terms else 0.0 for host in range(len(weights), n))
     unknown = [None] * n
     return _table(
         "replicas",
         pa.array(range(n), pa.int32()),
-        pa.array(setup.world.plan.endpoints, pa.string()),
-        pa.array(setup.committee.weights, pa.float64()),
+        pa.array(setup.world.hosts, pa.string()),
+        pa.array(weights, pa.float64()),
         [replica in setup.honest for replica in range(n)],
-        pa.array(np.bincount(metrics.proposers, minlength=n), pa.int64()),
+        pa.array(np.bincount(metrics.proposing_hosts, minlength=n), pa.int64()),
         pa.array(carried.sent_bytes or unknown, pa.int64()),
         pa.array(carried.peak_bytes or unknown, pa.int64()),
         pa.array(carried.received_bytes or unknown, pa.int64()),

@@ -15,6 +15,8 @@ from quorbit.bounds.compare import BoundComparison
 from quorbit.checks.invariants import Violation
 from quorbit.measure.application import ApplicationMetrics
 from quorbit.measure.cpu_load import ComputeMetrics
+from quorbit.measure.followers import FollowerMetrics
+from quorbit.measure.handovers import EpochMetrics
 from quorbit.measure.message_recorder import KeptMessages
 from quorbit.measure.metrics import ConsensusMetrics, PropagationMetrics
 from quorbit.measure.network_load import NetworkMetrics
@@ -217,6 +219,10 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     """Transactions: how many became final, after how long, and whether the load was stable."""
     application: ApplicationMetrics | None = None
     """What the application did with the committed transactions. Only with an `[application]`."""
+    epochs: EpochMetrics | None = None
+    """The voters of each epoch, and the pause and bytes of each handover; only with `[consensus.epochs]`."""
+    followers: FollowerMetrics | None = None
+    """Propagation and finality at the hosts that do not vote; only with `[[follower]]`."""
     bound: Annotated[BoundComparison, LESS]
     """Measured finality compared with the lower bound that the network's delays impose."""
     faults: Annotated[Sequence[FaultReport], NEITHER]
@@ -228,13 +234,13 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     blocks: Table
     """One row for each block."""
     arrivals: Table
-    """One row for each block and replica, with the times at which the replica received and committed the block."""
+    """One row for each block and voter, with the times at which the replica received and committed the block."""
     links: Table
     """One row for each directed link that carried anything."""
     loads: Table
     """One row for each link and second in which it carried anything."""
     replicas: Table
-    """One row for each replica, with its part of the final chain and its bandwidth."""
+    """One row for each replica and follower, with its part of the final chain and its bandwidth."""
     messages: Table
     """One row for each receiver of a message that was kept."""
     events: Table

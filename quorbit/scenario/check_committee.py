@@ -6,6 +6,7 @@ from pathlib import Path
 from quorbit.network.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
+from quorbit.scenario.cities import suggest_city
 from quorbit.scenario.data_files import DelayMatrix, read_rtts
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import CommitteeTable
@@ -23,7 +24,7 @@ from quorbit.scenario.network_keys import LABORATORY_MODELS
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.toml_line_numbers import KeyPath
 
-_SELECTIONS = ("all", "spread", "random", "first")
+_SELECTIONS = ("all", "spread", "random", "first", "compact")
 
 
 def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
@@ -36,6 +37,7 @@ def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) 
         _check_network_model,
         _check_select,
         _check_offset,
+        _check_compact,
         _check_count,
         _check_region,
         _check_receiver,
@@ -160,6 +162,25 @@ def _check_listed_endpoints(
 def _check_offset(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     if block.offset is not None and (block.select not in ("spread", "random") or block.on == LABORATORY):
         yield Mistake((*path, "offset"), 'is for select = "spread" or "random"', block.offset)
+
+
+def _check_compact(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+    if block.select != "compact":
+        if block.near is not None:
+            yield Mistake((*path, "near"), 'is for select = "compact"', block.near)
+    elif not shells_of(block):
+        yield Mistake((*path, "select"), f'chooses satellites, and has no meaning on "{block.on}"', block.select)
+    else:
+        yield from check_centre(places, block.near, (*path, "near"))
+
+
+def check_centre(places: Places, near: str | None, path: KeyPath) -> Iterator[Mistake]:
+    """Check that `near`, the centre of a compact committee, is a ground station or a known city."""
+    if near is None:
+        yield Mistake(path, 'missing; select = "compact" needs a ground station or a city, such as "Frankfurt"')
+    elif places.coordinates(near) is None:
+        hint = did_you_mean(near, places.station_names) or suggest_city(near)
+        yield Mistake(path, f"must be the name of a [[ground_station]] or of a known city{hint}", near)
 
 
 def _check_count(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:

@@ -23,6 +23,7 @@ from quorbit.scenario.check_application import check_application
 from quorbit.scenario.check_clients import check_batches, check_client, check_workload
 from quorbit.scenario.check_committee import check_committee_table, check_matrix_size
 from quorbit.scenario.check_contacts import check_bookings, check_contact_file, check_station
+from quorbit.scenario.check_epochs import check_epochs, check_follower, check_membership
 from quorbit.scenario.check_faults import check_fault
 from quorbit.scenario.check_programs import check_program
 from quorbit.scenario.check_protocol import check_leaders, check_protocol, check_quorum, check_reversals
@@ -66,6 +67,8 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_mqtt,
         check_workload,
         check_batches,
+        check_epochs,
+        check_membership,
         check_application,
     )
     for check in whole:
@@ -76,6 +79,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         ("shell", check_elements),
         ("ground_station", check_station),
         ("committee", check_committee_table),
+        ("follower", check_follower),
         ("client", check_client),
         ("fault", check_fault),
         ("program", check_program),

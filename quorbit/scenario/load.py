@@ -36,9 +36,15 @@ from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
 """Matches the first line of a two-line element set (TLE)."""
-_ENDPOINT_KEYS = {"committee": ("select",), "client": ("at",), "fault": ("target", "victims"), "program": ("at",)}
+_ENDPOINT_KEYS = {
+    "committee": ("select",),
+    "follower": ("select",),
+    "client": ("at",),
+    "fault": ("target", "victims"),
+    "program": ("at",),
+}
 """For each array of tables, the keys whose values can name endpoints."""
-_ARRAYS = frozenset({"committee", "shell", "ground_station", "client", "fault", "program"})
+_ARRAYS = frozenset({"committee", "follower", "shell", "ground_station", "client", "fault", "program"})
 
 
 def load_scenario(
@@ -113,7 +119,7 @@ def _build(
 ) -> Scenario:
     lines, placed, problems = _apply_settings(tables, overrides, sources.lines)
     shells = _name_shells(tables)
-    expand_all_shells(_tables(tables, "committee"), shells)
+    expand_all_shells([*_tables(tables, "committee"), *_tables(tables, "follower")], shells)
     _fill_in_contact_defaults(tables, folder)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
@@ -274,7 +280,7 @@ def _add_named_cities(tables: dict[str, object]) -> None:
     Nothing is added if a committee selects its replicas from all stations, because a new station would change that
     selection.
     """
-    stations, committees = tables.get("ground_station", []), _tables(tables, "committee")
+    stations, committees = tables.get("ground_station", []), _tables(tables, "committee") + _tables(tables, "follower")
     chooses = any(each.get("on") in (GROUND, TERRESTRIAL) and not _is_list(each.get("select")) for each in committees)
     if chooses or not isinstance(stations, list):
         return

@@ -21,6 +21,7 @@ from quorbit.scenario.application import ApplicationTable
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.compute import Compute
 from quorbit.scenario.constellations import CONSTELLATION_TITLES, CONSTELLATIONS
+from quorbit.scenario.epoch_keys import Epochs, Follower, Names
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.labels import Label, find_label
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
@@ -53,10 +54,6 @@ DEFAULT_START: Final = datetime(2026, 1, 1, tzinfo=UTC)
 
 # Text in which line breaks are replaced by spaces.
 Sentences = Annotated[Text, AfterValidator(lambda text: " ".join(text.split()))]
-Names = Annotated[
-    Text | tuple[Text, ...],
-    Allowed("a name in quotes, or a list of names", kind=""),
-]
 Stations = Annotated[
     DataFile,
     WithJsonSchema({"anyOf": [{"type": "string", "format": "path"}, {"type": "array", "items": {"type": "string"}}]}),
@@ -121,6 +118,8 @@ class Consensus(Table):
         Label("Protocol parameters"),
     ] = Field(default_factory=dict)
     """The protocol's own parameters, which the protocol checks; `quorbit protocols NAME` lists them."""
+    epochs: Epochs | None = None
+    """Settings for a committee that changes from epoch to epoch. When left out, the committee never changes."""
 
 
 class CommitteeTable(Table):
@@ -134,12 +133,15 @@ class CommitteeTable(Table):
     select: Annotated[Names, Label("Replica placement")] = "spread"
     """Endpoints at that location that get a replica. all: every endpoint. spread: `count` endpoints, evenly spaced in
     their order. random: `count` random endpoints. first: the first `count`. plane:N: all satellites of orbital plane N.
-    Or a list of endpoints."""
+    compact: the satellite that is nearest to `near` at the start, and those with the shortest route delays from it. Or
+    a list of endpoints."""
     count: Annotated[Count | None, Label("Committee size", counts="replicas")] = None
     """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory"."""
     offset: Annotated[NonNegativeInteger | None, Label("Placement offset")] = None
     """select = "spread": Number of endpoints by which the selection is shifted, wrapping around at the end. select =
     "random": Seed of the selection, instead of the scenario's seed."""
+    near: Annotated[Text | None, Label("Centre of the committee")] = None
+    """select = "compact": Ground station or known city above which the replicas are at the start."""
     weight: Annotated[Positive, Label("Stake")] = 1.0
     """Stake of each replica of the group, in any unit: its number of votes, and its share of the views to lead. Under
     longest_chain it is hash power, relative to that of the others."""
@@ -343,6 +345,8 @@ class Scenario(Table):
     """The protocol and its parameters."""
     committee: tuple[CommitteeTable, ...]
     """The replicas, in one `[[committee]]` table or more; only `quorbit sky` needs none."""
+    follower: tuple[Follower, ...] = ()
+    """Hosts that follow the chain without voting, in one table for each group."""
     constellation: Annotated[ConstellationName | None, Label("Constellation", values=CONSTELLATION_TITLES)] = None
     """A known satellite system, whose shells are called s1, s2 and so on. A `[[shell]]` table changes the shell of its
     name or position, or adds one. If the file names no constellation, `--set constellation=NAME` replaces the file's

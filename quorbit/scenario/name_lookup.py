@@ -16,6 +16,7 @@ from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
 from quorbit.scenario.contact_files import read_contacts
 from quorbit.scenario.data_files import DelayMatrix, read_regions
+from quorbit.scenario.epoch_keys import DEFAULT_VOTERS, Follower
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import PlaceNames
@@ -54,6 +55,11 @@ def shells_of(block: CommitteeTable) -> tuple[str, ...]:
     if isinstance(block.on, str):
         return () if block.on in PLACES else (block.on,)
     return block.on
+
+
+def as_committee_table(follower: Follower) -> CommitteeTable:
+    """Return the `[[committee]]` table that selects the same endpoints as a `[[follower]]` table."""
+    return CommitteeTable.model_construct(on=follower.on, select=follower.select, count=follower.count)
 
 
 def format_shell_names(shells: Sequence[str]) -> str:
@@ -189,9 +195,29 @@ class Places:
         return found
 
     @cached_property
-    def replicas(self) -> int:
-        """Size of the whole committee, n."""
+    def candidates(self) -> int:
+        """Number of replicas in the `[[committee]]` tables. With epochs, each epoch's voters are chosen among them."""
         return sum(map(self.members, self.draft.committee))
+
+    @cached_property
+    def replicas(self) -> int:
+        """Size of the whole committee, n; with epochs, of each epoch's committee."""
+        epochs = getattr(getattr(self.draft, "consensus", None), "epochs", None)
+        return self.candidates if epochs is None else min(epochs.count or DEFAULT_VOTERS, self.candidates)
+
+    @cached_property
+    def followers(self) -> int:
+        """Number of endpoints that the `[[follower]]` tables select."""
+        return sum(self.members(as_committee_table(table)) for table in self.draft.follower)
+
+    def coordinates(self, name: str) -> tuple[float, float] | None:
+        """Return the latitude and longitude in degrees of a ground station or a known city; None if it is neither."""
+        name = name.removeprefix("gs/").removeprefix("net/")
+        if (known := PlaceNames(self.station_names).find(name)) is not None:
+            station = self.draft.ground_station[self.station_names.index(known)]
+            return station.latitude_deg, station.longitude_deg
+        city = find_city(name)
+        return None if city is None else (city["latitude_deg"], city["longitude_deg"])
 
     @cached_property
     def weighted(self) -> bool:
@@ -201,8 +227,9 @@ class Places:
 
     @cached_property
     def laboratory_members(self) -> int:
-        """The number of replicas without a physical position, whose endpoints are lab/0, lab/1 and so on."""
-        return sum(self.members(block) for block in self.draft.committee if block.on == LABORATORY)
+        """The number of hosts without a physical position, whose endpoints are lab/0, lab/1 and so on."""
+        tables = (*self.draft.committee, *map(as_committee_table, self.draft.follower))
+        return sum(self.members(block) for block in tables if block.on == LABORATORY)
 
     @cached_property
     def contact_nodes(self) -> list[str]:
@@ -223,7 +250,7 @@ class Places:
             case "ground" if not rest:
                 return None if self.station_names else '"ground" matches nothing; there are no ground stations'
             case "replica":
-                return _number_mistake("replica", rest, self.replicas)
+                return _number_mistake("replica", rest, self.candidates + self.followers)
             case "shell":
                 return self._shell_mistake(rest)
             case "plane":

@@ -28,7 +28,9 @@ memory than is free, or more than a week of computing, and names the key that ma
 
 _SECTIONS = (
     ("`[consensus]`", "Consensus"),
+    ("`[consensus.epochs]`", "Epochs"),
     ("`[[committee]]`", "CommitteeTable"),
+    ("`[[follower]]`", "Follower"),
     ('`[[shell]]` with `pattern = "walker_delta"`, the default, or `"walker_star"`', "WalkerDelta", "WalkerStar"),
     ('`[[shell]]` with `pattern = "elements"`', "Elements"),
     ("`[[ground_station]]`", "GroundStationTable"),

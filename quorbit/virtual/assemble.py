@@ -67,7 +67,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     setup = setup_of(world, protocol)
     world = setup.world
     config, submissions, n = setup.config, setup.submissions, setup.hosts
-    contract = Contract(name, protocol, n)
+    contract = Contract(name, protocol, n, config.membership)
     make_scheme = Ed25519.derived if config.signatures == "ed25519" else Modelled
     notary = Notary(make_scheme(n, seed_bytes(config.seed, "keys")), DOMAIN)
     lanes = None if submissions is None else build_lanes(submissions, n)
@@ -112,7 +112,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
         if config.application is not None:
             max_bytes = config.block_max_bytes if submissions.batches is None else None
             intake.carry_content(TransactionGenerator(config.application, config.seed), max_bytes)
-        intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n))
+        intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n, config.membership))
     for host in hosts:
         host.power_on()
     return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 import numpy as np
 
+from quorbit.consensus.membership import Membership
 from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.clock import Clock
 from quorbit.network.model import NetworkModel
@@ -14,6 +16,7 @@ from quorbit.node.batches import BatchedLanes
 from quorbit.node.client_intake import ChooseReplica, Intake, Stream
 from quorbit.node.client_mempools import Lanes
 from quorbit.node.host import Host
+from quorbit.node.mempool_handover import CommitteeIntake
 from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.node.trace_observers import Trace
 from quorbit.scenario.data_files import Transactions
@@ -56,7 +59,8 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
             dealer = Dealer(exchange, clock, source, rate, config.transaction_bytes, setup.down, config.duration_ns)
             clock.at(0, dealer.deal, 0)
         return exchange
-    return Intake(
+    make = Intake if config.membership is None else partial(CommitteeIntake, config.membership)
+    return make(
         lanes,
         hosts,
         clock,
@@ -68,14 +72,17 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
 
 
 def build_clients(
-    rules: SubmissionRules, seed: int, network: NetworkModel, n: int
+    rules: SubmissionRules, seed: int, network: NetworkModel, n: int, membership: Membership | None = None
 ) -> list[tuple[Stream, ChooseReplica]]:
     """Return, for each client, its stream of transactions and a function that chooses the replica to submit them to.
 
-    The members of `network` must be the `n` replicas, and then the clients.
+    The members of `network` must be the `n` hosts, and then the clients. With a `membership`, clients send to voters.
     """
     return [
-        (_stream(client, seed, number, rules.transaction_bytes), _replica_chooser(client, network, n + number, n))
+        (
+            _stream(client, seed, number, rules.transaction_bytes),
+            _replica_chooser(client, network, n + number, n, membership),
+        )
         for number, client in enumerate(rules.clients)
     ]
 
@@ -105,6 +112,12 @@ def poisson(rng: np.random.Generator, rate_per_s: float, size_bytes: int) -> Str
             yield at_ns, size_bytes
 
 
-def _replica_chooser(client: Submission, network: NetworkModel, source: int, n: int) -> ChooseReplica:
+def _replica_chooser(
+    client: Submission, network: NetworkModel, source: int, n: int, membership: Membership | None
+) -> ChooseReplica:
     replica = client.replica
+    if replica is None and membership is not None:
+        return lambda now_ns: network.nearest_of(
+            source, membership.committees[membership.scheduled_epoch(now_ns)], now_ns
+        )
     return network.nearest_replica(source, n) if replica is None else lambda now_ns: replica

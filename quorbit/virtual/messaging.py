@@ -69,6 +69,12 @@ class ProposalMeter:
         self.per_proposal.append(full_bytes - (self._spared_bytes() - spared_before))
         return due_ns
 
+    def multicast(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
+        """Send the message `parcel` to each of `targets` on the wrapped bus, and record the bytes of a proposal."""
+        if type(parcel) is Envelope and parcel.message.proposes() is not None:
+            self.per_proposal.append(size_bytes * len(targets))
+        return self._bus.multicast(source, targets, size_bytes, parcel, now_ns)
+
     def _spared_bytes(self) -> int:
         return 0 if self._compact is None else self._compact.spared_bytes
 

@@ -33,13 +33,14 @@ from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.world.bookings import booking_warnings
+from quorbit.world.committee_schedule import place_hosts
 from quorbit.world.fault_targets import Directory, Target, victims_of
 from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
 from quorbit.world.gossip_peers import peer_mistakes
 from quorbit.world.missing_routes import isl_limit_warning, missing_routes
 from quorbit.world.network_objects import build_delay_map, network_model_of, rules_of, shell_of, stations_of
-from quorbit.world.replica_placement import choose_members, weights_of
+from quorbit.world.replica_placement import weights_of
 from quorbit.world.resource_estimate import check_needs
 
 MAX_SAMPLED_TIMES: Final = 20
@@ -256,7 +257,12 @@ def build_world(
     if constellation is None:
         constellation = constellation_of(scenario)
     mistakes = list(_isl_mistakes(scenario, constellation))
-    members, blocks, wrong = choose_members(scenario, constellation)
+    if mistakes and (scenario.consensus.epochs or any(table.near for table in scenario.committee)):
+        raise scenario.error(mistakes)  # the selection of voters may need the links
+    placement, wrong = place_hosts(scenario, constellation)
+    members, voters = placement.hosts, len(placement.tables)
+    if absent := list(_absent_replica_mistakes(scenario, len(members))):
+        raise scenario.error([*mistakes, *(wrong or absent)])
     directory = _build_directory(scenario, members, constellation)
     scenario = with_drawn_targets(scenario, directory)
     mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation), *_fault_mistakes(scenario, directory)]
@@ -272,7 +278,7 @@ def build_world(
     # A flood goes over all links, also those that lead to clients.
     receivers = None if scenario.network.dissemination == Flood.name else len(members)
     whole_plan = build_delay_map(scenario, [*members, *places], topology, outages, receivers)
-    plan = Among(whole_plan, len(members)) if places else whole_plan
+    plan = Among(whole_plan, voters) if voters < len(whole_plan.endpoints) else whole_plan
     begin("finding routes")
     warnings = [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += (*topology.warnings, *_unused_mask_warning(scenario)) if topology else ()
@@ -295,8 +301,9 @@ def build_world(
     if constellation is not None:
         # Record the start time, which may come from the element sets, so that the run can be repeated.
         scenario = scenario.model_copy(update={"start": constellation.start})
+    tables, membership = tuple(placement.tables), placement.membership
     return World(
-        scenario, constellation, topology, plan, whole_plan, tuple(blocks), tuple(warnings), directory, episodes
+        scenario, constellation, topology, plan, whole_plan, tables, tuple(warnings), directory, episodes, membership
     )
 
 
@@ -312,8 +319,9 @@ def world_for(scenario: Scenario, world: World) -> World:
     if wanted == built:
         return world
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
-    # The episodes of recurring faults, such as eclipses, depend on the run's duration.
-    follows = {"duration_s"} if any(fault.recurs for fault in built.fault) else set()
+    # The episodes of recurring faults, such as eclipses, and the epochs depend on the run's duration.
+    follows = {"duration_s"} if any(fault.recurs for fault in built.fault) or built.consensus.epochs else set()
+    follows |= {"consensus"} if wanted.consensus.epochs != built.consensus.epochs else set()
     if others := [key for key in differ if key not in _NON_NETWORK_KEYS - follows]:
         raise ValueError(
             f"this world was built for another scenario, which differs in {', '.join(others)}; "
@@ -419,6 +427,19 @@ def _unreachable_client_warnings(scenario: Scenario, whole_plan: DelayMap, n: in
         if not reachable[n + number, slice(n) if replica is None else slice(replica, replica + 1)].any():
             deed = "reaches no replica" if replica is None else f"does not reach replica {replica}"
             yield f"client[{number}] at {client.at} {deed} at the start"
+
+
+def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake]:
+    """Yield a mistake for each fault that names a replica number beyond the run's `hosts`.
+
+    Only the geometry shows how many candidates ever vote, and how many followers share an endpoint with a replica.
+    """
+    for number, fault in enumerate(scenario.fault):
+        for key, names in (("target", fault.targets), ("victims", fault.victim_names or ())):
+            for name in names:
+                if hosts and name.startswith("replica/") and int(name.removeprefix("replica/")) >= hosts:
+                    text = f"matches nothing; this run has replica/0 to replica/{hosts - 1}"
+                    yield Mistake(("fault", number, key), text, name)
 
 
 def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistake]:

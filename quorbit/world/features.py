@@ -55,6 +55,9 @@ class Feature(Enum):
     PAYLOAD_TIME = "CPU time for transactions"
     RECENT_VOTERS = "leaders drawn from recent voters"
 
+    EPOCHS = "epochs"
+    FOLLOWERS = "followers"
+
     CRASHES = "crashes"
     NETWORK_FAULTS = "network faults"
     DUPLICATES = "duplicated messages"
@@ -84,6 +87,8 @@ SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     "client": Switch(Feature.CLIENTS, off=()),
     "workload.batches": Switch(Feature.BATCHES),
     "application": Switch(Feature.APPLICATION),
+    "consensus.epochs": Switch(Feature.EPOCHS),
+    "follower": Switch(Feature.FOLLOWERS, off=()),
     "network.model": {
         "latency": Feature.ROUTED_DELAYS,
         "links": Feature.QUEUED_LINKS,
@@ -138,6 +143,8 @@ DETAILS: Final = (
     | _keys("workload", "mempool_max_bytes share share_interval_ms")
     | _keys("workload.batches", "max_bytes max_delay_ms acknowledged_by")
     | _keys("application", "name folder parameters abci command")
+    | _keys("consensus.epochs", "length_s select count near file lead_s state_bytes")
+    | _keys("follower", "on select count")
     | _keys("committee", "region receiver")
     | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
     | _keys("", "network.nodes network.bookings ground_station.setup_s")
@@ -158,7 +165,7 @@ ALL_ENGINES: Final = (
     | _keys("", "constellation ground_stations")
     | _keys("consensus", "protocol protocol_folder delta_ms timeout_ms first_leader quorum parameters")
     | _keys("consensus", "command command_files command_hash")
-    | _keys("committee", "on select count offset weight")
+    | _keys("committee", "on select count offset near weight")
     | _keys("shell", "name pattern file operator planes satellites_per_plane phasing altitude_km inclination_deg")
     | _keys("shell", "epoch first_raan_deg node_local_time plane_spacing_deg seam isl isl_per_satellite isl_rate_gbps")
     | _keys("shell", "first_longitude_deg polar_cutoff_deg links_to ground_links")

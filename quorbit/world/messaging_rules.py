@@ -24,6 +24,7 @@ ARRIVALS_KNOWN: Final = frozenset(
         *(Feature.STORE_AND_FORWARD, Feature.STORAGE_LIMIT, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.DUPLICATES, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
+        *(Feature.EPOCHS, Feature.FOLLOWERS),
     }
 )
 """Features with which a sender can compute when each copy arrives. With any other, arrivals are recorded one by one."""
@@ -31,7 +32,7 @@ NO_TRAFFIC_TO_COUNT: Final = frozenset(
     {
         *(Feature.RANDOM_DELAYS, Feature.INTERNET),
         *(Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS, Feature.SHREDS, Feature.COMPACT_BLOCKS),
-        Feature.BATCHES,
+        *(Feature.BATCHES, Feature.EPOCHS, Feature.FOLLOWERS),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
     }

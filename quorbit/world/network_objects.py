@@ -351,6 +351,7 @@ def _orbit_delay_map(
         receivers=receivers,
         bookings=None if bookings is None else bookings.windows,
         by_passes=network.store_and_forward,
+        by_sender=bool(scenario.consensus.epochs or scenario.follower),
     )
 
 

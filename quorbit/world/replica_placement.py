@@ -1,6 +1,6 @@
 """Places replicas on endpoints, as the `[[committee]]` tables specify."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import numpy as np
 
@@ -10,15 +10,27 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
-from quorbit.scenario.name_lookup import GROUND, LABORATORY, PLANE, TERRESTRIAL, format_shell_names, shells_of
+from quorbit.scenario.name_lookup import (
+    GROUND,
+    LABORATORY,
+    PLANE,
+    TERRESTRIAL,
+    as_committee_table,
+    format_shell_names,
+    shells_of,
+)
+
+ChooseCompact = Callable[[CommitteeTable, Sequence[str], int], list[int]]
+"""`compact(table, endpoints, count)` returns the indices of the `count` endpoints of a compact committee."""
 
 
 def choose_members(
-    scenario: Scenario, constellation: Constellation | None
+    scenario: Scenario, constellation: Constellation | None, compact: ChooseCompact | None = None
 ) -> tuple[list[str], list[CommitteeTable], list[Mistake]]:
     """Place the replicas. Return their endpoints, their `[[committee]]` tables, and the scenario mistakes found.
 
-    Replicas follow the order of the `[[committee]]` tables, and within a table the order of the endpoints.
+    Replicas follow the order of the `[[committee]]` tables, and within a table the order of the endpoints. `compact`
+    is needed for tables with select = "compact".
     """
     members: list[str] = []
     blocks: list[CommitteeTable] = []
@@ -29,11 +41,30 @@ def choose_members(
             chosen = _laboratory_endpoints(block, laboratory)
             laboratory += len(chosen)
         else:
-            chosen, wrong = _select_endpoints(scenario, constellation, number)
+            chosen, wrong = _select_endpoints(scenario, constellation, block, ("committee", number), compact)
             mistakes += wrong
         members += chosen
         blocks += [block] * len(chosen)
     return members, blocks, mistakes
+
+
+def choose_followers(
+    scenario: Scenario, constellation: Constellation | None, replicas: int
+) -> tuple[dict[str, None], list[Mistake]]:
+    """Return the endpoints that the `[[follower]]` tables select, as an ordered set, and the scenario mistakes found.
+
+    Without geometry, the followers' endpoints are numbered after those of the `replicas`.
+    """
+    endpoints: dict[str, None] = {}
+    mistakes: list[Mistake] = []
+    for number, block in enumerate(map(as_committee_table, scenario.follower)):
+        if block.on == LABORATORY:
+            chosen = _laboratory_endpoints(block, replicas + len(endpoints))
+        else:
+            chosen, wrong = _select_endpoints(scenario, constellation, block, ("follower", number))
+            mistakes += wrong
+        endpoints |= dict.fromkeys(chosen)
+    return endpoints, mistakes
 
 
 def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[CommitteeTable]) -> tuple[float, ...]:
@@ -67,13 +98,16 @@ def _laboratory_endpoints(block: CommitteeTable, first: int) -> list[str]:
 
 
 def _select_endpoints(
-    scenario: Scenario, constellation: Constellation | None, number: int
+    scenario: Scenario,
+    constellation: Constellation | None,
+    block: CommitteeTable,
+    path: tuple[str, int],
+    compact: ChooseCompact | None = None,
 ) -> tuple[list[str], list[Mistake]]:
-    """Select the endpoints for the committee table with index `number`, and return them with any mistakes.
+    """Select the endpoints for the table `block`, at the scenario's key `path`, and return them with any mistakes.
 
     There may be fewer satellites than the file lists, because unusable element sets are dropped.
     """
-    block, path = scenario.committee[number], ("committee", number)
     if block.on in (GROUND, TERRESTRIAL):
         prefix = "gs" if block.on == GROUND else "net"
         names: Sequence[str] = [f"{prefix}/{station.name}" for station in scenario.ground_station]
@@ -106,13 +140,17 @@ def _select_endpoints(
         shells = format_shell_names(shells_of(block))
         text = f"must be at most {len(settled)}, the satellites of {shells} that {those} at the start"
         return [], [Mistake((*path, "count"), text, block.count)]
-    return [names[settled[index]] for index in _select_indices(scenario.seed, number, block, count, len(settled))], []
+    if block.select == "compact" and compact is not None:
+        indices = compact(block, [names[place] for place in settled.tolist()], count)
+    else:
+        indices = _select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(settled))
+    return [names[settled[index]] for index in indices], []
 
 
-def _select_indices(seed: int, number: int, block: CommitteeTable, count: int, total: int) -> list[int]:
+def _select_indices(seed: int, stream: str, block: CommitteeTable, count: int, total: int) -> list[int]:
     """Choose `count` sorted indices below `total` by the `select` rule of the `[[committee]]` table `block`."""
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
     if block.select == "random":
-        return sample_indices(seed if block.offset is None else block.offset, f"committee/{number}", count, total)
+        return sample_indices(seed if block.offset is None else block.offset, stream, count, total)
     return list(range(count))

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS, TIMEOUTS_PER_VIEW, Adversary, Schedule
+from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.pacemaker import epoch_ns
 from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId
@@ -34,6 +35,11 @@ from quorbit.world.stakes import committee_with, format_stake
 if TYPE_CHECKING:
     from quorbit.scenario import Fault, Scenario
     from quorbit.world.build import World
+
+PROOFS_IN_LEAD = 20
+"""Number of proofs of finality that incoming voters get during `consensus.epochs.lead_s`."""
+SLOWEST_TRANSFER_BITS_PER_S = 100e6
+"""A new voter asks another host for the state if the transfer is slower than this. Each further attempt gets longer."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -133,7 +139,27 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         conditions=replace(conditions_of(world), transport=_transport_of(world)),
         adversaries=adversaries_of(world, protocol),
         membership=world.membership,
+        sync=None if world.membership is None else _sync_rules_of(scenario, protocol),
         application=application_config_of(scenario),
+    )
+
+
+def _sync_rules_of(scenario: Scenario, protocol: type[Replica]) -> SyncRules:
+    """Derive the timeouts and sizes with which hosts follow the chain and take over from the previous committee."""
+    parameters, delta_ns = protocol_parameters(scenario, protocol), milliseconds(scenario.consensus.delta_ms)
+    interval_ms = sum(getattr(parameters, name, 0) for name in ("block_interval_ms", "timeout_commit_ms"))
+    # A healthy chain grows at least once per block interval and view timeout, and a proof takes 2 Δ to arrive.
+    retry_ns = milliseconds(interval_ms) + view_ns_of(scenario, protocol.facts) + 2 * delta_ns
+    epochs = scenario.consensus.epochs
+    if epochs is None:
+        return SyncRules(retry_ns=retry_ns)
+    lead_ns, state_bytes = seconds(min(epochs.lead_s, epochs.length_s)), epochs.state_bytes or 0
+    return SyncRules(
+        retry_ns=retry_ns,
+        lead_ns=lead_ns,
+        proof_interval_ns=max(1, lead_ns // PROOFS_IN_LEAD),
+        state_bytes=state_bytes,
+        transfer_ns=state_bytes and 8 * delta_ns + round(state_bytes * 8e9 / SLOWEST_TRANSFER_BITS_PER_S),
     )
 
 

@@ -1,0 +1,70 @@
+"""Builds the state machine of one host in a run with epochs or followers, with its Byzantine behaviours."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+import msgspec
+
+from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, Byzantine, Part, wrap_in_adversaries
+from quorbit.consensus.epochs.instance import stamped
+from quorbit.consensus.epochs.messages import wrapper_type
+from quorbit.consensus.epochs.participant import Participant, SyncRules
+from quorbit.consensus.membership import Membership
+from quorbit.consensus.messages import Block
+from quorbit.consensus.replica import Replica, Seat, StateMachine
+from quorbit.consensus.types import ReplicaId
+
+
+def build_participant(
+    protocol: type[Replica],
+    membership: Membership,
+    rules: SyncRules,
+    adversaries: Sequence[Adversary],
+    misbehaviours: Counter[int],
+    host: Seat,
+    state_bytes: Callable[[], int] | None = None,
+) -> StateMachine:
+    """Create the state machine of the host `host.me`, which runs `protocol` in the epochs in which it votes.
+
+    `adversaries` are the host's own Byzantine faults. Most wrap its replica in each epoch; some wrap the whole host.
+    """
+    outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
+    inside = [each for each in adversaries if each not in outside]
+
+    def make_replica(epoch: int, anchor: Block) -> StateMachine:
+        seats = membership.seats[epoch]
+        make: Callable[[Seat], StateMachine] = protocol
+        seat = replace(host, me=seats[host.me])
+        if membership.length_ns is not None:
+            seat = replace(seat, payloads=stamped(host.payloads, epoch, anchor))
+            if inside:  # a behaviour may change the payloads or the clock, and the stamps must follow
+                make = partial(_stamp_again, protocol, epoch)
+        seated = [_with_seats(each, seats) for each in inside]
+        return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True)(seat)
+
+    def make_host(seat: Seat) -> StateMachine:
+        wrap = wrapper_type(protocol.messages, membership.committees)
+        return Participant(seat.me, membership, seat.committee, rules, make_replica, wrap, state_bytes)
+
+    if outside or not inside:
+        return wrap_in_adversaries(make_host, protocol, outside, misbehaviours)(host)
+    # The base class changes no message, but drops the facts that a Byzantine host reports.
+    return Byzantine(Part(host, protocol, inside[0], misbehaviours, make_host))
+
+
+def _stamp_again(protocol: type[Replica], epoch: int, seat: Seat) -> StateMachine:
+    return protocol(replace(seat, payloads=stamped(seat.payloads, epoch)))
+
+
+def _with_seats(adversary: Adversary, seats: Mapping[ReplicaId, ReplicaId]) -> Adversary:
+    """Return `adversary` with the seats of its replicas and victims in place of their host numbers."""
+
+    def seated(hosts: Sequence[int]) -> tuple[int, ...]:
+        return tuple(seats[ReplicaId(host)] for host in hosts if host in seats)
+
+    victims = None if adversary.victims is None else seated(adversary.victims)
+    return msgspec.structs.replace(adversary, replicas=seated(adversary.replicas), victims=victims)

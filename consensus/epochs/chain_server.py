@@ -1,0 +1,119 @@
+"""A voter's log of committed blocks and proofs of finality, from which it serves followers and incoming voters."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import msgspec
+
+from quorbit.consensus.effects import Effect, Multicast, Persist, Send
+from quorbit.consensus.epochs.messages import FinalBlocks, FinalityProof, Proven, StateSnapshot, SyncRequest
+from quorbit.consensus.messages import Block
+from quorbit.consensus.replica import Recovered
+from quorbit.consensus.types import ReplicaId
+
+ANSWER_BLOCKS: Final = 256
+ANSWER_BYTES: Final = 4_000_000
+"""An answer ends at the first proof after this many blocks or bytes of transactions."""
+
+
+class LogEntry(msgspec.Struct, frozen=True, array_like=True):
+    """A committed block at its position, with the digests of the chain before and after the block."""
+
+    position: int
+    block: Block
+    before: bytes
+    digest: bytes
+
+
+class ChainServer:
+    """Stores a host's committed blocks and their proofs, and builds the messages that pass them on.
+
+    The log has gaps where the host received a snapshot instead of blocks.
+    """
+
+    def __init__(self, retry_ns: int, state_bytes: Callable[[], int]) -> None:
+        """Create an empty log. A peer gets the same answer at most once in `retry_ns`. `state_bytes()` is the current
+        size of a snapshot."""
+        self.entries: dict[int, LogEntry] = {}
+        self.newest: FinalityProof | None = None
+        """The proof with the highest position."""
+        self.subscribers: dict[ReplicaId, None] = {}
+        """The hosts to which newly proven blocks are pushed, as an ordered set."""
+        self._proofs: dict[int, FinalityProof] = {}
+        self._retry_ns = retry_ns
+        self._state_bytes = state_bytes
+        self._served: dict[tuple[ReplicaId, str], tuple[int, int]] = {}
+        """For each peer and kind of request, the highest position that was sent, and when."""
+
+    @property
+    def proven(self) -> int:
+        """The highest position that has a proof; 0 if there is none."""
+        return 0 if self.newest is None else self.newest.position
+
+    def recover(self, recovered: Recovered) -> None:
+        """Rebuild the log from the state that the host persisted before a crash."""
+        for value in recovered.values():
+            if isinstance(value, LogEntry):
+                self.entries[value.position] = value
+            elif isinstance(value, FinalityProof):
+                self._proofs[value.position] = self.newest = value
+
+    def append(self, entry: LogEntry) -> Effect:
+        """Add a committed block to the log, and return the effect that persists it."""
+        self.entries[entry.position] = entry
+        return Persist(f"block {entry.position}", entry)
+
+    def add_proof(self, proof: FinalityProof) -> Effect:
+        """Add the newest proof of finality to the log, and return the effect that persists it."""
+        self._proofs[proof.position] = self.newest = proof
+        return Persist(f"proof {proof.position}", proof)
+
+    def push(self, after: int) -> Iterator[Effect]:
+        """Yield the message that sends the proven blocks above position `after` to all subscribers."""
+        if self.subscribers and (message := self._blocks_after(after)) is not None:
+            yield Multicast(message, tuple(self.subscribers))
+
+    def answer(self, peer: ReplicaId, request: SyncRequest, now_ns: int, *, follows: bool) -> Iterator[Effect]:
+        """Yield the answer to a peer's request, if this log has something new for it.
+
+        A peer that `follows` needs every block. Any other peer gets a snapshot if the log lacks the blocks.
+        """
+        if request.wants == "blocks":
+            self.subscribers[peer] = None
+        elif request.wants == "nothing":
+            self.subscribers.pop(peer, None)
+            return
+        position, at_ns = self._served.get((peer, request.wants), (0, -self._retry_ns))
+        repeated = now_ns < at_ns + self._retry_ns and (request.position < position or request.wants == "state")
+        if self.newest is None or request.position >= self.proven or repeated:
+            return
+        message: Proven | None = Proven(self.newest)
+        if request.wants == "blocks":
+            message = self._blocks_after(request.position)
+        if not follows and (message is None or request.wants == "state"):
+            last = self.entries[self.proven]
+            message = StateSnapshot(self.newest, last.before, (last.block,), state_bytes=self._state_bytes())
+        if message is not None:
+            self._served[peer, request.wants] = message.proof.position, now_ns
+            yield Send(peer, message)
+
+    def _blocks_after(self, after: int) -> FinalBlocks | None:
+        """Return one message with proven blocks of one epoch above position `after`; None if the log lacks the next."""
+        blocks: list[Block] = []
+        last: FinalityProof | None = None
+        size_bytes = 0
+        for position in range(after + 1, self.proven + 1):
+            entry, proof = self.entries.get(position), self._proofs.get(position)
+            if entry is None or (proof is not None and last is not None and proof.epoch != last.epoch):
+                break
+            blocks.append(entry.block)
+            size_bytes += entry.block.payload.size_bytes
+            last = proof or last
+            if proof is not None and (len(blocks) >= ANSWER_BLOCKS or size_bytes >= ANSWER_BYTES):
+                break
+        if last is None:
+            return None
+        proven_blocks = tuple(blocks[: last.position - after])
+        return FinalBlocks(last, self.entries[after + 1].before, proven_blocks, last.position < self.proven)

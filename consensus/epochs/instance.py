@@ -1,0 +1,91 @@
+"""One voter's instance of an unmodified protocol for one epoch.
+
+Like a `Group`, an instance translates between host numbers and seats, and prefixes timers and persisted keys. Unlike a
+group, it keeps the committee's stakes and leader rule, passes on all facts, and stamps each block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from quorbit.consensus.effects import (
+    Broadcast,
+    CancelTimer,
+    Effect,
+    Multicast,
+    Persist,
+    Rejected,
+    Send,
+    SetTimer,
+)
+from quorbit.consensus.epochs.messages import InEpoch
+from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Message
+from quorbit.consensus.replica import Payloads, Recovered, StateMachine
+from quorbit.consensus.types import ReplicaId
+
+MakeReplica = Callable[[int, Block], StateMachine]
+"""`make(epoch, anchor)` creates a voter's replica for an epoch. `anchor` is the last block of the previous epoch."""
+
+
+def stamped(payloads: Payloads, epoch: int, anchor: Block = GENESIS) -> Payloads:
+    """Return a payload source like `payloads` that writes `epoch` and the current time into each payload.
+
+    The epoch's first block continues with the transactions after `anchor`, the last block of the previous epoch.
+    """
+
+    def stamp(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
+        found = payloads(now_ns, max_bytes, parent if parent.height else anchor)
+        if isinstance(found, LanePayload):
+            return replace(found, stamp=(epoch, now_ns))
+        return LanePayload(found.first, found.count, found.size_bytes, (), stamp=(epoch, now_ns))
+
+    return stamp
+
+
+class Instance:
+    """Runs one replica among the `voters` of an epoch, and translates its requests into those of its host."""
+
+    def __init__(self, replica: StateMachine, epoch: int, voters: tuple[ReplicaId, ...], wrap: type[InEpoch]) -> None:
+        self.replica = replica
+        self._epoch = epoch
+        self._voters = voters
+        self._wrap = wrap
+        self._prefix = f"epoch {epoch}/"
+        self._bytes_prefix = self._prefix.encode()
+
+    def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
+        """Start the replica with this epoch's part of the host's persisted state, and return the replica's effects."""
+        own: dict[str | bytes, object] = {}
+        for key, value in recovered.items():
+            if key[: len(self._prefix)] == (self._prefix if isinstance(key, str) else self._bytes_prefix):
+                own[key[len(self._prefix) :]] = value
+        return self.replica.start(own, now_ns)
+
+    def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
+        """Fire the host's `timer` in the replica and return the effects. A timer of an earlier epoch has none."""
+        return self.replica.fire(timer.removeprefix(self._prefix), now_ns) if timer.startswith(self._prefix) else ()
+
+    def translate(self, effect: Effect) -> Effect:
+        """Convert one effect of the replica into the effect that its host carries out."""
+        match effect:
+            case Persist():
+                key = effect.key
+                return Persist(self._prefix + key if isinstance(key, str) else self._bytes_prefix + key, effect.value)
+            case SetTimer():
+                return SetTimer(self._prefix + effect.timer, effect.delay_ns)
+            case Broadcast():
+                if effect.to is None:
+                    return Multicast(self._wrapped(effect.message), self._voters)
+                return Broadcast(self._wrapped(effect.message), tuple(self._voters[seat] for seat in effect.to))
+            case Send():
+                return Send(self._voters[effect.to], self._wrapped(effect.message), effect.second_copy)
+            case CancelTimer():
+                return CancelTimer(self._prefix + effect.timer)
+            case Rejected():
+                return Rejected(self._voters[effect.sender], effect.reason)
+        return effect
+
+    def _wrapped(self, message: Message) -> InEpoch:
+        # Only a Byzantine replica emits a message that is already signed, for example to replay it.
+        return self._wrap(self._epoch, message, signature=message.signature)

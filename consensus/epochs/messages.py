@@ -1,0 +1,215 @@
+"""The messages of runs with epochs or followers: wrapped protocol messages, proofs of finality, and catching up.
+
+The *position* of a block is its number in the chain across all epochs, from 1. The *digest* at a position is a hash of
+the ids of all blocks up to that position, so a signature on one digest covers the entire chain before it.
+"""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Iterator
+from dataclasses import fields, is_dataclass
+from functools import cache, cached_property, reduce
+from hashlib import blake2b
+from typing import Any, ClassVar, Final, cast
+
+import msgspec
+
+from quorbit.consensus.membership import Membership, epoch_of, timestamp_ns
+from quorbit.consensus.messages import Block, Evidence, Message, Vote
+from quorbit.consensus.types import ReplicaId
+
+NO_HOST: Final = ReplicaId(-1)
+"""The host number of a seat that does not exist. No signature of this host is valid."""
+
+
+class InEpoch(Message, frozen=True, array_like=True, dict=True):
+    """A protocol's message together with the epoch whose instance sent it. The signature covers both.
+
+    The wrapped message names replicas by their seats. `wrapper_type` creates the subclass for one run.
+    """
+
+    committees: ClassVar[tuple[tuple[ReplicaId, ...], ...]] = ()
+    epoch: int
+    message: Any
+
+    @property
+    def kind(self) -> str:
+        kind: str = self.message.kind
+        return kind
+
+    def statement(self) -> Message:
+        """Return the message to sign: the wrapped message's statement, together with the epoch."""
+        return type(self)(self.epoch, self.message.statement())
+
+    def evidence(self) -> Iterator[Evidence]:
+        return iter(self._evidence)
+
+    @cached_property
+    def _evidence(self) -> tuple[Evidence, ...]:
+        voters = self.committees[self.epoch] if 0 <= self.epoch < len(self.committees) else ()
+        return tuple(
+            (voters[seat] if 0 <= seat < len(voters) else NO_HOST, type(self)(self.epoch, statement), signature)
+            for seat, statement, signature in self.message.evidence()
+        )
+
+    def proposes(self) -> Block | None:
+        block: Block | None = self.message.proposes()
+        return block
+
+    @property
+    def payload_bytes(self) -> int:
+        size_bytes: int = self.message.payload_bytes
+        return size_bytes
+
+    @cached_property
+    def unwrapped(self) -> Message:
+        """The protocol's message with this message's signature. All receivers in one process share it."""
+        message: Message = msgspec.structs.replace(self.message, signature=self.signature)
+        return message
+
+    @cached_property
+    def newest_ns(self) -> float:
+        """The latest timestamp of any block in the message; infinite if a block is not stamped with this epoch."""
+        if type(self.message) is Vote:
+            return 0
+        stamps = (
+            timestamp_ns(block) if epoch_of(block) == self.epoch else float("inf")
+            for block in _blocks_in(self.message)
+            if block.height
+        )
+        return max(stamps, default=0)
+
+
+def _blocks_in(value: object) -> Iterator[Block]:
+    """Yield every block in a message or a part of one, however deeply it is nested."""
+    parts: Any = ()
+    if isinstance(value, Block):
+        yield value
+    elif isinstance(value, msgspec.Struct):
+        parts = msgspec.structs.astuple(value)
+    elif isinstance(value, tuple | list | frozenset | dict):
+        parts = value.values() if isinstance(value, dict) else value
+    elif is_dataclass(value):
+        parts = [getattr(value, field.name) for field in fields(value)]
+    for part in parts:
+        if not isinstance(part, (int, bytes, str)):
+            yield from _blocks_in(part)
+
+
+class Attestation(Message, frozen=True, array_like=True, tag=True):
+    """A voter's signed statement that it has committed the chain with this `digest`, up to `position`."""
+
+    epoch: int
+    position: int
+    digest: bytes
+
+
+class FinalityProof(msgspec.Struct, frozen=True, array_like=True):
+    """Matching attestations of voters with more than f votes, so that at least one of them is honest."""
+
+    epoch: int
+    position: int
+    digest: bytes
+    signers: tuple[ReplicaId, ...]
+    signatures: tuple[bytes, ...]
+
+    def __post_init__(self) -> None:
+        if len(self.signers) != len(self.signatures):
+            raise ValueError("a proof needs one signature per signer")
+
+
+class Proven(Message, frozen=True, array_like=True, tag=True):
+    """A proof of finality alone. It tells a host how far the sender's chain has come."""
+
+    proof: FinalityProof
+
+    @property
+    def kind(self) -> str:
+        return "finality_proof"
+
+    def evidence(self) -> Iterator[Evidence]:
+        proof = self.proof
+        attestation = Attestation(proof.epoch, proof.position, proof.digest)
+        for signer, signature in zip(proof.signers, proof.signatures, strict=True):
+            yield signer, attestation, signature
+
+
+class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
+    """Consecutive committed blocks of one epoch, oldest first, with a proof of finality for the last one."""
+
+    before: bytes
+    """The digest of the chain before the first block."""
+    blocks: tuple[Block, ...]
+    more: bool = False
+    """True if the sender has further proven blocks."""
+
+    @property
+    def kind(self) -> str:
+        return "final_blocks"
+
+    @property
+    def payload_bytes(self) -> int:
+        return sum(block.payload.size_bytes for block in self.blocks)
+
+    @cached_property
+    def digests(self) -> tuple[bytes, ...]:
+        """The digest of the chain after each block; empty if the blocks are not those that the proof covers."""
+        digests = [self.before]
+        for block in self.blocks:
+            digests.append(extend_digest(digests[-1], block))
+        return tuple(digests[1:]) if digests[-1] == self.proof.digest else ()
+
+
+class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=True):
+    """The state after one proven block, which replaces all earlier blocks. Only the state's size is modelled."""
+
+    state_bytes: int = 0
+
+    @property
+    def kind(self) -> str:
+        return "state_snapshot"
+
+    @property
+    def payload_bytes(self) -> int:
+        return self.state_bytes
+
+
+class SyncRequest(Message, frozen=True, array_like=True, tag=True):
+    """A request to a voter from a host whose proven chain ends at `position`.
+
+    `wants` is "blocks" for the later blocks and a subscription to new ones, "proof" for the newest proof, "state" for
+    a snapshot, or "nothing" to end the subscription.
+    """
+
+    position: int
+    wants: str
+
+    @property
+    def kind(self) -> str:
+        return "sync_request"
+
+
+def extend_digest(digest: bytes, block: Block) -> bytes:
+    """Return the digest of the chain that consists of the chain with `digest`, followed by `block`."""
+    return blake2b(digest + block.id, digest_size=32).digest()
+
+
+@cache
+def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[ReplicaId, ...], ...]) -> type[InEpoch]:
+    """Return the subclass of `InEpoch` for a run with these `committees`, whose protocol has the messages `inner`."""
+    wrapper: Any = msgspec.defstruct(
+        "InEpoch",
+        [("message", reduce(operator.or_, inner))],
+        bases=(InEpoch,),
+        namespace={"committees": committees},
+        tag="E",  # short, because every message of the protocol carries it
+    )
+    return cast("type[InEpoch]", wrapper)
+
+
+def wire_messages(inner: tuple[type[Message], ...], membership: Membership | None) -> tuple[type[Message], ...]:
+    """Return the message types that cross the network in a run whose protocol has the messages `inner`."""
+    if membership is None:
+        return inner
+    return wrapper_type(inner, membership.committees), Attestation, Proven, FinalBlocks, StateSnapshot, SyncRequest

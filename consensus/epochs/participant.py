@@ -1,0 +1,470 @@
+"""The state machine of a host in a run with epochs or followers. It votes in its epochs, and follows the chain.
+
+Each epoch is a new instance of the unmodified protocol, as in Aptos and Sui. The rules are:
+
+1. A proposer stamps each block with its epoch and the time. A voter ignores a message with a block that is stamped
+   with another epoch or with a time in its future.
+2. An epoch's *last block* is the first committed block whose timestamp is at or past the epoch's scheduled end. Later
+   blocks of the instance are discarded. The next epoch's first block continues with the transactions after it.
+3. After committing, a voter signs an *attestation*: epoch, position and the digest of the whole chain. Attestations of
+   the epoch's voters with more than f votes are a *proof*. Voters attest every block if there are followers. Otherwise
+   they attest the last block, and some blocks shortly before it, for the incoming voters.
+4. A host commits a block only if its own instance committed it, or if a proof covers it.
+5. A host leaves an epoch, and starts the next epoch's instance, only when it has the last block and its proof.
+6. Every signature covers its epoch, and an instance gets only the messages of its own epoch's voters.
+
+**Safety** assumes that the Byzantine voters of each epoch have at most f votes, also after that epoch has ended: keys
+are never erased. It assumes nothing about clocks or delays. By rule 6 each instance runs as if alone, so its honest
+voters commit one sequence of blocks. The last block is a function of that sequence (rule 2), so they all cut it at the
+same block. A proof includes an honest attestation, so it covers a prefix of the cut sequence, and by rule 4 all honest
+hosts commit such prefixes. By rule 5 all honest voters of the next epoch start from the same last block, and induction
+over the epochs gives one chain. Each block continues where the previous one ended, so no transaction is skipped or
+committed twice. A wrong timestamp can only move the cut, for all hosts alike.
+
+**Liveness** assumes the same as the protocol does in each epoch, that honest clocks are right, and that an honest host
+with the proof stays reachable until the incoming voters have the state. The instance runs until a proof of its last
+block exists, so it eventually commits an honest block that is stamped after the scheduled end. Then either all honest
+voters commit the last block, and their repeated attestations make a proof, or some have left the instance, and those
+have a proof. A host that makes no progress asks the voters in turn, and so gets blocks or a snapshot with that proof.
+Rule 1 keeps Byzantine leaders from ending an epoch early. A Byzantine leader that is never replaced, as in PBFT, can
+postpone the end with old timestamps. No epoch is skipped, so a committee without a quorum stops the chain.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from quorbit.consensus.effects import (
+    Committed,
+    Effect,
+    Entered,
+    Multicast,
+    Persist,
+    Reason,
+    Rejected,
+    Send,
+    SetTimer,
+)
+from quorbit.consensus.epochs.chain_server import ChainServer, LogEntry
+from quorbit.consensus.epochs.instance import Instance, MakeReplica
+from quorbit.consensus.epochs.messages import (
+    Attestation,
+    FinalBlocks,
+    FinalityProof,
+    InEpoch,
+    Proven,
+    StateSnapshot,
+    SyncRequest,
+    extend_digest,
+)
+from quorbit.consensus.membership import Membership, timestamp_ns
+from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.replica import NOTHING, Recovered
+from quorbit.consensus.types import Committee, ReplicaId
+
+EARLY_MESSAGES: Final = 64
+"""Number of the newest messages per sender that a voter keeps for an epoch that it has not started yet."""
+ATTESTED_AHEAD: Final = 4096
+"""Number of positions beyond its own chain for which a voter keeps attestations."""
+_RETRY: Final = "sync"
+
+
+class SyncRules(msgspec.Struct, frozen=True, kw_only=True):
+    """The timing and sizes with which hosts follow the chain and take over from the previous committee."""
+
+    retry_ns: int
+    """Time without progress after which a host asks another voter."""
+    lead_ns: int = 0
+    """Time before an epoch's scheduled end from which incoming voters get the state and follow the chain."""
+    proof_interval_ns: int = 1
+    """Time between the blocks that are attested for incoming voters."""
+    state_bytes: int = 0
+    transfer_ns: int = 0
+    """Time that a host allows for the transfer of a snapshot, beyond `retry_ns`."""
+
+
+class ChainHead(msgspec.Struct, array_like=True):
+    """The end of a host's committed chain. A copy is persisted after each change."""
+
+    epoch: int = 0
+    """The epoch that the host is in: the first one for whose last block it has no proof."""
+    base: int = 0
+    """The position of the last block of the previous epoch."""
+    position: int = 0
+    digest: bytes = b""
+    block: Block = GENESIS
+    anchor: Block = GENESIS
+    """The last block of the previous epoch; genesis if the host joined the epoch through a snapshot."""
+    has_state: bool = False
+    """True if the host has received a snapshot during this epoch, and follows the chain from there."""
+
+
+class Participant:
+    """A host that runs the protocol in the epochs in which it votes, and follows proven blocks where it needs them."""
+
+    def __init__(
+        self,
+        me: ReplicaId,
+        membership: Membership,
+        committee: Committee,
+        rules: SyncRules,
+        make: MakeReplica,
+        wrap: type[InEpoch],
+        state_bytes: Callable[[], int] | None = None,
+    ) -> None:
+        """Create host `me`. `committee` gives the votes by seat, and `wrap` is the run's class of wrapped messages."""
+        self._me, self._membership, self._committee, self._rules = me, membership, committee, rules
+        self._make, self._wrap = make, wrap
+        self._follows = me in membership.follower_set
+        self._terms = membership.terms.get(me, [])
+        self._stamps = membership.length_ns is not None
+        self._head = ChainHead()
+        self._seats = membership.seats[0]
+        self._closed = False
+        """True if the host has committed the last block of its epoch, and waits for the proof."""
+        self._instance: Instance | None = None
+        self._server = ChainServer(rules.retry_ns, state_bytes or (lambda: rules.state_bytes))
+        self._attestations: dict[int, dict[ReplicaId, Attestation]] = {}
+        self._early: dict[ReplicaId, deque[InEpoch | Attestation]] = {}
+        self._now_ns = 0
+        self._effects: list[Effect] = []
+        self._sends: list[Effect] = []
+        """Messages that go last. Signing takes time, and a crash in that time must not split a commit from its
+        persistence."""
+        self._source: ReplicaId | None = None
+        """The host that last sent new blocks."""
+        self._awaited_until_ns = 0
+        """The time until which the host waits for the answer to its latest request."""
+        self._asked_for_state: set[ReplicaId] = set()
+        self._attempts = 0
+        self._position_at_retry = 0
+        self._newest_epoch = 0
+        """The highest epoch that any proof has shown."""
+
+    # Events
+
+    def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
+        self._now_ns = now_ns
+        head = self._head = msgspec.structs.replace(recovered.get("head", self._head))
+        self._closed = head.position > head.base and self._membership.closes_epoch(head.block)
+        self._position_at_retry = head.position
+        self._server.recover(recovered)
+        self._enter_epoch(recovered)
+        return self._drain()
+
+    def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
+        if type(message) is self._wrap:
+            # The common case comes first and avoids further calls, because most votes have no effect.
+            instance, seat = self._instance, self._seats.get(sender)
+            if instance is not None and seat is not None and message.epoch == self._head.epoch:
+                if self._stamps and message.newest_ns > now_ns:
+                    return [Rejected(sender, Reason.MALFORMED)]
+                effects = instance.replica.receive(seat, message.unwrapped, now_ns)
+                if not effects:
+                    return NOTHING
+                self._now_ns = now_ns
+                self._take(instance, effects)
+                return self._drain()
+        self._now_ns = now_ns
+        if isinstance(message, Proven):
+            self._on_proven(sender, message)
+        elif isinstance(message, SyncRequest):
+            follows = sender in self._membership.follower_set
+            self._sends += self._server.answer(sender, message, now_ns, follows=follows)
+        elif isinstance(message, InEpoch | Attestation):
+            self._on_voters_message(sender, message)
+        return self._drain()
+
+    def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
+        self._now_ns = now_ns
+        if timer == _RETRY:
+            self._retry()
+        elif self._instance is not None:
+            self._take(self._instance, self._instance.fire(timer, now_ns))
+        return self._drain()
+
+    def _drain(self) -> Sequence[Effect]:
+        effects, self._effects = self._effects, []
+        if self._sends:
+            effects += self._sends
+            self._sends = []
+        return effects or NOTHING
+
+    # Voting
+
+    def _enter_epoch(self, recovered: Recovered) -> None:
+        """Start the protocol if this host votes in its current epoch, and handle the messages that came early."""
+        membership, epoch = self._membership, self._head.epoch
+        seats = self._seats = membership.seats[epoch]
+        self._instance, self._attestations, self._attempts = None, {}, 0
+        self._server.subscribers = {}
+        self._set_retry_timer()
+        if self._me not in seats:
+            return
+        # The followers are divided among the voters.
+        others = [host for host in membership.followers if host not in seats]
+        self._server.subscribers = dict.fromkeys(others[seats[self._me] :: len(seats)])
+        replica = self._make(epoch, self._head.anchor)
+        instance = self._instance = Instance(replica, epoch, membership.committees[epoch], self._wrap)
+        self._take(instance, instance.start(recovered, self._now_ns))
+        early, self._early = self._early, {}
+        for sender, messages in early.items():
+            for message in messages:
+                self._on_voters_message(sender, message)
+
+    def _on_voters_message(self, sender: ReplicaId, message: InEpoch | Attestation) -> None:
+        """Handle a protocol message or an attestation now, keep it for a later epoch, or drop it if it is late."""
+        epoch, seats = message.epoch, self._membership.seats
+        if not 0 <= epoch < len(seats) or sender not in seats[epoch] or self._me not in seats[epoch]:
+            self._effects.append(Rejected(sender, Reason.UNKNOWN))
+        elif epoch > self._head.epoch:
+            self._early.setdefault(sender, deque(maxlen=EARLY_MESSAGES)).append(message)
+        elif epoch < self._head.epoch or self._instance is None:
+            pass
+        elif isinstance(message, Attestation):
+            self._on_attestation(sender, message)
+        elif message.newest_ns <= self._now_ns:
+            seat = self._seats[sender]
+            self._take(self._instance, self._instance.replica.receive(seat, message.unwrapped, self._now_ns))
+
+    def _take(self, instance: Instance, effects: Sequence[Effect]) -> None:
+        """Queue the effects of the protocol's replica for the host, and add its commits to the chain."""
+        for effect in effects:
+            if type(effect) is Committed:
+                self._on_commit(effect.block)
+            elif not (self._closed and type(effect) is Entered):
+                self._effects.append(instance.translate(effect))
+
+    def _on_commit(self, block: Block) -> None:
+        """Append a block that the protocol committed, unless it follows the last block or a proof has brought it."""
+        head = self._head
+        if self._closed or (self._stamps and head.base + block.height <= head.position):
+            return
+        previous_ns = timestamp_ns(head.block)
+        self._append(block, extend_digest(head.digest, block))
+        self._persist_head()
+        if self._membership.followers or self._closed or self._is_for_incoming(previous_ns, timestamp_ns(block)):
+            self._attest()
+
+    def _is_for_incoming(self, previous_ns: int, block_ns: int) -> bool:
+        """Return True if incoming voters need a proof for a block stamped `block_ns` after one with `previous_ns`."""
+        end_ns, step_ns = self._membership.end_ns(self._head.epoch), self._rules.proof_interval_ns
+        if end_ns is None or block_ns < end_ns - self._rules.lead_ns:
+            return False
+        return (end_ns - 1 - block_ns) // step_ns != (end_ns - 1 - previous_ns) // step_ns
+
+    def _attest(self) -> None:
+        head = self._head
+        attestation = Attestation(head.epoch, head.position, head.digest)
+        self._sends.append(Multicast(attestation, self._membership.committees[head.epoch]))
+
+    def _on_attestation(self, sender: ReplicaId, attestation: Attestation) -> None:
+        """Count an attestation of the current epoch, and build a proof once enough match this host's own chain."""
+        position = attestation.position
+        if not self._server.proven < position <= self._head.position + ATTESTED_AHEAD:
+            return
+        received = self._attestations.setdefault(position, {})
+        received.setdefault(sender, attestation)
+        entry = self._server.entries.get(position)
+        if entry is None or (self._committee.stakes is None and len(received) <= self._committee.f):
+            return
+        signers = tuple(sorted(host for host, each in received.items() if each.digest == entry.digest))
+        if self._is_enough(attestation.epoch, signers):
+            signatures = tuple(received[host].signature for host in signers)
+            self._on_proof(FinalityProof(attestation.epoch, position, entry.digest, signers, signatures))
+
+    def _is_enough(self, epoch: int, signers: tuple[ReplicaId, ...]) -> bool:
+        """Return True if all `signers` vote in `epoch`, and together have more than f votes."""
+        if not 0 <= epoch < len(self._membership.seats):
+            return False
+        seats, distinct = self._membership.seats[epoch], set(signers)
+        if not seats.keys() >= distinct:
+            return False
+        committee = self._committee
+        return (
+            committee.votes([seats[host] for host in distinct]) if committee.stakes else len(distinct)
+        ) > committee.f
+
+    # The chain
+
+    def _append(self, block: Block, digest: bytes) -> None:
+        """Commit `block` as the next block of the chain, whose digest then is `digest`."""
+        head = self._head
+        if self._terms:
+            self._effects.append(self._server.append(LogEntry(head.position + 1, block, head.digest, digest)))
+        head.position, head.digest, head.block = head.position + 1, digest, block
+        self._closed = self._stamps and self._membership.closes_epoch(block)
+        self._effects.append(Committed(block))
+
+    def _persist_head(self) -> None:
+        self._effects.append(Persist("head", self._head.__copy__()))
+
+    def _on_proof(self, proof: FinalityProof) -> None:
+        """Store and pass on a new proof for a block of this host's chain. The last block's proof ends the epoch."""
+        head, server = self._head, self._server
+        last = self._closed and proof.position == head.position
+        if self._terms:
+            before = server.proven
+            self._effects.append(server.add_proof(proof))
+            self._attestations = {at: each for at, each in self._attestations.items() if at > proof.position}
+            if self._instance is not None:
+                self._sends += server.push(before)
+                self._offer(proof, last=last)
+        if last:
+            head.epoch, head.base, head.anchor, head.has_state = head.epoch + 1, head.position, head.block, False
+            self._closed = False
+            self._persist_head()
+            self._enter_epoch({})
+
+    def _offer(self, proof: FinalityProof, *, last: bool) -> None:
+        """Send a proof to the hosts that wait for the handover: the last block's to all, an earlier one to a single
+        incoming voter."""
+        committees, end_ns = self._membership.committees, self._membership.end_ns(proof.epoch)
+        if end_ns is None or self._now_ns < end_ns - self._rules.lead_ns:
+            return
+        if last:
+            both = {*committees[proof.epoch], *committees[proof.epoch + 1]} - {self._me}
+            self._sends.append(Multicast(Proven(proof), tuple(sorted(both))))
+            return
+        # The pairing rotates, so that a voter that is down delays an incoming voter by one proof only.
+        turn = timestamp_ns(self._server.entries[proof.position].block) // self._rules.proof_interval_ns
+        host = committees[proof.epoch + 1][(self._seats[self._me] + turn) % len(self._seats)]
+        if host not in self._seats and host not in self._membership.follower_set:
+            self._sends.append(Send(host, Proven(proof)))
+
+    # Following
+
+    @property
+    def _needs_state(self) -> bool:
+        """True if the host can only continue from a snapshot, because it has not followed its current epoch."""
+        return not (self._follows or self._head.has_state or self._instance is not None)
+
+    @property
+    def _next_term(self) -> int | None:
+        """The first epoch in which this host votes and that is not known to be over; None if there is none."""
+        first = max(self._head.epoch, self._newest_epoch)
+        return next((epoch for epoch in self._terms if epoch >= first), None)
+
+    def _on_proven(self, sender: ReplicaId, message: Proven) -> None:
+        """Handle a proof of finality, which may come with blocks or with a snapshot."""
+        head, proof = self._head, message.proof
+        has_blocks = isinstance(message, FinalBlocks)
+        if not self._is_enough(proof.epoch, proof.signers):
+            self._effects.append(Rejected(sender, Reason.WEAK_CERTIFICATE))
+        elif has_blocks and not message.digests:  # type: ignore[attr-defined]
+            self._effects.append(Rejected(sender, Reason.MALFORMED))
+        elif proof.position <= head.position:
+            if self._closed and (proof.epoch, proof.digest) == (head.epoch, head.digest):
+                self._on_proof(proof)
+            elif has_blocks and proof.epoch == head.epoch and (sender != self._source or self._instance is not None):
+                self._sends.append(Send(sender, SyncRequest(head.position, "nothing")))
+        elif self._instance is not None and not self._stamps:
+            pass  # a committee that never changes catches up through its protocol
+        elif isinstance(message, StateSnapshot):
+            self._on_snapshot(sender, message)
+        elif isinstance(message, FinalBlocks) and self._continues_chain(message):
+            self._on_blocks(sender, message)
+        else:
+            self._on_gap(sender, proof)
+
+    def _continues_chain(self, message: FinalBlocks) -> bool:
+        """Return True if the blocks of `message` belong to this host's epoch and leave no gap after its chain."""
+        proof = message.proof
+        return proof.epoch == self._head.epoch and proof.position - len(message.blocks) <= self._head.position
+
+    def _on_blocks(self, sender: ReplicaId, message: FinalBlocks) -> None:
+        """Commit the new ones among proven blocks that continue this host's chain."""
+        new = message.proof.position - self._head.position
+        for block, digest in zip(message.blocks[-new:], message.digests[-new:], strict=True):
+            self._append(block, digest)
+        self._persist_head()
+        self._source, self._awaited_until_ns = sender, 0
+        self._on_proof(message.proof)
+        if message.more and not self._needs_state:
+            self._request(sender, "blocks")
+
+    def _on_snapshot(self, sender: ReplicaId, snapshot: StateSnapshot) -> None:
+        """Continue the chain from a proven snapshot, and skip the blocks before it."""
+        head, proof, block = self._head, snapshot.proof, snapshot.blocks[-1]
+        if self._follows or len(snapshot.blocks) > 1:
+            self._effects.append(Rejected(sender, Reason.UNREQUESTED))
+            return
+        entering = proof.epoch != head.epoch
+        if entering:
+            head.epoch, head.base, head.anchor = proof.epoch, proof.position - block.height, GENESIS
+            self._instance = None
+        head.position, head.digest, head.has_state = proof.position - 1, snapshot.before, True
+        self._append(block, proof.digest)
+        self._persist_head()
+        self._source, self._awaited_until_ns = sender, 0
+        self._asked_for_state.clear()
+        self._on_proof(proof)
+        if head.epoch == proof.epoch:
+            if entering:
+                self._enter_epoch({})
+            self._request(sender, "blocks")
+            self._set_retry_timer()
+
+    def _on_gap(self, sender: ReplicaId, proof: FinalityProof) -> None:
+        """Ask `sender`, which has shown a proof beyond this host's chain, for what is missing."""
+        self._newest_epoch = max(self._newest_epoch, proof.epoch)
+        if self._now_ns < self._awaited_until_ns:
+            return
+        if not self._needs_state:
+            self._request(sender, "blocks")
+        elif self._next_term is not None and sender not in self._asked_for_state:
+            # A voter that fails to send the state is not asked again until more than a committee has been tried.
+            if len(self._asked_for_state) >= self._committee.n - 1:
+                self._asked_for_state.clear()
+            self._asked_for_state.add(sender)
+            self._request(sender, "state")
+            self._awaited_until_ns += self._rules.transfer_ns * len(self._asked_for_state)
+
+    def _request(self, peer: ReplicaId, wants: str) -> None:
+        # A host without the proof of its last block asks for that block again, which brings the proof.
+        self._sends.append(Send(peer, SyncRequest(self._head.position - self._closed, wants)))
+        if wants != "proof":
+            self._awaited_until_ns = self._now_ns + self._rules.retry_ns
+
+    def _retry(self) -> None:
+        """Ask the next voter if the chain has not grown since the last call, and repeat a pending attestation."""
+        head = self._head
+        if head.position != self._position_at_retry:
+            self._position_at_retry, self._attempts = head.position, 0
+        elif self._now_ns >= self._awaited_until_ns:
+            if self._closed and self._instance is not None:
+                self._attest()
+            self._request(self._next_peer(), "proof" if self._needs_state else "blocks")
+        self._set_retry_timer()
+
+    def _next_peer(self) -> ReplicaId:
+        """Return the next host to ask: in turn, the voters of each epoch that may have what this host lacks."""
+        membership, term = self._membership, self._next_term
+        epochs = {membership.scheduled_epoch(self._now_ns)}
+        epochs |= set() if self._needs_state else {self._head.epoch}
+        epochs |= set() if term is None or self._now_ns < membership.begin_ns(term) else {max(0, term - 1), term}
+        if self._needs_state and term is not None:
+            epochs |= set(range(max(0, term - 2), term))  # the chain may be late
+        while True:
+            self._attempts += 1
+            turn, index = divmod(self._attempts, len(epochs))
+            host = membership.committees[sorted(epochs)[index]][(self._me + turn) % self._committee.n]
+            if host != self._me:
+                return host
+
+    def _set_retry_timer(self) -> None:
+        """Schedule the next check for progress, unless this host has nothing to wait for."""
+        membership, term = self._membership, self._next_term
+        due_ns: int | None = self._now_ns
+        if self._instance is not None:
+            due_ns = membership.end_ns(self._head.epoch)  # until then, the protocol itself catches up
+        elif self._needs_state:
+            due_ns = None if term is None else membership.begin_ns(term)
+        if due_ns is not None:
+            # The wait doubles, up to eight times, for each committee that has been asked in vain.
+            wait_ns = self._rules.retry_ns << min(3, self._attempts // (2 * self._committee.n))
+            self._effects.append(SetTimer(_RETRY, max(0, due_ns - self._now_ns) + wait_ns))

@@ -1,0 +1,182 @@
+"""Routes that are computed for one sender at a time, for runs in which most hosts are idle or only listen.
+
+All routes among 1,584 hosts take seconds to compute. If only 16 of them send, 16 shortest-path trees are enough.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import Any, Final, cast
+
+import numpy as np
+import numpy.typing as npt
+from numpy.lib.mixins import NDArrayOperatorsMixin
+
+from quorbit.network.arrays import NOWHERE, UNREACHABLE, FloatArray, IntArray
+from quorbit.network.delay_map import Jitter, Snapshot
+from quorbit.network.routes.orbit_interval import OrbitInterval
+
+_USUAL_SENDERS: Final = 32
+"""Number of senders that is assumed when the memory of a snapshot is estimated."""
+
+
+class LazyMatrix(NDArrayOperatorsMixin):
+    """A read-only matrix that computes each row on first use. Anything but indexing by rows computes all of them."""
+
+    def __init__(self, shape: tuple[int, int], compute: Callable[[int], npt.NDArray[Any]]) -> None:
+        self.shape = shape
+        self.nbytes = 8 * _USUAL_SENDERS * shape[1]
+        self._compute = compute
+        self._rows: dict[int, npt.NDArray[Any]] = {}
+
+    def __getitem__(self, key: Any) -> Any:
+        if type(key) is int:
+            row = self._rows.get(key)
+            if row is None:
+                row = self._rows[key] = self._compute(key)
+                row.setflags(write=False)
+            return row
+        rows, columns = key if isinstance(key, tuple) else (key, slice(None))
+        if isinstance(rows, int | np.integer):
+            return self[int(rows)][columns]
+        if np.ndim(columns) or np.ndim(rows) > 1 or not len(chosen := np.arange(self.shape[0])[rows]):
+            return self._dense[key]
+        return np.array([self[row][columns] for row in chosen.tolist()])
+
+    def item(self, row: int, column: int) -> Any:
+        """Return one entry as a Python number."""
+        return self[int(row)].item(column)
+
+    def setflags(self, *, write: bool) -> None:
+        """Do nothing, because the matrix is always read-only."""
+
+    @cached_property
+    def _dense(self) -> npt.NDArray[Any]:
+        return np.array([self[row] for row in range(self.shape[0])])
+
+    def __len__(self) -> int:
+        return self.shape[0]
+
+    def __array__(self, dtype: Any = None, copy: bool | None = None) -> npt.NDArray[Any]:
+        return np.array(self._dense, dtype=dtype) if copy else np.asarray(self._dense, dtype=dtype)
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return getattr(self._dense, name)
+
+
+class SourceTree:
+    """The least-delay routes from one node to a list of target nodes, without the branches that lead to no target."""
+
+    def __init__(self, entered_by: IntArray, tail: IntArray, targets: IntArray) -> None:
+        """Prune a shortest-path tree. `entered_by` has each node's incoming edge, and `tail` each edge's start node."""
+        self.reached = entered_by[targets] != NOWHERE
+        kept = np.zeros(len(entered_by), dtype=np.bool_)
+        nodes = targets[self.reached]
+        while len(nodes):
+            kept[nodes] = True
+            nodes = tail[entered_by[nodes]]
+            nodes = nodes[~kept[nodes] & (entered_by[nodes] != NOWHERE)]
+        # The kept nodes are renumbered from 1. Number 0 stands for the source and for targets without a route.
+        number = np.cumsum(kept) * kept
+        self.edges = entered_by[kept]
+        self._targets = number[targets]
+        self._ancestors = [np.append(0, number[tail[self.edges]])]
+        """For k = 0, 1, …, each node's ancestor 2**k hops up, so that a sum over any route takes few array steps."""
+        while (higher := self._ancestors[-1][self._ancestors[-1]]).any():
+            self._ancestors.append(higher)
+
+    def combine(self, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
+        """Return, for each target, the sum or another `operation` of the values `per_edge` along its route."""
+        total = np.zeros(len(self.edges) + 1, dtype=per_edge.dtype)
+        total[1:] = per_edge[self.edges]
+        for ancestor in self._ancestors:
+            operation(total, total[ancestor], out=total)
+        return total[self._targets]
+
+    def edge_loads(self, amount: FloatArray) -> FloatArray:
+        """Return the traffic on each of `edges`, given the traffic `amount` to each target."""
+        size = len(self.edges) + 1
+        load = np.bincount(self._targets, amount, size).astype(np.float64)
+        for ancestor in self._ancestors:
+            load += np.bincount(ancestor, load, size)
+        return load[1:]
+
+
+class SourceRoutes:
+    """The routes of a satellite network during one period of constant links, computed for each sender on first use."""
+
+    def __init__(self, endpoints: tuple[str, ...], names: Sequence[str], find: Callable[[], OrbitInterval]) -> None:
+        """Prepare the routes between `endpoints`. `find()` returns the period's links, whose nodes have the `names`."""
+        self.names = names
+        self._endpoints = endpoints
+        self._find = find
+        self._trees: dict[int, SourceTree] = {}
+        interval = find()
+        self._senders, self._receivers, self._within_ns = interval.senders, interval.receivers, interval.within_ns
+        self._hops = self._matrix(lambda source: self._along(source, np.ones(len(find().used), dtype=np.int64)))
+        self._slowest = self._matrix(lambda source: self._along(source, find().ns_per_byte, np.maximum))
+        self._jitter = None if interval.jitter_ns is None else self._build_jitter(interval.jitter_ns)
+
+    def snapshot(self, link_delay_ns: IntArray) -> Snapshot:
+        """Return the delays between all endpoints along these routes, given the current delay of each link."""
+
+        def delays_ns(source: int) -> IntArray:
+            tree = self._tree(source)
+            found_ns = np.where(tree.reached, tree.combine(link_delay_ns), UNREACHABLE)
+            found_ns[self._together(source)] = self._within_ns[source]
+            found_ns[source : source + 1] = 0
+            return found_ns
+
+        delay_ns = self._matrix(delays_ns)
+        delay_ns.nbytes += link_delay_ns.nbytes
+        return Snapshot(delay_ns, self._hops, self._slowest, self, self._jitter)
+
+    def path(self, source: int, target: int) -> tuple[str, ...]:
+        """Return the endpoint names along the route from `source` to `target`, or () if there is no route."""
+        if self._senders[source] == self._senders[target]:
+            return (self._endpoints[source],)
+        interval = self._find()
+        entered_by, nodes = interval.ways.tree(int(self._senders[source])), [self._receivers[target]]
+        while entered_by[nodes[-1]] != NOWHERE:
+            nodes.append(interval.graph.tail[entered_by[nodes[-1]]])
+        between = [self.names[node] for node in nodes[-2:0:-1]]
+        return (self._endpoints[source], *between, self._endpoints[target]) if len(nodes) > 1 else ()
+
+    @property
+    def links(self) -> IntArray:
+        """The directed links, as rows of (from, to) indices into `names`."""
+        graph = self._find().graph
+        return np.stack([graph.tail, graph.head], axis=1)
+
+    def load(self, amount: FloatArray) -> FloatArray:
+        """Return the load on each link: the sum of `amount[source, target]` over all routes that cross the link."""
+        load = np.zeros(len(self._find().used))
+        for source in np.flatnonzero(amount.any(axis=1)).tolist():
+            tree = self._tree(source)
+            load[tree.edges] += tree.edge_loads(np.where(self._together(source), 0.0, amount[source]))
+        return load
+
+    def _tree(self, source: int) -> SourceTree:
+        if source not in self._trees:
+            interval = self._find()
+            entered_by = interval.ways.tree(int(self._senders[source]))
+            self._trees[source] = SourceTree(entered_by, interval.graph.tail, self._receivers)
+        return self._trees[source]
+
+    def _together(self, source: int) -> npt.NDArray[np.bool_]:
+        """Return a mask of the receivers that share the endpoint of `source`, and so need no route."""
+        return np.equal(self._senders[: len(self._receivers)], self._senders[source])
+
+    def _along(self, source: int, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
+        """Combine the values `per_edge` along the route from `source` to each receiver; 0 without a route."""
+        return np.where(self._together(source), 0, self._tree(source).combine(per_edge, operation))
+
+    def _build_jitter(self, jitter_ns: IntArray) -> Jitter:
+        draws = self._matrix(lambda source: self._along(source, (jitter_ns > 0).astype(np.int64)))
+        return Jitter(draws, self._matrix(lambda source: self._along(source, jitter_ns) / np.maximum(draws[source], 1)))
+
+    def _matrix(self, compute: Callable[[int], npt.NDArray[Any]]) -> Any:
+        return cast("Any", LazyMatrix((len(self._senders), len(self._receivers)), compute))

@@ -1,0 +1,264 @@
+"""Splits the trace of a run with epochs or followers into one ordinary trace for each epoch.
+
+The observers of an epoch see a run of the unmodified protocol: unwrapped messages, and replicas numbered by seat. Their
+cost therefore depends on the size of the committee, not on the number of hosts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, cast
+
+import numpy as np
+
+from quorbit.checks.chain_of_epochs import InEachEpoch, OneChain
+from quorbit.checks.invariants import Check
+from quorbit.consensus.epochs.messages import InEpoch, SyncRequest, wrapper_type
+from quorbit.consensus.membership import Membership, epoch_of
+from quorbit.consensus.messages import AnyPayload, Block, Evidence, Message
+from quorbit.consensus.replica import Dag
+from quorbit.consensus.types import ReplicaId, View
+from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.dag_as_chain import DagAsChain
+from quorbit.measure.epochs_as_chain import EpochInChain
+from quorbit.measure.message_recorder import Recorder, SeatedEnvelope
+from quorbit.network.arrays import IntArray
+from quorbit.network.cache import Cache
+from quorbit.node.keys import Notary
+from quorbit.node.mempool import Pool
+from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.wire import Envelope
+from quorbit.world.run_settings import Setup
+
+MakeChecks = Callable[[frozenset[int], Pool, Notary], list[Check]]
+"""`make(honest, pool, notary)` creates the checks of one instance of the protocol."""
+CHECKED_EPOCHS: Final = 3
+"""Number of the newest epochs whose protocol is still checked. The checks across epochs cover later stragglers."""
+
+
+class _EpochNotary:
+    """Verifies the signatures in one epoch's unwrapped messages, which name replicas by seat."""
+
+    def __init__(self, notary: Notary, wrap: type[InEpoch], epoch: int) -> None:
+        self._notary, self._wrap, self._epoch = notary, wrap, epoch
+
+    def check(self, envelope: SeatedEnvelope) -> bool:
+        """Return True if all signatures in the wrapped form of the message are valid."""
+        return self._notary.check(envelope.wrapped)
+
+    def vouches(self, evidence: Iterable[Evidence]) -> bool:
+        """Return True if every (seat, statement, signature) in `evidence` is valid for this epoch."""
+        voters, epoch = self._wrap.committees[self._epoch], self._epoch
+        return self._notary.vouches((voters[seat], self._wrap(epoch, said), proof) for seat, said, proof in evidence)
+
+
+class _EpochPool:
+    """Validates one epoch's payloads, the first of which continues after the previous epoch's last block."""
+
+    def __init__(self, pool: Pool, chain: OneChain, epoch: int) -> None:
+        self._pool, self._anchors, self._epoch = pool, chain.anchors, epoch
+
+    def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
+        """Return True if the payload's transactions were submitted by `now_ns` and directly follow the chain's."""
+        if not parent.height and self._epoch < len(self._anchors):
+            _, parent = self._anchors[self._epoch]
+        return self._pool.valid(payload, parent, now_ns)
+
+
+@dataclass(eq=False)
+class _Epoch:
+    """The observers of one epoch."""
+
+    ledger: Ledger
+    """The times of the epoch's blocks, as the protocol numbers them."""
+    measures: list[Observer]
+    trace: Trace
+    voters: IntArray
+
+
+class EpochRouter(Observer):
+    """Forwards the events of each epoch's voters to that epoch's checks, and to the ledger of the whole chain.
+
+    In that ledger, a column is a seat. A seat counts as down while its holder in the current epoch is down.
+    """
+
+    def __init__(
+        self, setup: Setup, chain: OneChain, recorder: Recorder, pool: Pool, notary: Notary, make_checks: MakeChecks
+    ) -> None:
+        assert setup.config.membership is not None, "other runs need no router"
+        self._membership: Membership = setup.config.membership
+        self._setup, self._chain, self._recorder, self._ledger = setup, chain, recorder, recorder.ledger
+        self._pool, self._notary, self._make_checks = pool, notary, make_checks
+        self._wrap = wrapper_type(setup.protocol.messages, self._membership.committees)
+        self._stamps = self._membership.length_ns is not None
+        self._epochs: dict[int, _Epoch] = {}
+        self._checked: list[int] = []
+        self._down: set[ReplicaId] = set()
+        self._epoch_of_host = [0] * self._membership.hosts
+        self._unwrapped: Cache[int, SeatedEnvelope] | None = None
+        self.current = 0
+        """The epoch that the chain has reached."""
+        self.checks: list[InEachEpoch] = []
+        self._open(0)
+
+    @property
+    def ledgers(self) -> dict[int, Ledger]:
+        """The ledger of each epoch in which anything happened."""
+        return {number: epoch.ledger for number, epoch in sorted(self._epochs.items())}
+
+    def honest_seats(self, epoch: int) -> frozenset[int]:
+        """Return the seats that honest hosts hold in `epoch`."""
+        return frozenset(seat for host, seat in self._membership.seats[epoch].items() if host in self._setup.honest)
+
+    def observers(self) -> list[Observer]:
+        """Return this router, and an observer of arrivals if the message recorder needs them."""
+        if type(self._recorder).received is Observer.received:
+            return [self]
+        self._unwrapped = Cache(limit=1 << 16)
+        return [self, _Arrivals(self._membership, self._unwrapped, self._recorder)]
+
+    def _open(self, number: int) -> _Epoch:
+        """Create the observers of an epoch, and stop checking the oldest one if there are too many."""
+        voters = self._membership.committees[number]
+        pool, notary = _EpochPool(self._pool, self._chain, number), _EpochNotary(self._notary, self._wrap, number)
+        checks = self._make_checks(self.honest_seats(number), cast("Pool", pool), cast("Notary", notary))
+        self.checks = self.checks or [InEachEpoch(check, numbered=self._stamps) for check in checks]
+        for combined, check in zip(self.checks, checks, strict=True):
+            combined.begin(number, check, voters)
+        ledger = Ledger(len(voters)) if self._stamps else self._ledger
+        measures: list[Observer] = [ledger]
+        if self._stamps:
+            measures.append(EpochInChain(self._ledger, self._membership, number, self._chain.anchors))
+        trace = DagAsChain(ledger, checks) if isinstance(self._setup.facts.shape, Dag) else Trace([*measures, *checks])
+        for host in self._down.intersection(voters):
+            trace.stopped(0, self._membership.seats[number][host])
+        self._epochs[number] = _Epoch(ledger, measures, trace, np.array(voters, dtype=np.int64))
+        self._checked.append(number)
+        while min(self._checked) + CHECKED_EPOCHS <= self.current:
+            self._checked.remove(oldest := min(self._checked))
+            self._epochs[oldest].trace = Trace(self._epochs[oldest].measures)
+            for combined in self.checks:
+                combined.finish(oldest)
+            if not self._checked:
+                break
+        return self._epochs[number]
+
+    def _route(self, epoch: int, host: ReplicaId) -> tuple[Trace, ReplicaId] | None:
+        """Return the trace of `epoch` and the seat of `host` in it; None if the host does not vote in that epoch."""
+        seats = self._membership.seats
+        seat = seats[epoch].get(host) if 0 <= epoch < len(seats) else None
+        return None if seat is None else ((self._epochs.get(epoch) or self._open(epoch)).trace, seat)
+
+    # Messages
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        message = envelope.message
+        found = self._route(message.epoch, envelope.sender) if isinstance(message, InEpoch) else None
+        if found is None or not isinstance(message, InEpoch):
+            self._ledger.sent(now_ns, envelope, due_ns, taken_ns)
+            if type(message) is SyncRequest and self._route(self._epoch_of_host[envelope.sender], envelope.sender):
+                # Like a fetch, it lets a voter commit without the messages that the lower bound assumes.
+                self._epochs[self._epoch_of_host[envelope.sender]].ledger.fetches_ns.append(now_ns)
+            return
+        (trace, seat), seats = found, self._membership.seats[message.epoch]
+        to = None if envelope.to is None else seats.get(envelope.to)
+        seated = SeatedEnvelope(envelope, message.unwrapped, seat, to, self._epochs[message.epoch].voters)
+        trace.sent(now_ns, seated, due_ns, taken_ns)
+        if to is not None or len(due_ns) == len(seats) - 1:
+            self._recorder.sent(now_ns, seated, due_ns, taken_ns)
+            if self._unwrapped is not None:
+                self._unwrapped.put(id(envelope), seated)
+
+    def carried(
+        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
+    ) -> None:
+        self._ledger.carried(now_ns, source, target, kind, size_bytes, due_ns)
+
+    def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
+        self._ledger.rejected(now_ns, replica, sender, reason)
+
+    # Blocks and views
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        if isinstance(message, InEpoch) and (found := self._route(message.epoch, replica)):
+            found[0].proposed(now_ns, found[1], block, message.message)
+
+    def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
+        self._recorder.entered(now_ns, replica, view, timed_out)
+        if found := self._route(self._epoch_of_host[replica], replica):
+            found[0].entered(now_ns, found[1], view, timed_out)
+
+    def held(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if found := self._route(epoch_of(block), replica):
+            found[0].held(now_ns, found[1], block)
+
+    def adopted(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if found := self._route(epoch_of(block), replica):
+            found[0].adopted(now_ns, found[1], block)
+
+    def speculated(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if found := self._route(epoch_of(block), replica):
+            found[0].speculated(now_ns, found[1], block)
+
+    def settled(
+        self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
+    ) -> None:
+        if found := self._route(self._epoch_of_host[replica], replica):
+            found[0].settled(now_ns, found[1], members, group, block)
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if replica not in self._membership.terms:
+            return
+        epoch = epoch_of(block)
+        if found := self._route(epoch, replica):
+            found[0].committed(now_ns, found[1], block)
+        if self._stamps:
+            # After an epoch's last block, a host reports only views of the next epoch.
+            self._epoch_of_host[replica] = epoch + self._membership.closes_epoch(block)
+            if len(self._chain.anchors) - 1 > self.current:
+                self._hand_over(now_ns)
+
+    def _hand_over(self, now_ns: int) -> None:
+        """Give each seat of the chain's ledger the state, up or down, of its holder in the next epoch."""
+        old, new = self._membership.committees[self.current : self.current + 2]
+        self.current += 1
+        for seat, (before, after) in enumerate(zip(old, new, strict=True)):
+            if (before in self._down) != (after in self._down):
+                (self._ledger.stopped if after in self._down else self._ledger.restarted)(now_ns, ReplicaId(seat))
+
+    # Crashes
+
+    def stopped(self, now_ns: int, replica: ReplicaId) -> None:
+        self._down.add(replica)
+        self._recorder.stopped(now_ns, replica)
+        for observer, seat in self._seats_of(replica):
+            observer.stopped(now_ns, seat)
+
+    def restarted(self, now_ns: int, replica: ReplicaId) -> None:
+        self._down.discard(replica)
+        self._recorder.restarted(now_ns, replica)
+        for observer, seat in self._seats_of(replica):
+            observer.restarted(now_ns, seat)
+
+    def _seats_of(self, host: ReplicaId) -> Sequence[tuple[Observer, ReplicaId]]:
+        """Return each observer in which `host` has a seat, with that seat."""
+        seats, terms = self._membership.seats, self._membership.terms.get(host, ())
+        found: list[tuple[Any, ReplicaId]] = [
+            (self._epochs[e].trace, seats[e][host]) for e in terms if e in self._epochs
+        ]
+        if self._stamps and self.current in terms:
+            found.append((self._ledger, seats[self.current][host]))
+        return found
+
+
+class _Arrivals(Observer):
+    """Tells the message recorder of each arrival of a protocol message, by seat."""
+
+    def __init__(self, membership: Membership, unwrapped: Cache[int, SeatedEnvelope], recorder: Recorder) -> None:
+        self._seats, self._unwrapped, self._recorder = membership.seats, unwrapped, recorder
+
+    def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
+        seated, message = self._unwrapped.get(id(envelope)), envelope.message
+        if seated is not None and isinstance(message, InEpoch):
+            self._recorder.received(now_ns, self._seats[message.epoch][replica], seated)

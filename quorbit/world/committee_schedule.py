@@ -1,0 +1,219 @@
+"""Chooses the voters of each epoch and the followers, from the orbits or from a file, and numbers all hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+import numpy as np
+
+from quorbit.consensus.membership import Membership
+from quorbit.consensus.types import ReplicaId
+from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
+from quorbit.network.routes.mesh import MeshSource
+from quorbit.network.space.conditions import Shadow, windows
+from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.ground import GroundStation, positions_itrs_km
+from quorbit.network.space.links import Topology
+from quorbit.network.table_files import TableError, TableFile
+from quorbit.node.random_streams import sample_indices
+from quorbit.scenario.check_epochs import EPOCHS
+from quorbit.scenario.epoch_keys import Epochs
+from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.models import CommitteeTable, Scenario
+from quorbit.scenario.name_lookup import Places
+from quorbit.scenario.place_names import PlaceNames
+from quorbit.scenario.quantities import seconds
+from quorbit.world.network_objects import build_delay_map, network_model_of, rules_of
+from quorbit.world.replica_placement import choose_followers, choose_members
+
+Selection = Callable[[int, Sequence[int]], Sequence[int]]
+"""`select(epoch, previous voters)` returns the voters of an epoch, as indices into the candidates."""
+
+
+@dataclass(frozen=True)
+class Placement:
+    """The hosts of a run: their endpoints, and which of them vote and follow."""
+
+    hosts: list[str]
+    tables: list[CommitteeTable]
+    """The `[[committee]]` table of each voter of the first committee. These voters are the first hosts."""
+    membership: Membership | None = None
+    """None if all hosts always vote."""
+
+
+class Geometry:
+    """Answers the questions about satellites that selections ask, on a network without outages."""
+
+    def __init__(self, scenario: Scenario, constellation: Constellation, endpoints: Sequence[str]) -> None:
+        self._scenario = scenario
+        self._constellation = constellation
+        self._satellites = np.array([constellation.endpoints.index(name) for name in endpoints], dtype=np.int64)
+
+    @cached_property
+    def _links(self) -> MeshSource:
+        scenario = self._scenario.model_copy(update={"ground_station": ()})
+        topology = Topology(self._constellation, (), rules_of(scenario))
+        plan = build_delay_map(scenario, self._constellation.endpoints[:1], topology, ())
+        return network_model_of(scenario, plan).mesh()
+
+    def compact(self, among: IntArray, place: str, count: int, at_ns: int) -> list[int]:
+        """Return the candidate in `among` that is nearest to `place`, and those with the least route delay from it."""
+        # The nearest satellites in space would be twice as slow: ascending and descending ones are many hops apart.
+        latitude_deg, longitude_deg = Places(self._scenario).coordinates(place) or (0.0, 0.0)
+        ground_km = positions_itrs_km([GroundStation(place, latitude_deg, longitude_deg)])
+        satellites = self._satellites[among]
+        range_km = np.linalg.norm(
+            self._constellation.positions_itrs_km(at_ns / SECOND_NS)[satellites] - ground_km, axis=1
+        )
+        centre = int(satellites[np.nan_to_num(range_km, nan=np.inf).argmin()])
+        delay_ns = self._links.mesh(at_ns).ways.arrivals(centre)[0][satellites]
+        order = np.lexsort((range_km, np.where(delay_ns == UNREACHABLE, NEVER_NS, delay_ns)))
+        return sorted(among[order[:count]].tolist())
+
+    def eclipses(self, until_ns: int) -> IntArray:
+        """Return one row (candidate, begin in ns, end in ns) for each eclipse of a candidate before `until_ns`."""
+        found = windows(Shadow(), self._constellation, self._satellites, 0, until_ns)
+        rows = [(candidate, *window) for candidate, each in enumerate(found) for window in each]
+        return np.array(rows, dtype=np.int64).reshape(-1, 3)
+
+
+def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tuple[Placement, list[Mistake]]:
+    """Place the replicas and followers of a scenario, and return them with the mistakes that the placement shows.
+
+    Raises `ScenarioError` if the voters of an epoch cannot be chosen.
+    """
+
+    def compact(table: CommitteeTable, endpoints: Sequence[str], count: int) -> list[int]:
+        assert constellation is not None, "only satellites can form a compact committee"
+        everyone = np.arange(len(endpoints))
+        return Geometry(scenario, constellation, endpoints).compact(everyone, table.near or "", count, 0)
+
+    candidates, tables, mistakes = choose_members(scenario, constellation, compact)
+    epochs = scenario.consensus.epochs
+    if mistakes or not candidates or not (epochs or scenario.follower):
+        return Placement(candidates, tables), mistakes
+    committees = [list(range(len(candidates)))]
+    if epochs is not None:
+        committees = _schedule(scenario, epochs, constellation, candidates)
+    voting = [candidate for committee in committees for candidate in committee]
+    # A network without geometry keeps all its endpoints, because its tables of delays have a row for each.
+    kept = list(dict.fromkeys([*voting, *(range(len(candidates)) if scenario.network.laboratory else ())]))
+    number = {candidate: ReplicaId(host) for host, candidate in enumerate(kept)}
+    hosts = [candidates[candidate] for candidate in kept]
+    following, mistakes = choose_followers(scenario, constellation, len(candidates))
+    taken = set(hosts)
+    hosts += [endpoint for endpoint in following if endpoint not in taken]
+    first = 0 if epochs else len(kept)
+    followers = [ReplicaId(host) for host in range(first, len(hosts)) if hosts[host] in following]
+    if scenario.follower and not followers and not mistakes:
+        mistakes.append(Mistake(("follower",), "selects only endpoints that have a replica; select others"))
+    membership = Membership(
+        hosts=len(hosts),
+        committees=tuple(tuple(number[candidate] for candidate in committee) for committee in committees),
+        length_ns=None if epochs is None else max(1, seconds(epochs.length_s)),
+        followers=tuple(followers),
+    )
+    return Placement(hosts, [tables[candidate] for candidate in committees[0]], membership), mistakes
+
+
+def _schedule(
+    scenario: Scenario, epochs: Epochs, constellation: Constellation | None, candidates: Sequence[str]
+) -> list[list[int]]:
+    """Return the voters of each epoch that begins during the run, as indices into `candidates`, by seat."""
+    count, length_ns = min(Places(scenario).replicas, len(candidates)), max(1, seconds(epochs.length_s))
+    total = max(1, -(-seconds(scenario.duration_s) // length_ns))
+    everyone = np.arange(len(candidates))
+    select: Selection
+    if epochs.file is not None:
+        rows = _read_committees(scenario, epochs.file, candidates, count)
+        select = lambda epoch, previous: rows[epoch % len(rows)]  # noqa: E731
+    elif constellation is None or epochs.select == "random":
+        select = lambda epoch, previous: _sample(scenario, epoch, everyone, count)  # noqa: E731
+    else:
+        select = _OrbitSelection(
+            scenario, epochs, Geometry(scenario, constellation, candidates), everyone, count, total
+        )
+    committees: list[list[int]] = []
+    for epoch in range(total):
+        previous = committees[-1] if committees else []
+        committees.append(_assign_seats(select(epoch, previous), previous))
+    return committees
+
+
+def _assign_seats(voters: Sequence[int], previous: Sequence[int]) -> list[int]:
+    """Order `voters` by seat: those of the `previous` committee keep their seats, and the others fill the free ones."""
+    staying = set(voters).intersection(previous)
+    new = iter(voter for voter in voters if voter not in staying)
+    return [voter if voter in staying else next(new) for voter in previous] or list(voters)
+
+
+def _sample(scenario: Scenario, epoch: int, among: IntArray, count: int) -> list[int]:
+    return [int(among[index]) for index in sample_indices(scenario.seed, f"epoch/{epoch}", count, len(among))]
+
+
+class _OrbitSelection:
+    """The selections "compact" and "sunlit", which depend on where the satellites are during an epoch."""
+
+    def __init__(
+        self, scenario: Scenario, epochs: Epochs, geometry: Geometry, candidates: IntArray, count: int, total: int
+    ) -> None:
+        self._scenario, self._near, self._geometry = scenario, epochs.near, geometry
+        self._candidates, self._count = candidates, count
+        self._length_ns = max(1, seconds(epochs.length_s))
+        self._lead_ns = min(seconds(epochs.lead_s), self._length_ns)
+        until_ns = total * self._length_ns + self._lead_ns
+        self._eclipses = geometry.eclipses(until_ns) if epochs.select == "sunlit" else None
+
+    def __call__(self, epoch: int, previous: Sequence[int]) -> Sequence[int]:
+        among = self._sunlit(epoch)
+        if self._near is not None:
+            return self._geometry.compact(among, self._near, self._count, (2 * epoch + 1) * self._length_ns // 2)
+        staying = np.intersect1d(among, np.array(previous, dtype=np.int64))
+        others = _sample(self._scenario, epoch, np.setdiff1d(among, staying), self._count - len(staying))
+        return [*staying.tolist(), *others]
+
+    def _sunlit(self, epoch: int) -> IntArray:
+        """Return the candidates that may vote in `epoch`. Raises `ScenarioError` if too few stay in sunlight."""
+        if self._eclipses is None:
+            return self._candidates
+        begin_ns, end_ns = epoch * self._length_ns - self._lead_ns, (epoch + 1) * self._length_ns + self._lead_ns
+        candidate, from_ns, until_ns = self._eclipses.T
+        lit = np.setdiff1d(self._candidates, candidate[(from_ns < end_ns) & (until_ns > begin_ns)])
+        if len(lit) < self._count:
+            text = (
+                f"finds {len(lit)} candidates that stay in sunlight during epoch {epoch}, and needs {self._count};"
+                " shorten length_s, lower count or add candidates"
+            )
+            raise self._scenario.error([Mistake((*EPOCHS, "select"), text, "sunlit")])
+        return lit
+
+
+def _read_committees(scenario: Scenario, file: Path, candidates: Sequence[str], count: int) -> list[list[int]]:
+    """Read one committee from each row of `file`, as indices into `candidates`. Raises `ScenarioError`."""
+    try:
+        rows = list(_committee_rows(scenario, file, candidates, count))
+        if not rows:
+            raise TableError(file, 1, "has no rows; list the endpoints of one epoch's voters in each row")
+    except TableError as error:
+        raise scenario.error([Mistake((*EPOCHS, "file"), str(error))]) from None
+    return rows
+
+
+def _committee_rows(scenario: Scenario, file: Path, candidates: Sequence[str], count: int) -> Iterator[list[int]]:
+    index = {endpoint: number for number, endpoint in enumerate(candidates)}
+    spell = PlaceNames(station.name for station in scenario.ground_station).spell
+    for row, (line, cells) in enumerate(TableFile(file, trailing_comments=True).rows()):
+        names = [spell(cell) for cell in cells if cell]
+        if row == 0 and not any("/" in name for name in names):
+            continue  # a header
+        if unknown := [name for name in names if name not in index]:
+            text = f'"{unknown[0]}" is no candidate; use endpoints of the [[committee]] tables, such as {candidates[0]}'
+            raise TableError(file, line, text)
+        if len(set(names)) != count or len(names) != count:
+            text = f"has {len(set(names))} different endpoints in {len(names)} cells, but count is {count}"
+            raise TableError(file, line, f"{text}; list {count}, or set consensus.epochs.count")
+        yield [index[name] for name in names]
