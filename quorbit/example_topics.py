@@ -18,6 +18,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Real satellites, and real programs in real time": {
         "starlink_elements": 30,
+        "above_europe": 10,
         "etcd_in_orbit": 300,
         "ethereum_in_orbit": 240,
     },

@@ -247,7 +247,9 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
     from quorbit.world.contact_waits import snapshot_option_warning
 
     with ProgressLine("building the network") as line:
-        world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)
+        world = build_world(
+            scenario.model_copy(update={"committee": (), "follower": (), "client": ()}), line.begin, to_run=False
+        )
         try:
             rows = arrival_rows(world, places, at_s, line.each)
         except ValueError as error:

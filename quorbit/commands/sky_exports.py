@@ -68,7 +68,9 @@ def write_view(file: Path, scenario: "Scenario", at_s: Sequence[float], show: bo
 
     with ProgressLine("building the network") as line:
         # Replicas are not drawn, and the scenario need not define any.
-        world = build_world(scenario.model_copy(update={"committee": (), "client": ()}), line.begin, to_run=False)
+        world = build_world(
+            scenario.model_copy(update={"committee": (), "follower": (), "client": ()}), line.begin, to_run=False
+        )
         line.begin("drawing")
         try:
             page = render_scene_page(sky_scene(world, span_s(scenario, at_s)))

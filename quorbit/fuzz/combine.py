@@ -41,7 +41,7 @@ long."""
 MINING = 5
 TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
 """The choices for a scenario's transport. With None, the transport is drawn from the schema like any other key."""
-NOT_FROM_SCHEMA = ("seed", "duration_s", "consensus", "client", "application", "fault", "expect", "mqtt")
+NOT_FROM_SCHEMA = ("seed", "duration_s", "consensus", "client", "follower", "application", "fault", "expect", "mqtt")
 """Top-level scenario keys that are not filled from the schema: other code draws them, or they are left out."""
 OPTIONAL_TABLES = ("batches",)
 """Tables that turn a feature on by being present. They are drawn as rarely as any other key."""

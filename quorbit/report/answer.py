@@ -284,9 +284,9 @@ def _describe_fault_cost(result: Result) -> str:
 def _longest_stall_s(result: Result) -> float | None:
     """Return the longest gap between commits of new blocks, or None if it is not unusually long."""
     honest = result.replicas["honest"].to_numpy()
-    committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(-1, len(honest))
+    committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
     until_ns = round(result.engine.virtual_s * SECOND_NS)
-    gaps_s = pauses_ns(committed_ns, honest, result.consensus.finality_ms, until_ns) / SECOND_NS
+    gaps_s = pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns) / SECOND_NS
     gaps_s = gaps_s[gaps_s > SIMULTANEOUS_S] if (gaps_s > SIMULTANEOUS_S).any() else gaps_s
     longest_s = float(gaps_s.max())
     return None if len(gaps_s) >= MIN_GAPS and longest_s <= STALL_FACTOR * float(np.median(gaps_s)) else longest_s

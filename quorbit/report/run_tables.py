@@ -15,6 +15,7 @@ from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.client_intake import KINDS
+from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import (
     counted,
     counted_in,
@@ -373,6 +374,8 @@ def _add_workload(table: Table, result: Result) -> None:
         )
     if result.application is not None:
         table.add_row("Application", describe_application(result.application))
+    for name, text in membership_rows(result):
+        table.add_row(name, text)
     if workload.dropped:
         table.add_row("Transactions dropped", _reasons(workload.dropped))
     if workload.censored is not None:

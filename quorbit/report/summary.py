@@ -10,6 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.report.answer import answer, describe_long_stall, violation_text
+from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import counted, describe_rate, time_text
 from quorbit.report.run_tables import (
     BAD,
@@ -71,6 +72,7 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
         yield "Confirmation", _median_and_tail(result.workload.confirmation_ms)
     if result.application is not None:
         yield "Application", describe_application(result.application)
+    yield from membership_rows(result)
     yield "Traffic", describe_traffic(result)
 
 

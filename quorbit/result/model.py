@@ -23,6 +23,7 @@ from quorbit.measure.network_load import NetworkMetrics
 from quorbit.measure.recovery import FaultRecovery
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, OR_INF, Beside, ReportPart, Unit, plain
 from quorbit.measure.throughput import WorkloadMetrics
+from quorbit.network.arrays import IntArray
 from quorbit.result.columns import COLUMNS
 from quorbit.result.migrations import MIGRATIONS
 from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
@@ -270,6 +271,18 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
         from quorbit.world.build import build_world
 
         return build_world(self.scenario, to_run=False, warn=False)
+
+    @cached_property
+    def voters(self) -> IntArray:
+        """The replicas that vote on each block, indexed [row in `blocks`, seat]. `arrivals` has the same order."""
+        return self.arrivals["replica"].to_numpy().astype("int64").reshape(len(self.blocks), self.committee_size)  # type: ignore[no-any-return]
+
+    @property
+    def committee_size(self) -> int:
+        """The number of replicas that vote at one time. With epochs or followers, `replicas` has more rows."""
+        if self.epochs is not None:
+            return len(self.epochs.schedule[0].voters)
+        return len(self.replicas) - (0 if self.followers is None else self.followers.count)
 
     @property
     def ok(self) -> bool:

@@ -76,6 +76,8 @@ def check_membership(places: Places) -> Iterator[Mistake]:
         return
     table, path = ("[consensus.epochs]", EPOCHS) if epochs else ("[[follower]]", ("follower",))
     name, facts = draft.consensus.protocol, facts_of(draft.consensus.protocol)
+    if draft.consensus.command is not None:
+        yield Mistake(("consensus", "command"), f"cannot be combined with {table}; use a protocol written in Python")
     if facts is not None and isinstance(facts.shape, Lottery):
         yield Mistake(path, f"needs a proof of finality, which {name} does not have; choose another protocol")
     if places.replicas < 2:

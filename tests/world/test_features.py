@@ -34,7 +34,8 @@ def test_every_scenario_key_is_classified_once():
     classified = Counter([*SWITCHES, *DETAILS, *ALL_ENGINES])
     keys = scenario_keys().keys()
     assert not keys - classified.keys(), "classify these keys in quorbit/world/features.py"
-    assert classified.keys() - keys == {"application", "client", "workload.batches"}, "only these tables are no keys"
+    tables = {"application", "client", "consensus.epochs", "follower", "workload.batches"}
+    assert classified.keys() - keys == tables, "only these tables are no keys"
     assert max(classified.values()) == 1
 
 

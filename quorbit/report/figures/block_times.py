@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class BlockTimes:
     """Proposal, reception and commit times of a run's blocks.
 
-    `proposed_ns` has the proposal time of each block. The other arrays have a row per block and a column per replica:
+    `proposed_ns` has the proposal time of each block. The other arrays have a row per block and a column per voter:
 
         base          True if the replica counts for the block, because it is honest and was up at the proposal
         held_ms       time from proposal to reception; infinite if the block never arrived
@@ -34,7 +34,7 @@ class BlockTimes:
 def block_times(result: Result) -> BlockTimes:
     """Read the blocks' proposal, reception and commit times from a result's tables."""
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
-    shape = len(proposed_ns), len(result.replicas)
+    shape = len(proposed_ns), result.committee_size
 
     def since_ms(column: str) -> FloatArray:
         at_ns = result.arrivals[column].to_numpy().astype(np.float64).reshape(shape)
@@ -46,12 +46,16 @@ def block_times(result: Result) -> BlockTimes:
 
 
 def _counted_replicas(result: Result, proposed_ns: IntArray) -> BoolArray:
-    base: BoolArray = np.tile(result.replicas["honest"].to_numpy(), (len(proposed_ns), 1))
+    base: BoolArray = result.replicas["honest"].to_numpy()[result.voters]
+    voting = set(np.unique(result.voters).tolist())
     up = np.ones(base.shape, dtype=np.bool_)
     columns = (result.events[name].to_pylist() for name in ("at_ns", "event", "replica"))
     for at_ns, event, replica in zip(*columns, strict=True):
-        if event in ("crash", "restart"):
-            up[proposed_ns >= at_ns, replica] = event == "restart"
+        if event in ("crash", "restart") and replica in voting:
+            if result.epochs is None:
+                up[proposed_ns >= at_ns, replica] = event == "restart"
+            else:
+                up[(proposed_ns >= at_ns)[:, None] & (result.voters == replica)] = event == "restart"
     return base & up
 
 

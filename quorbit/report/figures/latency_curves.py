@@ -173,23 +173,25 @@ def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
     reach that fraction. Returns {} if the run has no satellites or is too large.
     """
     # These lower bounds count only signal travel time and waiting for a link. They use a sample of the blocks.
-    if not result.scenario.shell or len(result.replicas) > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
+    if not result.scenario.shell or result.committee_size > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
         return {}
     some = evenly_spaced_indices(len(result.blocks), BOUND_SAMPLE_BLOCKS)
     chosen = result.blocks.take(some)
     proposed_ns, proposer = (chosen[name].to_numpy() for name in ("proposed_ns", "proposer"))
-    ways_ms = result.sky.network.travel_ms(proposed_ns, proposer)[:, : len(result.replicas)]
+    ways_ms = np.take_along_axis(result.sky.network.travel_ms(proposed_ns, proposer), result.voters[some], axis=1)
     base = block_times(result).base[some]
     return {
-        place: _percentiles_over_blocks(ways_ms, base & there) for place, there in _replicas_by_location(result).items()
+        place: _percentiles_over_blocks(ways_ms, base & there[some])
+        for place, there in _replicas_by_location(result).items()
     }
 
 
 def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
-    """Return a mask of the honest replicas, bool[replicas], for each class of location."""
+    """Return a mask of the honest voters, bool[blocks, voters], for each class of location."""
     places = np.array([place_of(endpoint) for endpoint in result.replicas["endpoint"].to_pylist()])
     honest = result.replicas["honest"].to_numpy()
-    return {str(place): honest & (places == place) for place in np.unique(places) if (honest & (places == place)).any()}
+    masks = {str(place): (honest & (places == place))[result.voters] for place in np.unique(places)}
+    return {place: mask for place, mask in masks.items() if mask.any()}
 
 
 def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:

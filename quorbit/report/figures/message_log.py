@@ -65,8 +65,12 @@ def message_log(result: Result) -> MessageLog:
     table = result.messages.filter(pc.not_equal(result.messages["sender"], result.messages["target"])).sort_by(
         "sent_ns"
     )
-    replicas = np.unique(table["target"].to_numpy()).astype(np.int64)
     rows = np.flatnonzero(result.blocks["recorded"].to_numpy())
+    if result.epochs is not None and len(rows):  # a diagram has lanes for one committee only
+        voters = result.voters[rows[len(rows) // 2]]
+        rows = rows[(result.voters[rows] == voters).all(axis=1)]
+        table = table.filter(np.isin(table["sender"].to_numpy(), voters) & np.isin(table["target"].to_numpy(), voters))
+    replicas = np.unique(table["target"].to_numpy()).astype(np.int64)
     begin_ms, end_ms, held_ms, final_ms = _block_timings(result, rows, replicas)
     kinds = tuple(dict.fromkeys(table["kind"].to_pylist()))
     kind = np.array([kinds.index(name) for name in table["kind"].to_pylist()], dtype=np.int64)
@@ -121,6 +125,8 @@ def _block_timings(
     times = block_times(result)
     proposer = result.blocks["proposer"].to_numpy()[rows]
     slots = np.column_stack((np.tile(replicas, (len(rows), 1)), proposer))
+    if result.epochs is not None and len(rows):
+        slots = (slots[:, :, None] == result.voters[rows[0]]).argmax(axis=2)  # the seat of each replica
     held_ms, final_ms = (each[rows[:, None], slots] for each in (times.held_ms, times.committed_ms))
     done_ms = held_ms if is_mined(result) else final_ms
     last_ms = np.where(np.isfinite(done_ms), done_ms, 0.0).max(axis=1, initial=0.0)

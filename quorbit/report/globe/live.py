@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import numpy as np
 import pyarrow as pa
 
+from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.globe.page import render_scene_page
@@ -173,7 +174,7 @@ class LiveView:
         if not open_ended:
             self._prepare_until(float(world.scenario.duration_s))
         setup = Setup(world, load_protocol(world.scenario.consensus.protocol))
-        self._honest = np.array([replica in setup.honest for replica in range(setup.committee.n)])
+        self._honest = np.array([replica in setup.honest for replica in range(setup.hosts)])
         self._began_s = self._next_s = 0.0
         self._server = SceneServer()
         self.address = f"http://{self._server.host}{self._server.path}"
@@ -228,11 +229,15 @@ class LiveView:
 
         The snapshot has no link loads or finality times, because those are computed only when the run ends.
         """
-        most = MOST_ARRIVALS // ledger.n
+        most = MOST_ARRIVALS // len(self._honest)
         # Copy the arrays, because the ledger cannot grow while a view of them exists.
         blocks, proposed_ns = ledger.blocks[:most], ledger.proposed_ns[:most].copy()
         held_ns, committed_ns = ledger.held_ns[:most].copy(), ledger.committed_ns[:most].copy()
-        columns = {name: [getattr(block, name) for block in blocks] for name in ("height", "view", "proposer")}
+        columns = {name: [getattr(block, name) for block in blocks] for name in ("height", "view")}
+        membership = self._world.membership
+        committees = np.array([range(ledger.n)] if membership is None else membership.committees)
+        voters = committees[[min(epoch_of(block), len(committees) - 1) for block in blocks]]
+        columns["proposer"] = [int(hosts[block.proposer]) for block, hosts in zip(blocks, voters, strict=True)]
         return SceneRun(
             until_s=self._until_s,
             honest=self._honest,
@@ -252,6 +257,7 @@ class LiveView:
                     name: pa.array(times_ns.ravel(), mask=times_ns.ravel() == NOT_YET)
                     for name, times_ns in (("held_ns", held_ns), ("committed_ns", committed_ns))
                 }
+                | {"replica": voters.ravel()}
             ),
             links=_NO_LINKS,
             loads=_NO_LOADS,

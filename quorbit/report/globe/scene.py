@@ -185,7 +185,7 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
     """
     places = len(world.constellation) if world.constellation is not None else 1
     keyframes = MAX_POSITIONS // min(places, MOST_DRAWN)
-    too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.plan.endpoints)) :][:1]
+    too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.hosts)) :][:1]
     limits_s: list[float] = (too_late_ns / SECOND_NS).tolist()
     links_s = max(LINKS_S, world.scenario.network.reconfiguration_interval_s)
     limits_s += [KEYFRAME_S * keyframes, links_s * MOST_CHOICES]
@@ -332,9 +332,11 @@ def _add_blocks(columns: PackedColumns, run: SceneRun, until_s: float, name_of: 
     columns.add("view_names", _lines(map(name_of, blocks["view"].to_pylist())))
     columns.add("final", blocks["final"].to_numpy(zero_copy_only=False).astype("u1"))
     columns.add("finality_ms", _milliseconds(blocks["finality_ns"]).astype("f4"))
-    replicas = len(run.honest)
+    replicas, seats = len(run.honest), len(run.arrivals) // max(1, len(run.blocks))
+    voters = run.arrivals["replica"].to_numpy().astype(np.int64).reshape(len(run.blocks), seats)
     for name in ("held", "committed"):
-        at_ms = _milliseconds(run.arrivals[f"{name}_ns"]).reshape(len(run.blocks), replicas)[rows]
+        at_ms = np.full((len(blocks), replicas), np.nan)  # a host has no times for blocks on which it does not vote
+        np.put_along_axis(at_ms, voters[rows], _milliseconds(run.arrivals[f"{name}_ns"]).reshape(voters.shape)[rows], 1)
         columns.add_coded_rows(f"{name}_ms", at_ms - proposed_ns[rows, None] / MILLISECOND_NS)
     if model.contacts is not None:
         ways_ms = model.travel_ms(proposed_ns[rows], blocks["proposer"].to_numpy())[:, :replicas]

@@ -134,7 +134,7 @@ def report_style() -> str:
 def _header_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the top of the page: title, question, verdict and warnings."""
     scenario, safety = result.scenario, result.safety
-    replicas = counted(len(result.replicas), "replica")
+    replicas = counted(result.committee_size, "replica")
     run = f"{scenario.consensus.protocol}, {replicas}, {format_duration(result.engine.virtual_s)}"
     no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
     return {

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Rejected
+from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Timeout, Vote
 from quorbit.consensus.replica import NUMBERED, ViewNames
 from quorbit.report.number_format import NAMED, names
@@ -44,6 +45,9 @@ def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
             return Phrase("commit", f"{short_block_name(block.id)} ({_format_height_and_view(block, name_of)})")
         case Rejected(sender, reason):
             return Phrase("reject", f"a message of replica {sender}: {reason.value}")
+        case InEpoch():
+            verb, rest = _describe_message(what.unwrapped, name_of)
+            return Phrase(verb, f"{rest} [epoch {what.epoch}]" if len(what.committees) > 1 else rest)
         case Message():
             return _describe_message(what, name_of)
     return {CRASHED: Phrase("crash"), RESTARTED: Phrase("restart")}[what]

@@ -178,6 +178,7 @@ class Transcript(Observer):
             event.to = {*(event.to or ()), *(() if envelope.to is None else (envelope.to,))}
         else:
             to = None if envelope.to is None else {int(envelope.to)}
+            to = to if envelope.targets is None else set(envelope.targets.tolist())
             event = self._keep(ReplicaEvent(taken_ns, envelope.sender, envelope.message, copy, to))
             if event is None:
                 return
@@ -185,7 +186,9 @@ class Transcript(Observer):
             before.append(event)
         event.envelopes.append(envelope)
         self._under_way[id(envelope)] = event
-        targets = self._directions.targets(envelope.sender, envelope.to)
+        targets = envelope.targets
+        if targets is None:
+            targets = self._directions.targets(envelope.sender, envelope.to)
         for target, at_ns in zip(targets.tolist(), due_ns.tolist(), strict=True):
             if (at_ns < 0 and at_ns != UNDER_WAY) or self._twinned.is_blocked(envelope, target, at_ns):
                 event.lost.add(target)

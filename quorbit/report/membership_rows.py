@@ -1,0 +1,41 @@
+"""Describes a run's epochs and followers in the rows of a summary table."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from quorbit.report.number_format import counted, megabytes, time_text
+
+if TYPE_CHECKING:
+    from quorbit.measure.followers import FollowerMetrics
+    from quorbit.measure.handovers import EpochMetrics
+    from quorbit.result.model import Result
+
+
+def membership_rows(result: Result) -> Iterator[tuple[str, str]]:
+    """Yield (heading, text) for the handovers and for the followers, if the run has them."""
+    if result.epochs is not None:
+        yield "Handovers", _describe_handovers(result.epochs, result.committee_size)
+    if result.followers is not None:
+        yield "Followers", _describe_followers(result.followers)
+
+
+def _describe_handovers(epochs: EpochMetrics, voters: int) -> str:
+    done = f"{epochs.handovers:,} of {len(epochs.schedule) - 1:,}"
+    if epochs.pause_ms is None or epochs.handover_bytes is None:
+        return done if len(epochs.schedule) > 1 else "none, because the run ends in its first epoch"
+    pause = f"pause median {time_text(epochs.pause_ms.p50)}, max {time_text(epochs.pause_ms.max)}"
+    each = f"{megabytes(epochs.handover_bytes.mean)} and {epochs.new_voters:.3g} of {voters} voters new on average"
+    return f"{done}; {pause}; {each}"
+
+
+def _describe_followers(followers: FollowerMetrics) -> str:
+    parts = [f"{followers.count:,}"]
+    if followers.finality_ms is not None:
+        parts.append(f"finality median {time_text(followers.finality_ms.p50)}")
+    if followers.finality_last_ms is not None:
+        parts.append(f"at the last one {time_text(followers.finality_last_ms.p50)}")
+    if followers.most_behind:
+        parts.append(f"up to {counted(followers.most_behind, 'block')} behind at the end")
+    return "; ".join(parts)
