@@ -141,7 +141,8 @@ class Participant:
         """The time until which the host waits for the answer to its latest request."""
         self._asked_for_state: set[ReplicaId] = set()
         self._attempts = 0
-        self._position_at_retry = 0
+        self._grown_ns = 0
+        """The time at which the chain last grew."""
         self._newest_epoch = 0
         """The highest epoch that any proof has shown."""
 
@@ -151,7 +152,7 @@ class Participant:
         self._now_ns = now_ns
         head = self._head = msgspec.structs.replace(recovered.get("head", self._head))
         self._closed = head.position > head.base and self._membership.closes_epoch(head.block)
-        self._position_at_retry = head.position
+        self._grown_ns = now_ns
         self._server.recover(recovered)
         self._enter_epoch(recovered)
         return self._drain()
@@ -298,6 +299,7 @@ class Participant:
             self._effects.append(self._server.append(LogEntry(head.position + 1, block, head.digest, digest)))
         head.position, head.digest, head.block = head.position + 1, digest, block
         self._closed = self._stamps and self._membership.closes_epoch(block)
+        self._grown_ns, self._attempts = self._now_ns, 0
         self._effects.append(Committed(block))
 
     def _persist_head(self) -> None:
@@ -415,7 +417,7 @@ class Participant:
         if self._now_ns < self._awaited_until_ns:
             return
         if not self._needs_state:
-            self._request(sender, "blocks")
+            self._request(sender if self._can_serve(sender) else self._next_peer(), "blocks")
         elif self._next_term is not None and sender not in self._asked_for_state:
             # A voter that fails to send the state is not asked again until more than a committee has been tried.
             if len(self._asked_for_state) >= self._committee.n - 1:
@@ -431,13 +433,14 @@ class Participant:
             self._awaited_until_ns = self._now_ns + self._rules.retry_ns
 
     def _retry(self) -> None:
-        """Ask the next voter if the chain has not grown since the last call, and repeat a pending attestation."""
-        head = self._head
-        if head.position != self._position_at_retry:
-            self._position_at_retry, self._attempts = head.position, 0
-        elif self._now_ns >= self._awaited_until_ns:
-            if self._closed and self._instance is not None:
-                self._attest()
+        """Ask the next voter if the chain has not grown for some time, and repeat a pending attestation."""
+        due_ns = max(self._grown_ns + self._rules.retry_ns, self._awaited_until_ns)
+        if due_ns > self._now_ns:
+            self._effects.append(SetTimer(_RETRY, due_ns - self._now_ns))
+            return
+        if self._closed and self._instance is not None:
+            self._attest()
+        if self._follows or self._head.has_state or self._next_term is not None or self._instance is not None:
             self._request(self._next_peer(), "proof" if self._needs_state else "blocks")
         self._set_retry_timer()
 
@@ -453,8 +456,12 @@ class Participant:
             self._attempts += 1
             turn, index = divmod(self._attempts, len(epochs))
             host = membership.committees[sorted(epochs)[index]][(self._me + turn) % self._committee.n]
-            if host != self._me:
+            if host != self._me and self._can_serve(host):
                 return host
+
+    def _can_serve(self, peer: ReplicaId) -> bool:
+        """Return False if this host needs every block, and `peer` need not have those of this host's epoch."""
+        return not self._follows or peer in self._seats or peer in self._membership.follower_set
 
     def _set_retry_timer(self) -> None:
         """Schedule the next check for progress, unless this host has nothing to wait for."""

@@ -16,6 +16,7 @@ Rules of this file:
 from collections import Counter
 from collections.abc import Sequence
 from functools import cached_property, partial
+from typing import ClassVar
 
 import numpy as np
 
@@ -30,9 +31,9 @@ from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.orbit_interval import LazyMesh, OrbitInterval, OrbitRoutes
 from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
+from quorbit.network.routes.source_routes import SourceRoutes
 from quorbit.network.space.constants import DAY_S, SECOND_NS
 from quorbit.network.space.isl import crosses_planes, pairs_in
-from quorbit.network.routes.source_routes import SourceRoutes
 from quorbit.network.space.links import LinkRates, Links, Topology
 
 
@@ -42,6 +43,8 @@ class OrbitDelays(DelayMap):
     If `reconfiguration_interval_ns` is None, links are not reconfigured regularly. If `update_interval_ns` is None,
     delays are not refreshed between link changes.
     """
+
+    _routes_class: ClassVar[type[OrbitRoutes | SourceRoutes]] = OrbitRoutes
 
     def __init__(
         self,
@@ -61,7 +64,6 @@ class OrbitDelays(DelayMap):
         receivers: int | None = None,
         bookings: Sequence[GroundWindow] | None = None,
         by_passes: bool = False,
-        by_sender: bool = False,
     ) -> None:
         """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
@@ -70,7 +72,6 @@ class OrbitDelays(DelayMap):
 
         If `bookings` is given, ground links exist only during those time windows. With `by_passes`, antennas
         serve whole passes, as in the contact plan, instead of being reassigned at each reconfiguration.
-        With `by_sender`, the routes from each endpoint are computed on first use, which is faster if few of many send.
         """
         if any(each is not None and each <= 0 for each in (update_interval_ns, reconfiguration_interval_ns)):
             raise ValueError("the update and reconfiguration intervals must be more than 0 ns")
@@ -90,7 +91,6 @@ class OrbitDelays(DelayMap):
         self.senders = self._nodes.senders(self.endpoints)
         self.receivers = self._nodes.receivers(self.senders)
         self._receiving = len(self.endpoints) if receivers is None else receivers
-        self._by_sender = by_sender
         self._update_interval_ns = update_interval_ns
         self.outages = tuple(outages)
         boundaries_ns = tuple(sorted({time for outage in outages for time in outage.boundaries_ns}))
@@ -281,9 +281,8 @@ class OrbitDelays(DelayMap):
         interval = self._interval(begin_ns)
         routes = self._routes.get(begin_ns)
         if routes is None:
-            kind = SourceRoutes if self._by_sender else OrbitRoutes
             routes = self._routes.put(
-                begin_ns, kind(self.endpoints, self.node_names, partial(self._interval, begin_ns))
+                begin_ns, self._routes_class(self.endpoints, self.node_names, partial(self._interval, begin_ns))
             )
         if isinstance(routes, SourceRoutes):
             return routes.snapshot(self._delays_ns(interval, begin_ns, instant_ns))
@@ -369,3 +368,9 @@ class OrbitDelays(DelayMap):
         up, down = (np.full(len(links.gsl), kind) for kind in (LinkClass.GSL_UP, LinkClass.GSL_DOWN))
         fibre = np.full(self._nodes.fibres, LinkClass.TERRESTRIAL)
         return np.concatenate((isl, isl, up, down, fibre)).astype(np.int64)
+
+
+class OrbitDelaysBySender(OrbitDelays):
+    """A delay map that computes the routes from each endpoint on first use, which is faster if few of many send."""
+
+    _routes_class = SourceRoutes

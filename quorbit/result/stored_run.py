@@ -19,7 +19,7 @@ import msgspec
 from quorbit.atomic_files import atomic_folder
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import ReportPart
-from quorbit.result.table_checks import find_layout_damage, find_value_damage
+from quorbit.result.table_checks import find_layout_damage, find_value_damage, stored_committee_size
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
 from quorbit.scenario.bundle_files import SCENARIO_FILE, Portable
 from quorbit.stored_format import StoredFormat, UnreadableRunError
@@ -170,9 +170,10 @@ class RunFiles(msgspec.Struct, frozen=True):
         if missing := [name for name in self.tables if not hasattr(found.get(name), "num_rows")]:
             raise self.damage_error(folder, f"{missing[0]}.parquet is missing")
         rows = {name: found[name].num_rows for name in self.tables}
+        voters = stored_committee_size(found, rows.get("replicas", 0))
         for name in self.tables:
             table = found[name]
-            damage = find_layout_damage(name, table.schema, rows)
+            damage = find_layout_damage(name, table.schema, rows, voters)
             if isinstance(table, LazyTable):
                 table.find_damage = partial(find_value_damage, name, rows=rows)
             elif damage is None:

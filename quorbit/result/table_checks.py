@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
 
 from quorbit.result.columns import COLUMNS
 
@@ -42,10 +43,11 @@ _REFERS_TO: Final[Mapping[str, Mapping[str, str]]] = {
 """For each column that holds row numbers of another table, the name of that table."""
 
 
-def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int]) -> str | None:
+def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int], voters: int | None = None) -> str | None:
     """Return a message that says what is wrong with the columns or the length of the table `name`; None if nothing is.
 
-    `rows` has the number of rows of each of the run's tables.
+    `rows` has the number of rows of each of the run's tables. `voters` is the size of the committee, if not all
+    replicas vote on each block.
     """
     for column in COLUMNS.get(name, _LOG_EVENTS):
         if schema.names.count(column) != 1:
@@ -55,9 +57,18 @@ def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int]) -> st
             return f"the column `{column}` of {name}.parquet holds {schema.field(column).type}, not {expected}"
     if name == "replicas" and not rows[name]:
         return "replicas.parquet has no rows"
-    if name == "arrivals" and rows[name] != rows["blocks"] * rows["replicas"]:
-        sizes = f"{rows['blocks']:,} blocks and {rows['replicas']:,} replicas"
+    if name == "arrivals" and rows[name] != rows["blocks"] * (voters or rows["replicas"]):
+        sizes = f"{rows['blocks']:,} blocks and {voters or rows['replicas']:,} replicas"
         return f"arrivals.parquet has {rows[name]:,} rows, which does not fit {sizes}"
+    return None
+
+
+def stored_committee_size(numbers: Mapping[str, Any], hosts: int) -> int | None:
+    """Return the committee size of a stored run with epochs or followers; None for other runs or damaged `numbers`."""
+    with suppress(KeyError, IndexError, TypeError):
+        return len(numbers["epochs"]["schedule"][0]["voters"])
+    with suppress(KeyError, TypeError, ValueError):
+        return hosts - int(numbers["followers"]["count"])
     return None
 
 

@@ -88,7 +88,10 @@ def check_membership(places: Places) -> Iterator[Mistake]:
         yield Mistake(("network", "dissemination"), text, network.dissemination)
     if network.compact.enabled:
         yield Mistake(("network", "compact", "enabled"), f"{refusal}; remove one of them", True)
-    if network.store_and_forward:
+    if network.model == "contacts":
+        text = f"{refusal}, whose requests need a route when they are sent; choose another model"
+        yield Mistake(("network", "model"), text, network.model)
+    elif network.store_and_forward:
         text = f"{refusal}, whose requests need a route when they are sent; remove one of them"
         yield Mistake(("network", "store_and_forward"), text, True)
     if draft.workload.batches is not None:

@@ -14,7 +14,7 @@ from quorbit.network.delivery.internet import InternetRules
 from quorbit.network.model import DelaysOnly, DrawnDelays, InternetRegions, NetworkModel, QueuedLinks, WaitForContacts
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.listed_contacts import ListedContacts
-from quorbit.network.routes.orbit_delays import OrbitDelays
+from quorbit.network.routes.orbit_delays import OrbitDelays, OrbitDelaysBySender
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS, Fibre
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell
@@ -335,7 +335,7 @@ def _orbit_delay_map(
     fibre = Fibre(terrestrial_delays_ns(scenario, stations), network.hybrid) if wired else None
     waits_ns = [round(network.isl_wait_us_at(network.isl_rate_of(table)) * 1e3) for table in scenario.shell]
     bookings = bookings_of(scenario, topology.constellation, [station.name for station in stations])
-    return OrbitDelays(
+    return (OrbitDelaysBySender if scenario.consensus.epochs or scenario.follower else OrbitDelays)(
         members,
         topology if stations == topology.stations else topology.serving(stations),
         rates=rates_of(scenario, topology.constellation, stations),
@@ -351,7 +351,6 @@ def _orbit_delay_map(
         receivers=receivers,
         bookings=None if bookings is None else bookings.windows,
         by_passes=network.store_and_forward,
-        by_sender=bool(scenario.consensus.epochs or scenario.follower),
     )
 
 
