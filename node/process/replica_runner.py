@@ -19,7 +19,6 @@ from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.network.routes.precomputed_delays import RollingTimetable
 from quorbit.network.spreading.dissemination import Medium, Receiver
 from quorbit.network.transport.lanes import ByLane
-from quorbit.node.applications.execution import Executor
 from quorbit.node.client_intake import Admission
 from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
@@ -126,7 +125,7 @@ class ReplicaRunner:
         self._host: Host | None = None
         self._intake: NodeIntake | None = None
         self._trace = Trace(self._observers())
-        self.executor = config.run.application and Executor(me, config.run.application, store, self._trace)
+        self.executor = config.run.executor(me, store, self._trace)
         """The executor of the replica's application; None if the run has no application."""
 
     @property
