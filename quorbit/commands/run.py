@@ -46,6 +46,15 @@ if TYPE_CHECKING:
 
     BeginLive = Callable[[World], LiveView]
 
+_Scheduler = Annotated[
+    str | None,
+    typer.Option(metavar="URL", help="With --bus mqtt: run the nodes on a Dask cluster, e.g. tcp://host:8786."),
+]
+_Listen = Annotated[
+    str | None,
+    typer.Option(metavar="ADDRESS", help="With --bus mqtt: start the broker on this address instead of loopback."),
+]
+
 
 class _NodeOptions(NamedTuple):
     """The options of `quorbit run` that say where and how real nodes run, and that are not keys of the scenario."""
@@ -79,14 +88,8 @@ def run(
     processes: Annotated[
         int | None, typer.Option(metavar="N", min=1, help="With --bus mqtt: number of processes that run the replicas.")
     ] = None,
-    scheduler: Annotated[
-        str | None,
-        typer.Option(metavar="URL", help="With --bus mqtt: run the nodes on a Dask cluster, e.g. tcp://host:8786."),
-    ] = None,
-    listen: Annotated[
-        str | None,
-        typer.Option(metavar="ADDRESS", help="With --bus mqtt: start the broker on this address instead of loopback."),
-    ] = None,
+    scheduler: _Scheduler = None,
+    listen: _Listen = None,
     password_file: Annotated[
         Path | None, typer.Option(metavar="FILE", help="With --bus mqtt: file with the broker's password.")
     ] = None,

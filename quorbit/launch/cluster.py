@@ -192,7 +192,8 @@ class _Worker:
             remedy = "check the address and any firewall"
             if broker.host in (LOOPBACK, "localhost", "::1"):
                 remedy = "name a broker with --broker mqtt://HOST:PORT, or this machine's address with --listen"
-            raise LaunchError(f"worker {self.address} cannot reach the broker at {broker.url} ({why}): {remedy}")
+            where = f"{broker.host}:{broker.port}"
+            raise LaunchError(f"worker {self.address} cannot reach the broker at {where} ({why}): {remedy}")
         self.clock = await self._measure_clock()
 
     async def _measure_clock(self) -> ClockOffset:

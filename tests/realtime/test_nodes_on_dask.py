@@ -109,7 +109,7 @@ def test_the_error_of_a_protocol_comes_back_from_the_log(machines, scenario):
 def test_the_broker_stays_on_loopback_unless_asked(machines, scenario):
     code, _, errors = finish(machines.launch(scenario))
     assert code == 1
-    assert "cannot reach the broker at mqtt://127.0.0.1" in errors
+    assert "cannot reach the broker at 127.0.0.1" in errors
     assert "--listen" in errors
 
 
