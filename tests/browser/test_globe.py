@@ -300,12 +300,7 @@ def test_a_constellation_alone_is_drawn_without_words_on_runs(open_page: OpenPag
 
 
 def test_a_station_is_labelled_unless_the_earth_hides_it(open_page: OpenPage) -> None:
-    page = globe(open_page, "waits").page
-    labels, seen = page.locator("#labels span:visible"), []
-    page.focus("#globe")
-    for key in ("ArrowUp", "ArrowDown"):
-        for _ in range(30):
-            page.keyboard.press(key)
-        page.evaluate("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
-        seen.append(labels.all_inner_texts())
-    assert sorted(seen) == [["svalbard"], ["troll"]]
+    page = globe(open_page, "waits", "#s=0&from=0,1.5,5").page
+    expect(page.locator("#labels span:visible")).to_have_text(["svalbard"])
+    page.evaluate("location.hash = '#s=0&from=0,-1.5,5'")
+    expect(page.locator("#labels span:visible")).to_have_text(["troll"])
