@@ -50,8 +50,13 @@ class ContactGraph:
         for contact in contacts:
             self._links.setdefault((contact.tail, contact.head), []).append(contact)
         self._into: list[list[tuple[int, int]]] = [[] for _ in range(nodes)]
+        begins_ns: list[set[int]] = [set() for _ in range(nodes)]
         for (tail, head), there in self._links.items():
             self._into[head].append((tail, min(contact.delay_ns for contact in there)))
+            begins_ns[tail].update(contact.begin_ns for contact in there)
+        self._begins_ns = list(map(sorted, begins_ns))
+        """For each node, the times at which a contact from it begins."""
+        self._known_neighbours: dict[tuple[int, int], tuple[tuple[int, ...], int]] = {}
         self._remaining_ns: dict[int | None, list[int]] = {None: [0] * nodes}
 
     def _empty_schedules(self) -> list[dict[int, LinkSchedule]]:
@@ -106,32 +111,49 @@ class ContactGraph:
         found: dict[int, Leg] = {}
         least_ns = self._least_ns(goal)
         schedules, size_bytes = (self._booked, size_bytes) if booked else (self._unbooked, 0)
-        best_ns = {start: now_ns}
-        # Each entry is a lower bound on the arrival at the goal, followed by the fields of a `Leg`.
+        best_ns, feeders = {start: now_ns}, 0 if goal is None else len(self._into[goal])
+        # Each entry is a lower bound on the arrival at the goal, followed by the fields of a `Leg`. Most links come up
+        # too late to matter, so they wait behind one entry with -1 hops, at the time of their node's next contact.
         queue: list[tuple[int, int, int, int, int, int, int, Contact | None, bool]]
         queue = [(0, now_ns, 0, start, start, now_ns, now_ns, None, True)]
         while queue:
             entry = heappop(queue)
             _, here_ns, hops, node = entry[:4]
-            if node in found:
+            links = schedules[node]
+            if hops < 0:
+                here_ns, hops = found[node][:2]
+                heads: Iterable[int] = links
+            elif node in found:
                 continue
-            found[node] = Leg._make(entry[1:])
-            if node == goal:
-                break
-            for head, link in schedules[node].items():
+            else:
+                found[node] = Leg._make(entry[1:])
+                if node == goal:
+                    break
+                heads, next_ns = self._neighbours(node, here_ns)
+                if next_ns < FAR_NS:
+                    heappush(queue, (next_ns + least_ns[node], next_ns, -1, node, node, 0, 0, None, False))
+                if goal in links:
+                    heads, feeders = (*heads, goal), feeders - 1
+                    if not feeders:  # all nodes with a link to the goal are reached, so no other node matters
+                        heads, queue = (goal,), sorted(each for each in queue if each[3] == goal)
+            for head in heads:
                 if head in found or (out and (node, head) in out):
                     continue
-                # Most links come up too late to matter, which is much cheaper to see than the exact arrival time.
-                index = bisect_right(link.ends_ns, here_ns)
-                if index == len(link.ends_ns) or link.begins_ns[index] > best_ns.get(head, FAR_NS):
-                    continue
-                if goal in best_ns and link.begins_ns[index] > best_ns[goal]:
-                    continue
-                sent = link.earliest(here_ns, size_bytes, used_up)
+                sent = links[head].earliest(here_ns, size_bytes, used_up)
                 if sent is not None and sent[0] <= best_ns.get(head, FAR_NS):
                     due_ns = best_ns[head] = sent[0]
                     heappush(queue, (due_ns + least_ns[head], due_ns, hops + 1, head, node, *sent[1:]))
         return found
+
+    def _neighbours(self, node: int, now_ns: int) -> tuple[tuple[int, ...], int]:
+        """Return the nodes to which `node` may have a contact at `now_ns`, and the start of its next contact."""
+        begins_ns = self._begins_ns[node]
+        index = bisect_right(begins_ns, now_ns)
+        if (node, index) not in self._known_neighbours:
+            links = self._unbooked[node].items() if index else ()
+            heads = tuple(head for head, link in links if link.is_idle(begins_ns[index - 1]))
+            self._known_neighbours[node, index] = heads, begins_ns[index] if index < len(begins_ns) else FAR_NS
+        return self._known_neighbours[node, index]
 
     def route(
         self,

@@ -20,13 +20,18 @@ Transmission = tuple[int, int, int, Contact, bool]
 class LinkSchedule:
     """The idle intervals of one directed link: its contacts, less the transmissions that are booked on them."""
 
-    __slots__ = ("_contacts", "begins_ns", "ends_ns")
+    __slots__ = ("_begins_ns", "_contacts", "_ends_ns")
 
     def __init__(self, contacts: Iterable[Contact]) -> None:
         self._contacts = sorted(contacts, key=attrgetter("begin_ns"))
         """The contact to which each idle interval belongs."""
-        self.begins_ns = array("q", [contact.begin_ns for contact in self._contacts])
-        self.ends_ns = array("q", [contact.end_ns for contact in self._contacts])
+        self._begins_ns = array("q", [contact.begin_ns for contact in self._contacts])
+        self._ends_ns = array("q", [contact.end_ns for contact in self._contacts])
+
+    def is_idle(self, now_ns: int) -> bool:
+        """Return True if the link is up and has no transmission booked at `now_ns`."""
+        index = bisect_right(self._ends_ns, now_ns)
+        return index < len(self._ends_ns) and self._begins_ns[index] <= now_ns
 
     def earliest(self, ready_ns: int, size_bytes: int, used_up: Collection[Contact] = ()) -> Transmission | None:
         """Return the transmission that arrives first for a message that is ready at `ready_ns`, or None without one.
@@ -34,29 +39,34 @@ class LinkSchedule:
         The transmission may carry only a fragment of the message, except in the contacts of `used_up`.
         """
         best: Transmission | None = None
-        index = bisect_right(self.ends_ns, ready_ns)
-        while index < len(self.ends_ns):
+        index = bisect_right(self._ends_ns, ready_ns)
+        while index < len(self._ends_ns):
             contact = self._contacts[index]
+            if best is None:  # a shortcut for the usual case, in which the message fits into the first idle interval
+                leaves_ns = max(ready_ns, self._begins_ns[index])
+                sent_ns = leaves_ns + round(size_bytes * contact.ns_per_byte)
+                if sent_ns + contact.delay_ns <= self._ends_ns[index]:
+                    return sent_ns + contact.delay_ns, leaves_ns, sent_ns, contact, True
             found = self._transmit(index, ready_ns, size_bytes)
             if found is not None and (found[4] or contact not in used_up) and (best is None or found < best):
                 best = found
             # A later contact with a shorter delay can overtake a message that is still propagating.
             if best is not None and best[0] <= contact.end_ns:
                 break
-            index = bisect_right(self.ends_ns, contact.end_ns, index)
+            index = bisect_right(self._ends_ns, contact.end_ns, index)
         return best
 
     def within(self, contact: Contact, ready_ns: int, size_bytes: int) -> Transmission | None:
         """Return the earliest transmission of a complete message during `contact`, or None if it does not fit."""
-        index = bisect_right(self.ends_ns, max(ready_ns, contact.begin_ns))
-        if index == len(self.ends_ns) or self._contacts[index] is not contact:
+        index = bisect_right(self._ends_ns, max(ready_ns, contact.begin_ns))
+        if index == len(self._ends_ns) or self._contacts[index] is not contact:
             return None
         found = self._transmit(index, ready_ns, size_bytes)
         return found if found is not None and found[4] else None
 
     def _transmit(self, index: int, ready_ns: int, size_bytes: int) -> Transmission | None:
         """Fit a message into one contact's idle intervals, from the interval `index` on. None if not one byte fits."""
-        contact, begins_ns, ends_ns = self._contacts[index], self.begins_ns, self.ends_ns
+        contact, begins_ns, ends_ns = self._contacts[index], self._begins_ns, self._ends_ns
         leaves_ns = from_ns = max(ready_ns, begins_ns[index])
         left_ns = needed_ns = round(size_bytes * contact.ns_per_byte)
         while from_ns + left_ns > ends_ns[index]:
@@ -73,10 +83,11 @@ class LinkSchedule:
         """Mark the link as busy from `leaves_ns` to `sent_ns`, which must lie in idle intervals of one contact."""
         if sent_ns == leaves_ns:
             return
-        first, last = bisect_right(self.ends_ns, leaves_ns), bisect_right(self.ends_ns, sent_ns - 1)
-        contact, around = self._contacts[first], ((self.begins_ns[first], leaves_ns), (sent_ns, self.ends_ns[last]))
+        first, last = bisect_right(self._ends_ns, leaves_ns), bisect_right(self._ends_ns, sent_ns - 1)
+        contact = self._contacts[first]
+        around = (self._begins_ns[first], leaves_ns), (sent_ns, self._ends_ns[last])
         # Intervals too short for one byte are dropped, so that searches skip a full contact at no cost.
         kept = [(begin_ns, end_ns) for begin_ns, end_ns in around if end_ns - begin_ns >= contact.ns_per_byte]
-        self.begins_ns[first : last + 1] = array("q", [begin_ns for begin_ns, _ in kept])
-        self.ends_ns[first : last + 1] = array("q", [end_ns for _, end_ns in kept])
+        self._begins_ns[first : last + 1] = array("q", [begin_ns for begin_ns, _ in kept])
+        self._ends_ns[first : last + 1] = array("q", [end_ns for _, end_ns in kept])
         self._contacts[first : last + 1] = [contact] * len(kept)
