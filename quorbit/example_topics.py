@@ -8,7 +8,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     "Applications": {"ledger": 3},
     "Between cities": {"fibre_pbft": 10, "ground_relay_pbft": 20, "bent_pipe": 5},
     "Longest chains and large blocks": {"mining_starlink": 10, "internet_gossip": 5, "big_blocks_starlink": 10},
-    "Few satellites": {"five_satellites": 10, "no_ground_station": 30, "raft_in_orbit": 10},
+    "Few satellites": {"booked_passes": 5, "five_satellites": 10, "no_ground_station": 30, "raft_in_orbit": 10},
     "Faults and attacks": {
         "byzantine_operator": 5,
         "attacks/tail_forking": 5,
@@ -40,7 +40,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         "silent_replicas": 600,
         "who_leads": 300,
         "contact_gaps": 1800,
-        "few_satellites": 1800,
+        "few_satellites": 200,
     },
     "Claims about chains in orbit": {
         "claims/data": 5,
