@@ -89,7 +89,9 @@ class ExampleStudy(Example):
         scenario = self.text("scenario")
         if scenario.endswith(".toml"):
             scenario = Path(normpath(Path(self.name).parent / scenario)).with_suffix("").as_posix()
-        return [Path(f"{self.name}.toml"), *Example(scenario).files()]
+        values = (text.partition("=")[2] for text in _texts(self.tables))
+        own = sorted({Path(scenario).parent / value for value in values if value.startswith(f"{_DATA}/")})
+        return list(dict.fromkeys([Path(f"{self.name}.toml"), *Example(scenario).files(), *own]))
 
 
 def all_examples() -> dict[str, Example]:
