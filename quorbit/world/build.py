@@ -24,9 +24,11 @@ from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading import delays_needed
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.spreading.gossip import Gossip, GossipRules
+from quorbit.network.table_files import TableError
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol
+from quorbit.scenario.contact_files import read_contacts
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
@@ -251,6 +253,7 @@ def build_world(
 
     Raises ScenarioError if the geometry reveals a mistake in the scenario, or if this machine lacks the resources.
     """
+    _check_network_file(scenario)
     check_needs(scenario, to_run=to_run)
     begin("placing satellites")
     constellation, topology = (None, None) if before is None else _reusable_parts(scenario, before)
@@ -334,6 +337,16 @@ def world_for(scenario: Scenario, world: World) -> World:
     return replace(world, scenario=wanted, warnings=warnings)
 
 
+def _check_network_file(scenario: Scenario) -> None:
+    """Raise ScenarioError if `network.file` cannot be read. The file of a stored run may be gone."""
+    network = scenario.network
+    try:
+        if network.file is not None:
+            (network.matrix_reader if network.contact_file is None else read_contacts)(network.file)
+    except TableError as error:
+        raise ScenarioError([str(error)]) from None
+
+
 def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | None, Topology | None]:
     """Return the (constellation, topology) of the earlier world `before`, for reuse in building `scenario`.
 
@@ -405,7 +418,8 @@ def _build_directory(scenario: Scenario, members: Sequence[str], constellation: 
     for table in scenario.ground_station:
         operators.setdefault(table.operator or "", []).extend((f"gs/{table.name}", f"net/{table.name}"))
     clients = [client.at for client in scenario.client]
-    nodes = [f"lab/{node}" for node in range(len(Places(scenario).contact_nodes))]
+    listed = () if network.contact_file is None else read_contacts(network.contact_file).nodes
+    nodes = [f"lab/{node}" for node in range(len(listed))]
     return Directory(
         members, constellation, relays, clients=clients, relays=nodes, hybrid=network.hybrid, operators=operators
     )
