@@ -45,7 +45,7 @@ def printed(result: Result) -> str:
 def demo() -> str:
     """Run `quorbit demo`, check its report, and return the sentence and the table that it prints."""
     with TemporaryDirectory() as folder, redirect_stdout(StringIO()) as output:
-        assert main(["demo", "--out", folder]) == 0
+        assert main(["demo", "--no-nodes", "--out", folder]) == 0
         *lines, file = (line.rstrip() for line in output.getvalue().splitlines())
         sentences, _, table = "\n".join(lines).partition("\n\n")
         page = Path(file).read_text(encoding="utf-8")

@@ -54,6 +54,12 @@ _Listen = Annotated[
     str | None,
     typer.Option(metavar="ADDRESS", help="With --bus mqtt: start the broker on this address instead of loopback."),
 ]
+_TimeScale = Annotated[
+    str | None, typer.Option(metavar="X|auto", help="With --bus mqtt: wall-clock seconds per emulated second.")
+]
+_Processes = Annotated[
+    int | None, typer.Option(metavar="N", min=1, help="With --bus mqtt: number of processes that run the replicas.")
+]
 
 
 class _NodeOptions(NamedTuple):
@@ -81,13 +87,8 @@ def run(
             help="With --bus mqtt: a broker's mqtt://[user@]host:port, or the name of a broker to start.",
         ),
     ] = None,
-    time_scale: Annotated[
-        float | None,
-        typer.Option(metavar="X", help="With --bus mqtt: wall-clock seconds per emulated second."),
-    ] = None,
-    processes: Annotated[
-        int | None, typer.Option(metavar="N", min=1, help="With --bus mqtt: number of processes that run the replicas.")
-    ] = None,
+    time_scale: _TimeScale = None,
+    processes: _Processes = None,
     scheduler: _Scheduler = None,
     listen: _Listen = None,
     password_file: Annotated[
@@ -115,7 +116,7 @@ def run(
         return run_script(scenario, out, as_json, save_lines, seed=seed, set=sets, bus=bus == "mqtt", live=live)
     from quorbit.scenario import load_scenario
 
-    mqtt = {"mqtt.broker": broker, "mqtt.time_scale": time_scale}
+    mqtt = {"mqtt.broker": broker, "mqtt.time_scale": _parse_time_scale(time_scale)}
     settings = [f"{key}={json.dumps(value)}" for key, value in mqtt.items() if value is not None]
     loaded = load_scenario(scenario, (*settings_of(seed, sets), *settings))
     folder = out or run_folder(scenario.stem, loaded, bus)
@@ -142,6 +143,14 @@ def _check_bus(bus: str, broker: str | None, save_lines: Path | None, **for_mqtt
         raise typer.BadParameter("works in virtual time only; leave out --bus mqtt", param_hint="--save-lines")
     if bus != "mqtt":
         _refuse_mqtt(broker=broker, **for_mqtt)
+
+
+def _parse_time_scale(text: str | None) -> float | str | None:
+    """Convert the value of `--time-scale` to a number, unless it is "auto" or was left out."""
+    try:
+        return text if text is None or text == "auto" else float(text)
+    except ValueError:
+        raise typer.BadParameter(f"{text}: must be a number or auto", param_hint="--time-scale") from None
 
 
 def _check_broker(broker: str) -> None:

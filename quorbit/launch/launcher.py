@@ -21,7 +21,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
 from quorbit.launch.brokers import LOOPBACK, Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
-from quorbit.launch.grouping import group_replicas
+from quorbit.launch.grouping import Grouping, group_replicas
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.node_process import LocalProcess, NodeSpec
@@ -29,12 +29,15 @@ from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.serving import ServedRun, Serving
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
 from quorbit.launch.supported_on_nodes import check_for_nodes
+from quorbit.launch.time_scale import Machine, estimate_time_scale
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import run_name
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
+from quorbit.world.build import world_for
+from quorbit.world.resource_estimate import check_processes
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
@@ -126,8 +129,12 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     check_for_nodes(scenario, served=options.serving is not None)
     broker = options.broker or broker_named(scenario.mqtt.broker, os.environ)
     setup = setup_of(world, load_protocol(scenario.consensus.protocol))
+    grouping = _group(setup, options)
+    if setup.scenario.mqtt.time_scale == "auto":
+        setup = _with_time_scale(setup, _estimate(setup, grouping, options))
+        options.tell(f"time scale {setup.scenario.mqtt.fixed_scale:g}, chosen for this machine and its present load")
     with Interruption() as interruption, scratch_folder() as folder, CleanupProcess.start(folder) as cleanup:
-        run = _Run(setup, broker, options, cleanup, interruption)
+        run = _Run(setup, grouping, broker, options, cleanup, interruption)
         try:
             gathered = asyncio.run(run.gather())
         except* (ProtocolError, BrokerError, NodeFailedError, LaunchError) as errors:
@@ -137,10 +144,42 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
             raise LaunchError(run.explain(errors)) from None
         if gathered is None:
             raise KeyboardInterrupt
+        if not gathered.partial and run.served is None:
+            gathered = replace(gathered, estimate_scale=partial(_estimate, setup, grouping, options))
         try:
             return fold_nodes(setup if run.served is None else run.served.setup, gathered)
         except BreachError as error:
             raise ProtocolError(f"protocol {scenario.consensus.protocol}: a replica {error}") from None
+
+
+def _group(setup: Setup, options: Options) -> Grouping:
+    """Assign the replicas to node processes. Raises `ScenarioError` if the processes would not fit into memory."""
+    grouping = group_replicas(
+        setup.committee.n,
+        options.processes,
+        crashing=[i for i, windows in enumerate(setup.down) if windows],
+        byzantine=setup.config.faulty,
+        by_hand=options.by_hand,
+        cores=None if options.cluster is None else options.cluster.cores,
+    )
+    if options.cluster is None:
+        check_processes(setup.scenario, len(grouping.groups) - len(options.by_hand))
+    return grouping
+
+
+def _estimate(setup: Setup, grouping: Grouping, options: Options) -> float:
+    """Estimate the time scale that the run needs. A cluster's cores are assumed to be as fast as this machine's."""
+    machine = Machine.measure()
+    if options.cluster is not None:
+        machine = replace(machine, cores=options.cluster.cores)
+    return estimate_time_scale(setup, grouping, machine)
+
+
+def _with_time_scale(setup: Setup, scale: float) -> Setup:
+    """Return `setup` with `scale` written into its scenario, so that the stored scenario repeats the run."""
+    scenario = setup.scenario
+    scenario = scenario.model_copy(update={"mqtt": scenario.mqtt.model_copy(update={"time_scale": scale})})
+    return setup_of(world_for(scenario, setup.world), setup.protocol)
 
 
 class _Run:
@@ -149,6 +188,7 @@ class _Run:
     def __init__(
         self,
         setup: Setup,
+        grouping: Grouping,
         broker: Broker | BrokerAddress,
         options: Options,
         cleanup: CleanupProcess,
@@ -163,7 +203,7 @@ class _Run:
         self._cleanup = cleanup
         self._interruption = interruption
         self._n = setup.committee.n
-        self._time_scale = setup.scenario.mqtt.time_scale
+        self._time_scale = setup.scenario.mqtt.fixed_scale
         self._down = setup.down
         self._stopped_unix_ns = math.inf
         """The time at which the run was stopped early, if it was."""
@@ -172,14 +212,7 @@ class _Run:
         key, keys = SigningKey.generate(), [SigningKey.generate() for _ in range(self._n)]
         run = run_name(key.public)
         self._members = tuple(each.public for each in keys)
-        self._grouping = group_replicas(
-            self._n,
-            options.processes,
-            crashing=[i for i in range(self._n) if self._down[i]],
-            byzantine=setup.config.faulty,
-            by_hand=options.by_hand,
-            cores=None if cluster is None else cluster.cores,
-        )
+        self._grouping = grouping
         self._access = open_broker(broker, run, self._grouping.groups, cleanup, options.listen)
         configs = partial(
             node_configs, setup, self._members, self._time_scale, self._grouping.simulated, watched=options.watched

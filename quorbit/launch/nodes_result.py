@@ -17,6 +17,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.client_traffic import client_traffic
 from quorbit.launch.collect import ReportAssembler, cut_trace, replay, undelivered, with_stops
 from quorbit.launch.grouping import Grouping
+from quorbit.launch.time_scale import scale_after_late_run
 from quorbit.launch.worker_report import WorkerReport, complete_until_unix_ns, worker_warnings
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
@@ -77,6 +78,8 @@ class Gathered:
     outages: Sequence[tuple[int, int]]
     """The (begin, end) Unix times of each period in which the launcher was disconnected from the broker."""
     grouping: Grouping
+    estimate_scale: Callable[[], float] = lambda: 1.0
+    """Function that estimates the time scale that the run needs. It is called only for a run that was too late."""
     workers: Sequence[WorkerReport] = ()
     """The Dask workers on which nodes ran; empty for a run on one machine."""
 
@@ -123,7 +126,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     config, mqtt = setup.config, setup.scenario.mqtt
 
     def emulated_ns(unix_ns: int) -> int:
-        return round((unix_ns - gathered.start_unix_ns) / mqtt.time_scale)
+        return round((unix_ns - gathered.start_unix_ns) / mqtt.fixed_scale)
 
     traces = _decode_traces(setup, gathered, emulated_ns)
     if gathered.partial and (until_unix_ns := complete_until_unix_ns(gathered.workers)) is not None:
@@ -165,7 +168,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             warnings=[
                 *_late_starts(traces, gathered.windows_down),
                 *_simulated_crashes(gathered.grouping),
-                *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.time_scale),
+                *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
             ],
             records=list(_kept_records(traces)),
         ),
@@ -286,12 +289,16 @@ def _engine_report(
     """Build the part of the report that is specific to real nodes. `missing` counts messages that never arrived."""
     shares = (("p50", 0.5), ("p99", 0.99), ("max", 1.0))
     lateness_ms = {name: lateness.at(share, missing) / 1e3 for name, share in shares}
+    p99_ms, budget_ms, invalid = lateness_ms["p99"], mqtt.lateness_budget_ms, None
+    if p99_ms > budget_ms:
+        scale = scale_after_late_run(mqtt.fixed_scale, p99_ms, budget_ms, gathered.estimate_scale())
+        invalid = too_late(p99_ms, budget_ms, gathered.broker, scale)
     refused = Counter(account.refused) + Counter(gathered.refused)
     return {
         "broker": gathered.broker,
-        "time_scale": mqtt.time_scale,
+        "time_scale": mqtt.fixed_scale,
         "lateness_ms": lateness_ms,
-        "invalid": too_late(lateness_ms["p99"], mqtt.lateness_budget_ms, gathered.broker),
+        "invalid": invalid,
         "undelivered": missing,
         "frames_refused": dict(sorted(refused.items())),
         "frames_resent": account.resent,
@@ -301,13 +308,12 @@ def _engine_report(
     }
 
 
-def too_late(p99_ms: float, budget_ms: float, broker: str) -> str | None:
-    """Return an explanation with remedies if messages were delivered too late for a valid run, else None.
+def too_late(p99_ms: float, budget_ms: float, broker: str, scale: float) -> str:
+    """Return an explanation with remedies for a run whose messages were delivered too late.
 
-    `p99_ms` is the 99th percentile of how late the messages were, and `budget_ms` is the limit.
+    `p99_ms` is the 99th percentile of how late the messages were, and `budget_ms` is the limit. `scale` is the time
+    scale to recommend.
     """
-    if p99_ms <= budget_ms:
-        return None
     other = " a native broker (mosquitto or nats)," if broker == "amqtt" else ""
     found = (
         f"messages were up to {p99_ms:g} ms late (p99)"
@@ -316,5 +322,6 @@ def too_late(p99_ms: float, budget_ms: float, broker: str) -> str | None:
     )
     return (
         f"{found}; the limit on lateness is {budget_ms:g} ms (mqtt.lateness_budget_ms): "
-        f"use fewer replicas,{other} a machine with more cores, or a larger mqtt.time_scale"
+        f"use fewer replicas,{other} a machine with more cores, or a larger mqtt.time_scale "
+        f"(--time-scale {scale:g} should do)"
     )

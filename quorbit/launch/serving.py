@@ -86,7 +86,7 @@ class ServedRun:
         self.setup = setup
         """The run's setup. After `end`, its scenario lasts as long as the run did."""
         self._config, self._configs = config, configs
-        self._serving, self._scale = serving, scenario.mqtt.time_scale
+        self._serving, self._scale = serving, scenario.mqtt.fixed_scale
         self._logs: dict[str, Path] = {}
         """The log file of each application that was started here, by its address."""
         self._genesis = Genesis(

@@ -36,7 +36,7 @@ _REMEDIES: Final = {
 
 
 def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
-    """Raise `ScenarioError` for features that nodes do not support, and for more processes than fit into memory.
+    """Raise `ScenarioError` for features that nodes do not support, and for runs that are too large.
 
     `served` is True for the nodes of `quorbit serve`.
     """

@@ -308,10 +308,17 @@ class Mqtt(Table):
     start one. When left out, the first of these three that is installed is started. Passwords come from the
     environment, never from here."""
     time_scale: Annotated[TimeScale, Label("Time scale")] = 1.0
-    """Wall-clock seconds per emulated second. More than 1 keeps runs with many replicas valid on small machines."""
+    """Wall-clock seconds per emulated second. More than 1 keeps runs with many replicas valid on small machines.
+    "auto" chooses the smallest scale, from 1 up, at which this machine is expected to keep up."""
     lateness_budget_ms: Annotated[Milliseconds, Label("Lateness limit")] = 5.0
     """Limit in emulated ms on the 99th percentile of how late messages are delivered. A run that exceeds it is invalid.
     It also applies to the packets of `quorbit emulate`."""
+
+    @property
+    def fixed_scale(self) -> float:
+        """The time scale as a number, once the launcher has replaced "auto" by its choice."""
+        assert not isinstance(self.time_scale, str), "the scale is chosen before the run"
+        return self.time_scale
 
 
 _NO_RENAMES: Final[Mapping[Path, str]] = MappingProxyType({})

@@ -277,7 +277,10 @@ PositiveShare = Annotated[float, Strict(), Field(gt=0, le=1), Allowed("more than
 # Sums and ratios of these are still finite.
 _HUGE, _TINY = (1e100, "1e100"), (1e-100, "1e-100")
 Positive = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0", most=_HUGE, least=_TINY)]
-TimeScale = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0", most=_HUGE, least=(1e-6, "1e-6"))]
+TimeScale = Annotated[
+    Annotated[float, Strict(), _FINITE_POSITIVE] | Literal["auto"],
+    Allowed('more than 0, or "auto"', most=_HUGE, least=(1e-6, "1e-6")),
+]
 PerSecond = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 or more per second", most=_TRILLION)]
 _GBPS, _MBPS = ((rate, f"{rate:g}, a bit in 1,000 seconds") for rate in (1e-12, 1e-9))
 Gigabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Gbit/s (inf: no limit)", least=_GBPS)]

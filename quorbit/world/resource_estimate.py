@@ -114,8 +114,13 @@ def check_needs(
 
     With `to_run=False`, only building the network is considered.
     """
-    needs = needs_of(scenario, on_nodes) if to_run else _network_needs(scenario, Places(scenario), on_nodes)
+    needs = needs_of(scenario, on_nodes) if to_run else _network_needs(scenario, Places(scenario))
     require_resources(scenario, needs, environment)
+
+
+def check_processes(scenario: Scenario, count: int) -> None:
+    """Raise `ScenarioError` if this machine lacks the memory for `count` node processes, unless QUORBIT_LIMITS=off."""
+    require_resources(scenario, [Need(("committee",), ABSENT, f"{count:,} processes", float(count * _NODE_BYTES))])
 
 
 def require_resources(scenario: Scenario, needs: Iterable[Need], environment: Mapping[str, str] = os.environ) -> None:
@@ -159,14 +164,14 @@ def exceeded_limits(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
 
 
 def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
-    """Yield resource estimates for all parts of a scenario that can grow without bound. With `on_nodes`, each replica
-    is a process."""
+    """Yield resource estimates for all parts of a scenario that can grow without bound. With `on_nodes`, the run
+    takes real time."""
     places = Places(scenario)
-    yield from _network_needs(scenario, places, on_nodes)
+    yield from _network_needs(scenario, places)
     yield from change_needs(scenario, scenario.duration_s)
     yield from _load_needs(scenario, places.replicas)
     yield from _batch_needs(scenario, places.replicas)
-    if on_nodes and (scale := scenario.mqtt.time_scale) > 1:
+    if on_nodes and not isinstance(scale := scenario.mqtt.time_scale, str) and scale > 1:
         what = f"{scenario.duration_s:g} emulated seconds"
         yield Need(("mqtt", "time_scale"), scale, what, cpu_s=scenario.duration_s * scale)
     protocol = load_scenario_protocol(scenario)
@@ -178,10 +183,10 @@ def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
         yield from _window_needs(scenario, parameters)
 
 
-def _network_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iterator[Need]:
+def _network_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
     if not scenario.network.laboratory:
         yield from _world_needs(scenario, places)
-    yield from _committee_needs(scenario, places, on_nodes)
+    yield from _committee_needs(scenario, places)
 
 
 def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
@@ -233,7 +238,7 @@ def crash_need(scenario: Scenario, number: int, crashes: float, exposed_s: float
     return Need(path, per_day, f"{_format_count(crashes)} crashes", crashes * _CRASH_BYTES, crashes * _CRASH_S, extreme)
 
 
-def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iterator[Need]:
+def _committee_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
     """Estimate the memory that grows with the committee size, most of it quadratically."""
     sizes = [places.members(block) for block in scenario.committee]
     if not sizes:
@@ -246,9 +251,6 @@ def _committee_needs(scenario: Scenario, places: Places, on_nodes: bool) -> Iter
     route_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
     what = f"{clients:,} clients of {replicas:,} replicas"
     yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + replicas * route_bytes)))
-    if on_nodes:
-        what = f"{replicas:,} processes"
-        yield Need(("committee", number, "count"), sizes[number], what, float(replicas * _NODE_BYTES))
     faults = sum(fault.kind in NETWORK_FAULTS for fault in scenario.fault)
     what = f"{faults:,} faults of the network between {replicas:,} replicas"
     yield Need(("fault",), ABSENT, what, float(faults * (replicas + clients) * _FAULT_BYTES))

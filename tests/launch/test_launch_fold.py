@@ -244,7 +244,14 @@ def test_a_run_that_was_too_late_says_so(honest: Run) -> None:
     engine = folded(logs, everything).to_dict()["engine"]
     # A quarter of all deliveries was late, to three digits.
     assert engine["lateness_ms"] == {"p50": 0.007, "p99": 5.01, "max": 5.01}
-    assert engine["invalid"] == too_late(5.01, 5.0, "mosquitto")
+    assert engine["invalid"] == too_late(5.01, 5.0, "mosquitto", 4)
+
+
+def test_a_run_exactly_at_the_limit_is_valid(honest: Run) -> None:
+    virtual, logs = honest
+    everything = gathered(virtual, logs)
+    everything.collections[0].node_report = NodeReport(records(0, logs, lateness_us=5_000), [])
+    assert folded(logs, everything).invalid is None
 
 
 def test_what_was_due_and_never_came_is_later_than_anything(honest: Run) -> None:
@@ -255,7 +262,7 @@ def test_what_was_due_and_never_came_is_later_than_anything(honest: Run) -> None
     assert engine["undelivered"] > 10
     # JSON knows no infinity.
     assert engine["lateness_ms"] == {"p50": 0.007, "p99": "inf", "max": "inf"}
-    assert engine["invalid"] == too_late(math.inf, 5.0, "mosquitto")
+    assert engine["invalid"] == too_late(math.inf, 5.0, "mosquitto", 10)
 
 
 def test_a_node_that_was_back_later_than_planned_is_named(honest: Run) -> None:
@@ -341,8 +348,6 @@ def test_the_same_hand_ins_make_the_same_digest_and_others_another(honest: Run) 
 @pytest.mark.parametrize(
     ("p99_ms", "budget_ms", "broker", "sentence"),
     [
-        (5.0, 5.0, "nats", None),
-        (0.0, 0.0, "amqtt", None),
         (
             5.01,
             5.0,
@@ -367,10 +372,8 @@ def test_the_same_hand_ins_make_the_same_digest_and_others_another(honest: Run) 
         ),
     ],
 )
-def test_why_a_run_says_nothing_is_one_sentence(
-    p99_ms: float, budget_ms: float, broker: str, sentence: str | None
-) -> None:
-    assert too_late(p99_ms, budget_ms, broker) == sentence
+def test_why_a_run_says_nothing_is_one_sentence(p99_ms: float, budget_ms: float, broker: str, sentence: str) -> None:
+    assert too_late(p99_ms, budget_ms, broker, 2.5) == f"{sentence} (--time-scale 2.5 should do)"
 
 
 @pytest.mark.parametrize(

@@ -242,7 +242,7 @@ LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"mode
         ("broker", "http://localhost", 'mqtt.broker = "http://localhost": must be mqtt://host:port or mqtts://'),
         ("broker", "mqtt://me:secret@host", "mqtt.broker: must not have a password in it"),
         ("broker", "mqtt://host:99999", 'mqtt.broker = "mqtt://host:99999": has a port that is not between'),
-        ("time_scale", 0, "mqtt.time_scale = 0: must be more than 0"),
+        ("time_scale", 0, 'mqtt.time_scale = 0: must be more than 0, or "auto"'),
         ("lateness_budget_ms", -1, "mqtt.lateness_budget_ms = -1: must be more than 0 ms"),
     ],
 )

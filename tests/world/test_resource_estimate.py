@@ -14,7 +14,7 @@ from quorbit.cli import main
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.world import resource_estimate
 from quorbit.world.build import build_world
-from quorbit.world.resource_estimate import LIMITS_VARIABLE, check_needs, exceeded_limits, needs_of
+from quorbit.world.resource_estimate import LIMITS_VARIABLE, check_needs, check_processes, exceeded_limits, needs_of
 
 LABORATORY = """\
 duration_s = 1
@@ -189,7 +189,7 @@ def test_processes_need_more_than_replicas_in_virtual_time() -> None:
     laboratory = {"committee": [{"on": "laboratory", "count": 500}], "network": {"model": "fixed", "delay_ms": 20}}
     check_needs(make_scenario(laboratory))
     with pytest.raises(ScenarioError, match="500 processes would need 20 GB of memory"):
-        check_needs(make_scenario(laboratory), on_nodes=True)
+        check_processes(make_scenario(laboratory), 500)
 
 
 def test_the_largest_is_named_where_only_all_together_are_too_much() -> None:

@@ -1,0 +1,168 @@
+"""Estimates the time scale at which this machine can keep up with a run on real nodes.
+
+A short run in virtual time shows when each node process would send, receive and deliver messages. Each of these steps
+costs CPU time, and each core works through its steps in order. The waiting times in that queue predict the lateness.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+
+from quorbit.consensus.types import ReplicaId
+from quorbit.launch.grouping import Grouping, usable_cores
+from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.node.signing import SigningKey, is_signed
+from quorbit.node.trace_observers import Observer
+from quorbit.node.watchdog import patience_s, watched
+from quorbit.node.wire import Envelope
+from quorbit.virtual.assemble import assemble
+from quorbit.world.run_settings import Setup
+
+SEND, RECEIVE, DELIVER = 10.0, 5.0, 1.0
+"""CPU time to send a frame, to receive one and to deliver a message, as multiples of one Ed25519 verification. They
+are rough values from HotStuff and PBFT with 50 replicas over Mosquitto, without the protocol's own time."""
+WAKE_NS: Final = 1_500_000
+"""Wall time by which an idle process may oversleep a timer."""
+SAMPLE_DELIVERIES: Final = 2_500
+"""Number of deliveries after which the virtual run ends."""
+_SLICE, _MAX_SLICES = 250, 400
+"""The number of events between two checks of the virtual run, and the limit on those checks."""
+_STEPS: Final = (1, 1.25, 1.5, 2, 2.5, 3, 4, 5, 6, 8)
+_LARGEST_SCALE: Final = 10_000.0
+
+
+@dataclass(frozen=True)
+class Machine:
+    """The speed of this machine, as far as it matters to node processes."""
+
+    verify_ns: float
+    """CPU time of one Ed25519 verification."""
+    cores: int
+    slowdown: float = 1.0
+    """Wall time per CPU time of a busy process; more than 1 if other programs use the cores."""
+
+    @classmethod
+    def measure(cls) -> Machine:
+        """Time signature verifications for about a tenth of a CPU-second."""
+        key = SigningKey(bytes(32))
+        signature, batches_ns = key.sign(b""), []
+        began_ns = time.perf_counter_ns()
+        for _ in range(20):
+            before_ns = time.thread_time_ns()
+            for _ in range(50):
+                is_signed(b"", signature, key.public)
+            batches_ns.append(time.thread_time_ns() - before_ns)
+        slowdown = (time.perf_counter_ns() - began_ns) / max(1, sum(batches_ns))
+        return cls(min(batches_ns) / 50, usable_cores(), max(1.0, slowdown))
+
+
+class _Workload(Observer):
+    """An observer that lists the work that each message would cause in each node process."""
+
+    def __init__(self, grouping: Grouping, gossip: GossipRules | None) -> None:
+        self.steps: list[tuple[int, int, float, bool]] = []
+        """For each step: its time, its process, its cost in verifications, and whether it delivers a message."""
+        self.deliveries = 0
+        self._process_of = {replica: number for number, group in enumerate(grouping.groups) for replica in group}
+        self._verified: list[set[bytes]] = [set() for _ in grouping.groups]
+        self._gossip = gossip
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        self._verified[self._process_of[envelope.sender]] |= envelope.signatures
+        for process in self._add_frame(now_ns, envelope.sender, envelope.to):
+            new = envelope.signatures - self._verified[process]
+            self._verified[process] |= new
+            self.steps.append((now_ns, process, len(new), False))
+
+    def carried(
+        self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
+    ) -> None:
+        if source in self._process_of:
+            for _ in range(2):  # a batch, and the sizes of its transactions
+                self._add_frame(now_ns, source, target)
+        for process in self._process_of.values() if target is None else (self._process_of[target],):
+            self.steps.append((now_ns, process, DELIVER, False))
+
+    def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
+        self.deliveries += 1
+        process, rules = self._process_of[replica], self._gossip
+        self.steps.append((now_ns, process, DELIVER, True))
+        if rules is not None and envelope.to is None:
+            # The replica relays the message, and on average receives as many copies as it sends.
+            copies = min(rules.push * rules.rounds + rules.lazy, rules.peers, len(self._process_of))
+            self.steps.append((now_ns, process, DELIVER * copies, False))
+            for _ in range(copies if rules.sleep_ns or rules.flush_ns else rules.rounds + 1):
+                self._add_frame(now_ns, replica, None)
+
+    def _add_frame(self, now_ns: int, sender: int, to: int | None) -> list[int]:
+        """Add the work of sending and receiving one frame, and return the processes that receive it."""
+        receivers = list(range(len(self._verified))) if to is None else [self._process_of[to]]
+        self.steps.append((now_ns, self._process_of[sender], SEND, False))
+        self.steps += ((now_ns, process, RECEIVE, False) for process in receivers)
+        return receivers
+
+
+def round_up(scale: float) -> float:
+    """Return the smallest round time scale, such as 1, 1.25, 2.5 or 40, that is at least `scale`."""
+    return next((each for each in _round_scales() if each >= scale), _LARGEST_SCALE)
+
+
+def _round_scales() -> Iterator[float]:
+    return (float(step * 10**power) for power in range(round(math.log10(_LARGEST_SCALE))) for step in _STEPS)
+
+
+def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> float:
+    """Return the smallest round time scale, 1 or more, at which the predicted lateness is within the limit."""
+    spreading = setup.messaging.spreading
+    work = _Workload(grouping, spreading if isinstance(spreading, GossipRules) else None)
+    cpu_ns = _sample(setup, work)
+    if not work.deliveries:
+        return 1.0
+    steps = np.array(sorted(work.steps, key=lambda step: step[0]), dtype=np.float64)
+    at_ns, core, delivers = steps[:, 0], steps[:, 1] % machine.cores, steps[:, 3] > 0
+    # The virtual run has measured the protocol's own time, which may be anything.
+    protocol_ns = cpu_ns / work.deliveries
+    cost_ns = (steps[:, 2] * machine.verify_ns + delivers * protocol_ns) * machine.slowdown
+    for scale in _round_scales():
+        waits_ns = [
+            _waits_ns(at_ns[mine] * scale, cost_ns[mine])[delivers[mine]]
+            for mine in (core == each for each in range(machine.cores))
+        ]
+        late_ns = np.quantile(np.concatenate(waits_ns), 0.99) + WAKE_NS * machine.slowdown**2
+        if late_ns / scale <= setup.scenario.mqtt.lateness_budget_ms * 1e6:
+            return scale
+    return _LARGEST_SCALE
+
+
+def _sample(setup: Setup, work: _Workload) -> int:
+    """Run the beginning of the scenario in virtual time for the observer `work`, and return its CPU time in ns."""
+    run = assemble(setup.world, observers=[work])
+    began_ns = time.thread_time_ns()
+    with watched(run.hosts, patience_s(os.environ)):
+        for _ in range(_MAX_SLICES):
+            if not run.clock.run(setup.config.duration_ns, _SLICE) or work.deliveries >= SAMPLE_DELIVERIES:
+                break
+    return time.thread_time_ns() - began_ns
+
+
+def _waits_ns(at_ns: FloatArray, cost_ns: FloatArray) -> FloatArray:
+    """Return how long each step waits for a core that serves steps in order of their times `at_ns`."""
+    # Lindley's recursion, solved: a step waits for the work since the core was last idle.
+    slack_ns = at_ns - (np.cumsum(cost_ns) - cost_ns)
+    waits_ns: FloatArray = np.maximum.accumulate(slack_ns) - slack_ns
+    return waits_ns
+
+
+def scale_after_late_run(scale: float, p99_ms: float, budget_ms: float, estimate: float) -> float:
+    """Return a time scale for repeating a run that was `p99_ms` late at `scale`, given the `estimate` for it."""
+    # Lateness falls at least in proportion to the scale. Far beyond the limit, it comes from a backlog, which vanishes.
+    factor = min(1.25 * p99_ms / budget_ms, 4.0) if budget_ms else 4.0
+    return round_up(max(estimate, scale * factor))

@@ -1,0 +1,65 @@
+"""The last part of `quorbit demo`: a few seconds on real nodes, compared with the same run in virtual time."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from quorbit.launch import LaunchError
+from quorbit.launch.brokers import choose_broker
+from quorbit.launch.launcher import Options, simulate_on_nodes
+from quorbit.virtual.simulation import simulate
+from quorbit.world.build import build_world
+
+if TYPE_CHECKING:
+    from quorbit.result.model import Result
+    from quorbit.scenario import Scenario
+    from quorbit.study.plan import Plan
+
+DURATION_S: Final = 6.0
+_VARIANT: Final = ("In orbit", "Tuned TCP")
+
+
+def compare_on_nodes(plan: Plan) -> str:
+    """Run the first seconds of the demo's orbital variant on real nodes, and return a sentence about the outcome.
+
+    A missing broker or a busy machine is described in that sentence, and raises no error.
+    """
+    try:
+        broker = choose_broker()
+    except ValueError as error:
+        return f"Real nodes were left out, because {error}."
+    scenario = short_variant(plan)
+    world = build_world(scenario)
+    try:
+        real = simulate_on_nodes(scenario, world, Options(broker=broker, tell=lambda sentence: None))
+    except (LaunchError, OSError) as error:
+        return f"Real nodes could not run on this machine: {str(error).splitlines()[0]}"
+    if real.partial:
+        raise KeyboardInterrupt
+    return describe_comparison(real, simulate(scenario, sky=world))
+
+
+def short_variant(plan: Plan) -> Scenario:
+    """Return the demo's scenario in orbit over tuned TCP, shortened to `DURATION_S`."""
+    committees, transports = plan.design.factors
+    name = next(
+        name
+        for name, (committee, transport) in plan.design.variants.items()
+        if (committees.levels[committee].text, transports.levels[transport].text) == _VARIANT
+    )
+    return plan.sweep.variants[name].model_copy(update={"duration_s": DURATION_S})
+
+
+def describe_comparison(real: Result, virtual: Result) -> str:
+    """Return a sentence with the median finality of a run on `real` nodes, beside that of its `virtual` run."""
+    what = f"the first {DURATION_S:g} s in orbit over tuned TCP"
+    ours, theirs = real.consensus.finality_ms, virtual.consensus.finality_ms
+    if real.invalid is not None or ours is None or theirs is None:
+        return (
+            f"This machine was too busy to run {what} on real nodes in real time. "
+            "Try again later with: quorbit run smoke --bus mqtt --time-scale auto"
+        )
+    return (
+        f"On {len(real.replicas)} real node processes over {real.engine.broker}, {what} give a finality of "
+        f"{ours.p50:,.3f} ms, and in virtual time {theirs.p50:,.3f} ms. These first blocks find cold connections."
+    )
