@@ -15,6 +15,7 @@ from typing import Any
 
 import psutil
 
+from benchmarks.dask_nodes import dask_row
 from benchmarks.links import SHELL
 from quorbit.example_menu import STUDIES
 from quorbit.launch.brokers import BROKERS, Broker
@@ -122,11 +123,17 @@ def _pbft_50(seconds: float) -> Iterator[Row]:
     yield f"PBFT, 50 replicas, {seconds:g} s", "valid at a scale of at most 5", outcome
 
 
+def _dask(seconds: float) -> Iterator[Row]:
+    case, _, outcome = dask_row(seconds).partition(": ")
+    yield case, "valid, with clock offsets reported", outcome
+
+
 ROWS: dict[str, Callable[[float], Iterator[Row]]] = {
     # First, because the launcher's memory would include what earlier rows have left.
     "hotstuff-100": _hotstuff_100,
     "hotstuff-50": _hotstuff_50,
     "pbft-50": _pbft_50,
+    "dask": _dask,
 }
 
 

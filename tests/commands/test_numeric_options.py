@@ -26,8 +26,8 @@ BOUNDED_OTHERWISE = {
     "--workers",  # by the number of runs
     "--replica",  # by the committee, as is the next one
     "--by-hand",
+    "--processes",  # by the committee too
     "--between",  # by the length of the run
-    "--time-scale",  # as the key mqtt.time_scale
     "--minutes",  # a campaign may go on until Ctrl-C
     "--seed",  # costs nothing
 }
