@@ -14,6 +14,8 @@ Deviations:
   be lost. A replica that stays in one round too long resends its votes and its `Standing`: proofs of the newest
   decision, of its valid block and of the end of the round before. A proposer sends its `Standing` with an old block. A
   replica that has decided more answers with its own proofs; blocks are fetched.
+- Lemma 6 needs every polka to reach all replicas before the next round. So a replica that has seen a polka in a round
+  that does not decide broadcasts it, and a proposer uses the newest polka that it has received.
 - Of two proposals or votes of one sender in one step the first counts, as in Malachite; certificates always count.
 - A proof that a quorum has precommitted in a round counts as those precommits would: it brings a laggard into that
   round (line 55) and starts the timer (line 47). It does not end the round: a Byzantine replica may have such a proof
@@ -202,6 +204,7 @@ class Tendermint(ChainReplica):
         """Commit certificates whose blocks have not arrived yet, by height."""
         self._proposed: TendermintProposal | None = None
         self._waiting: dict[str, View] = {}
+        self._relayed_view: View | None = None
         self._timeouts = Timeouts(seat)
         self._pace = ProposalPace.of(seat, self._timeouts.propose_ns)
         self._turn_began_ns = self._seen_ns = 0
@@ -312,6 +315,7 @@ class Tendermint(ChainReplica):
         if message is not None and message.view == self.view:
             self.emit(Broadcast(message))
             return
+        self._adopt_newest_polka()
         if self.valid is not None:
             block = self.tree.get(self.valid.block, self.valid.height)
             assert block is not None, "a block is held before it is valid"
@@ -329,6 +333,13 @@ class Tendermint(ChainReplica):
             message = TendermintProposal(self.view, Block(parent.id, self.height, self.view, self.me, payload))
         self._proposed = message
         self.emit(Persist("proposed", message), Broadcast(message))
+
+    def _adopt_newest_polka(self) -> None:
+        """Set `valid` to the newest quorum of prevotes from an earlier round whose block this replica has received."""
+        for view, polka in self.polkas.items():
+            newer = view < self.view and (self.valid is None or view > self.valid.view)
+            if newer and self.tree.get(polka.block, polka.height) is not None:
+                self.valid = polka
 
     # Lines 22 to 48: votes in this round
 
@@ -352,6 +363,11 @@ class Tendermint(ChainReplica):
         proved = self.over is not None and self.over.view == self.view
         if proved or self.committee.votes(precommits.votes) >= self.committee.quorum:
             self._start_step_timer(PRECOMMIT)  # line 47
+            # Without this, a Byzantine replica could complete each round's polka at only one honest replica, whose
+            # lock would then block the next proposer forever.
+            if self.valid is not None and self.valid.view == self.view != self._relayed_view:
+                self._relayed_view = self.view
+                self.emit(Broadcast(self.standing()))
 
     def _prevote_on(self, proposal: TendermintProposal) -> None:
         """Prevote for the proposed block, or for nil (no block) if it is invalid or this replica's lock forbids it.
@@ -536,6 +552,8 @@ class Tendermint(ChainReplica):
         self._decide(sender, committed)
         if polka is not None and polka.height == self.height:
             self.polkas.setdefault(polka.view, polka)
+            if self.tree.get(polka.block, polka.height) is None:
+                self.want(polka.block, polka.height, sender)
         if over is not None and over.height == self.height and over.view >= self.view:
             self.over = over
             if over.view > self.view:

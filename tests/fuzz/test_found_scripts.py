@@ -9,6 +9,6 @@ from quorbit.cli import main
 FOUND = Path(__file__).with_name("found")
 
 
-@pytest.mark.parametrize("name", ["parent_height_from_a_liar", "block_kept_from_one_replica", "guessed_empty_block"])
+@pytest.mark.parametrize("name", sorted(file.name.removesuffix(".steps.toml") for file in FOUND.iterdir()))
 def test_the_script_passes(name, capsys):
     assert main(["run", str(FOUND / f"{name}.steps.toml")]) == 0, capsys.readouterr().out
