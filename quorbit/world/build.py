@@ -13,7 +13,7 @@ import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.membership import Membership
-from quorbit.network.delay_map import Among, DelayMap
+from quorbit.network.delay_map import Among, DelayMap, Outage
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
@@ -290,15 +290,7 @@ def build_world(
     if not warn or (members and network.contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
-        # Flooding needs no routes, and computing all of them can take longer than the run.
-        detour_ns = plan.detour_ns()
-        if detour_ns is None:
-            missing = list(missing_routes(plan, topology))
-            if missing and topology is not None:
-                missing += isl_limit_warning(scenario, topology, members, outages)
-            warnings += [*missing, *_unreachable_client_warnings(scenario, whole_plan, len(members))]
-        if detour_ns is None or scenario.consensus.delta_ms * 1e6 < _delays_per_broadcast(scenario.network) * detour_ns:
-            warnings += short_delta_warning(scenario, plan)
+        warnings += _route_warnings(scenario, plan, whole_plan, topology, members, outages)
     elif topology is not None:
         warnings += isl_limit_warning(scenario, topology, (), ())
     if constellation is not None:
@@ -308,6 +300,26 @@ def build_world(
     return World(
         scenario, constellation, topology, plan, whole_plan, tables, tuple(warnings), directory, episodes, membership
     )
+
+
+def _route_warnings(
+    scenario: Scenario,
+    plan: DelayMap,
+    whole_plan: DelayMap,
+    topology: Topology | None,
+    members: Sequence[str],
+    outages: Sequence[Outage],
+) -> Iterator[str]:
+    """Yield warnings about routes that are missing at the start, or slower than the delay bound Δ allows."""
+    # Flooding needs no routes, and computing all of them can take longer than the run.
+    detour_ns = plan.detour_ns()
+    if detour_ns is None:
+        missing = list(missing_routes(plan, topology))
+        if missing and topology is not None:
+            missing += isl_limit_warning(scenario, topology, members, outages)
+        yield from [*missing, *_unreachable_client_warnings(scenario, whole_plan, len(members))]
+    if detour_ns is None or scenario.consensus.delta_ms * 1e6 < _delays_per_broadcast(scenario.network) * detour_ns:
+        yield from short_delta_warning(scenario, plan)
 
 
 def world_for(scenario: Scenario, world: World) -> World:

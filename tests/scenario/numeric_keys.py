@@ -105,6 +105,7 @@ _ORDINARY = {
     "shell.0.altitude_km": 3000,
     "shell.0.planes": 4,
     "shell.0.satellites_per_plane": 6,
+    "ground_station.0.horizon_deg": "0,5",
     "workload.block_max_bytes": 1000,
     "workload.mempool_max_bytes": 1000,
     "fault.0.window_s": 0.1,
@@ -151,6 +152,7 @@ def numeric_keys():
     found = [
         NumericKey(*number, text, tuple(settings))
         for number in dict.fromkeys(_numbers(schema, schema["$defs"], ""))
+        if number[0] != "network.nodes"  # these numbers are names, which must occur in a contact plan
         for text, *settings in next(uses for pattern, uses in _USES if re.fullmatch(pattern, number[0]))
     ]
     for protocol in PROTOCOLS:
