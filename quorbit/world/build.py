@@ -35,7 +35,7 @@ from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.world.bookings import booking_warnings
-from quorbit.world.committee_schedule import place_hosts
+from quorbit.world.committee_schedule import Placement, place_hosts
 from quorbit.world.fault_targets import Directory, Target, victims_of
 from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
@@ -260,12 +260,8 @@ def build_world(
     if constellation is None:
         constellation = constellation_of(scenario)
     mistakes = list(_isl_mistakes(scenario, constellation))
-    if mistakes and (scenario.consensus.epochs or any(table.near for table in scenario.committee)):
-        raise scenario.error(mistakes)  # the selection of voters may need the links
-    placement, wrong = place_hosts(scenario, constellation)
-    members, voters = placement.hosts, len(placement.tables)
-    if absent := list(_absent_replica_mistakes(scenario, len(members))):
-        raise scenario.error([*mistakes, *(wrong or absent)])
+    placement, wrong = _checked_placement(scenario, constellation, mistakes)
+    members, tables = placement.hosts, tuple(placement.tables)
     directory = _build_directory(scenario, members, constellation)
     scenario = with_drawn_targets(scenario, directory)
     mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation), *_fault_mistakes(scenario, directory)]
@@ -281,7 +277,7 @@ def build_world(
     # A flood goes over all links, also those that lead to clients.
     receivers = None if scenario.network.dissemination == Flood.name else len(members)
     whole_plan = build_delay_map(scenario, [*members, *places], topology, outages, receivers)
-    plan = Among(whole_plan, voters) if voters < len(whole_plan.endpoints) else whole_plan
+    plan = Among(whole_plan, len(tables)) if len(tables) < len(whole_plan.endpoints) else whole_plan
     begin("finding routes")
     warnings = [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += (*topology.warnings, *_unused_mask_warning(scenario)) if topology else ()
@@ -296,10 +292,20 @@ def build_world(
     if constellation is not None:
         # Record the start time, which may come from the element sets, so that the run can be repeated.
         scenario = scenario.model_copy(update={"start": constellation.start})
-    tables, membership = tuple(placement.tables), placement.membership
-    return World(
-        scenario, constellation, topology, plan, whole_plan, tables, tuple(warnings), directory, episodes, membership
-    )
+    found = tables, tuple(warnings), directory, episodes, placement.membership
+    return World(scenario, constellation, topology, plan, whole_plan, *found)
+
+
+def _checked_placement(
+    scenario: Scenario, constellation: Constellation | None, link_mistakes: list[Mistake]
+) -> tuple[Placement, list[Mistake]]:
+    """Place the hosts, and return them with the mistakes found. Raises ScenarioError if building cannot go on."""
+    if link_mistakes and (scenario.consensus.epochs or any(table.near for table in scenario.committee)):
+        raise scenario.error(link_mistakes)  # the selection of voters may need the links
+    placement, wrong = place_hosts(scenario, constellation)
+    if absent := list(_absent_replica_mistakes(scenario, len(placement.hosts))):
+        raise scenario.error([*link_mistakes, *(wrong or absent)])
+    return placement, wrong
 
 
 def _route_warnings(

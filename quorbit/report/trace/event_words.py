@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Rejected
-from quorbit.consensus.epochs.messages import InEpoch
+from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Timeout, Vote
 from quorbit.consensus.replica import NUMBERED, ViewNames
 from quorbit.report.number_format import NAMED, names
@@ -45,9 +45,6 @@ def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
             return Phrase("commit", f"{short_block_name(block.id)} ({_format_height_and_view(block, name_of)})")
         case Rejected(sender, reason):
             return Phrase("reject", f"a message of replica {sender}: {reason.value}")
-        case InEpoch():
-            verb, rest = _describe_message(what.unwrapped, name_of)
-            return Phrase(verb, f"{rest} [epoch {what.epoch}]" if len(what.committees) > 1 else rest)
         case Message():
             return _describe_message(what, name_of)
     return {CRASHED: Phrase("crash"), RESTARTED: Phrase("restart")}[what]
@@ -61,7 +58,8 @@ def short_block_name(block_id: bytes) -> str:
 def _format_height_and_view(block: Block, name_of: ViewNames) -> str:
     """Format a block's height and view. The height is not repeated if the view's name includes it."""
     height, view = f"height {block.height}", name_of(block.view)
-    return view if view.startswith(f"{height},") else f"{height}, {view}"
+    epoch = f"epoch {epoch_of(block)}, " if epoch_of(block) else ""
+    return epoch + (view if view.startswith(f"{height},") else f"{height}, {view}")
 
 
 def _describe_message(message: Message, name_of: ViewNames) -> Phrase:
@@ -96,7 +94,9 @@ def _describe_certificates(message: Message, block: Block, name_of: ViewNames) -
 def _fields(struct: msgspec.Struct, name_of: ViewNames) -> Iterator[str]:
     """Yield a description of each human-readable field of a message or nested struct."""
     for name in struct.__struct_fields__:
-        if name != "signature" and (text := _field(name.replace("_", " "), getattr(struct, name), name_of)):
+        if name not in ("signature", "signatures") and (
+            text := _field(name.replace("_", " "), getattr(struct, name), name_of)
+        ):
             yield text
 
 

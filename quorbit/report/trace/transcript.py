@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from quorbit.consensus.byzantine import Rounds
 from quorbit.consensus.byzantine.twins import Twins
 from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Reason, Rejected
+from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, Vote
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import IntArray
@@ -103,6 +104,11 @@ class TwinTracker:
         return number is not None and not self._rounds.passes(number, envelope.sender, listener, message, due_ns)
 
 
+def _own_message(envelope: Envelope) -> Message:
+    """Return the message in `envelope`, without the wrapper that names its epoch."""
+    return envelope.message.unwrapped if isinstance(envelope.message, InEpoch) else envelope.message
+
+
 def _continues_message(event: ReplicaEvent, envelope: Envelope, copy: int | None) -> bool:
     """Return True if `envelope` only sends the message recorded in `event` to one more recipient.
 
@@ -111,7 +117,7 @@ def _continues_message(event: ReplicaEvent, envelope: Envelope, copy: int | None
     # This lets the log show one event when a Byzantine replica sends a message to each recipient separately.
     if event.to is None or envelope.to is None or envelope.to in event.to or event.copy != copy:
         return False
-    return event.what == envelope.message
+    return event.what == _own_message(envelope)
 
 
 class Transcript(Observer):
@@ -178,8 +184,9 @@ class Transcript(Observer):
             event.to = {*(event.to or ()), *(() if envelope.to is None else (envelope.to,))}
         else:
             to = None if envelope.to is None else {int(envelope.to)}
-            to = to if envelope.targets is None else set(envelope.targets.tolist())
-            event = self._keep(ReplicaEvent(taken_ns, envelope.sender, envelope.message, copy, to))
+            if envelope.targets is not None and not isinstance(_own_message(envelope), InEpoch):
+                to = set(envelope.targets.tolist())
+            event = self._keep(ReplicaEvent(taken_ns, envelope.sender, _own_message(envelope), copy, to))
             if event is None:
                 return
             event.absent = frozenset(self._down)
