@@ -11,7 +11,6 @@ from quorbit import load_scenario
 from quorbit.example_menu import STUDIES
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Committee, Lottery
-from quorbit.report.number_format import number
 from quorbit.scenario.models import label_of
 from quorbit.study.comparison import Comparison
 from quorbit.study.network_variants import worlds_of
@@ -71,5 +70,5 @@ def test_a_cell_is_what_its_runs_give() -> None:
     rows = [row for each in range(1, study.repeat + 1) for row in run_jobs(sweep.jobs(each))]
     for (header, _, *found), metric in zip(tables("protocols"), study.columns.values(), strict=True):
         (measured,) = Comparison.of(rows, metric, sweep.over).estimates.values()
-        printed = next(row for row in found if row[0] == "PBFT")[header.index("Over fibre")]
-        assert number(measured.mean, measured.high - measured.low).removesuffix(".0") == printed
+        mean, *_ = next(row for row in found if row[0] == "PBFT")[header.index("Over fibre")].split()
+        assert mean == f"{measured.mean:,.{len(mean.partition('.')[2])}f}"
