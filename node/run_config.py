@@ -149,7 +149,11 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def protocol_class(self) -> type[Replica]:
         """Load the protocol's class. Raises `LookupError`, with a message for the user, if that fails."""
-        name = self.protocol if self.command is None else CommandName(self.protocol, self.command)
+        name = self.protocol
+        if self.command is not None:
+            # On another machine, `protocol_folder` names that machine's copy of the program.
+            folder = self.protocol_folder or self.command.folder
+            name = CommandName(name, msgspec.structs.replace(self.command, folder=folder))
         return protocol_of(name, None if self.protocol_folder is None else Path(self.protocol_folder))
 
     def executor(self, me: ReplicaId, archive: Archive, trace: Trace) -> Executor | None:

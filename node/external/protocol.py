@@ -71,7 +71,8 @@ def _read_description(process: ProgramProcess) -> lines.Description:
 
 
 def _create_class(command: Command, description: lines.Description) -> type[ProgramReplica]:
-    facts = msgspec.structs.asdict(description.facts) | {"shape": _shape_of(description.facts.shape)}
+    facts = msgspec.structs.asdict(description.facts)
+    facts["shape"] = _shape_of(description.facts.shape)
     # JSON does not tell 2 from 2.0, so every numeric parameter accepts both kinds of number.
     fields: list[Any] = [
         (name, type(default) if isinstance(default, bool | str) else int | float, default)
