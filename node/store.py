@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
 from quorbit.consensus.replica import Recovered
-
-Value = TypeVar("Value")
 
 
 class Store(Protocol):
@@ -27,7 +25,7 @@ class Archive(Protocol):
     def write(self, key: bytes, value: object) -> None:
         """Store `value` under `key`. It becomes durable together with the values put into the replica's `Store`."""
 
-    def read(self, key: bytes, kind: type[Value]) -> Value | None:
+    def read(self, key: bytes, kind: Any) -> Any:
         """Return the value of type `kind` that is stored under `key`, or None if there is none."""
 
     def commit(self) -> None:
@@ -43,7 +41,7 @@ class MemoryArchive:
     def write(self, key: bytes, value: object) -> None:
         self._values[key] = value
 
-    def read(self, key: bytes, kind: type[Value]) -> Value | None:
+    def read(self, key: bytes, kind: Any) -> Any:
         return self._values.get(key)
 
     def commit(self) -> None:

@@ -34,7 +34,8 @@ class History:
 
     def __init__(self, archive: Archive) -> None:
         self._archive = archive
-        self.length, self._time_ns = archive.read(_LAST, _Pair) or (0, 0)
+        last: _Pair = archive.read(_LAST, _Pair) or (0, 0)
+        self.length, self._time_ns = last
 
     def append(self, block: Block) -> None:
         """Give a committed block the next position, and drop the transactions in it that were committed before.
@@ -60,7 +61,7 @@ class History:
 
     def block(self, position: int) -> tuple[FinalBlock, int]:
         """Return the block at a position from 1 to `length`, and the number of duplicates that were dropped from it."""
-        found = self._archive.read(_BLOCK % position, _StoredBlock)
+        found: _StoredBlock | None = self._archive.read(_BLOCK % position, _StoredBlock)
         assert found is not None, "append() has stored each position"
         return found
 
@@ -85,4 +86,5 @@ class History:
 
     def find(self, hashed: bytes) -> tuple[int, int] | None:
         """Return (position, index in the block) of the transaction with this hash; None if it is not committed."""
-        return self._archive.read(_TRANSACTION % hashed, _Pair)
+        place: _Pair | None = self._archive.read(_TRANSACTION % hashed, _Pair)
+        return place

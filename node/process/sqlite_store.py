@@ -21,7 +21,6 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from quorbit.consensus.replica import Recovered
-from quorbit.node.store import Value
 
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS promises (place INTEGER PRIMARY KEY, key BLOB UNIQUE, type TEXT, value BLOB);
@@ -96,7 +95,7 @@ class SqliteStore:
         """Store `value` under `key` in the archive. It becomes durable at the next `commit`."""
         self._archived[key] = _encode(value)
 
-    def read(self, key: bytes, kind: type[Value]) -> Value | None:
+    def read(self, key: bytes, kind: Any) -> Any:
         """Return the archive's value of type `kind` under `key`, or None if there is none."""
         value = self._archived.get(key)
         if value is None:
