@@ -14,10 +14,9 @@ from quorbit.node.external.command import Command, command_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.study.analysis import analyse, name_columns, note_programs
-from quorbit.study.caveats import Caveat
 from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
-from quorbit.study.findings import Findings
+from quorbit.study.findings import Caveat, Findings
 from quorbit.study.knee import LATENCY, THROUGHPUT, Knee
 from quorbit.study.metric import is_metric
 from quorbit.study.network_variants import worlds_of
