@@ -142,10 +142,10 @@ def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, flo
     delay_ns, jitter = snapshot.delay_ns, snapshot.jitter
     back = (target, source) if source < delay_ns.shape[1] else (source, target)
     there_ns: float = delay_ns.item(source, target)
-    back_ns: float = delay_ns.item(back)
+    back_ns: float = delay_ns.item(*back)
     if jitter is not None and there_ns >= 0 and back_ns >= 0:
         there_ns += jitter.draws.item(source, target) * jitter.mean_ns.item(source, target)
-        back_ns += jitter.draws.item(back) * jitter.mean_ns.item(back)
+        back_ns += jitter.draws.item(*back) * jitter.mean_ns.item(*back)
     return there_ns, back_ns
 
 
