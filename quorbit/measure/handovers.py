@@ -61,6 +61,19 @@ class CommitteeEpoch(ReportPart, frozen=True, kw_only=True):
     """The handover from the previous epoch; not for the first epoch, nor for one that the chain never reached."""
 
 
+class Exposure(ReportPart, frozen=True, kw_only=True):
+    """Exposure of the scheduled committees to failures that hit many voters at once. It follows from the orbits alone,
+    whether or not the run has such faults."""
+
+    all_in_eclipse_share: float
+    """Share of the time in which all voters are in eclipse."""
+    no_sunlit_quorum_share: float
+    """Share of the time in which the voters in sunlight are too few for a quorum."""
+    blocking_planes: Annotated[Summary | None, MORE]
+    """Fewest orbital planes without whose voters an epoch has no quorum. Fewer failed planes may suffice to partition
+    the network. It is null if the voters' planes are unknown."""
+
+
 class EpochMetrics(ReportPart, frozen=True, kw_only=True):
     """The `epochs` part of a result."""
 
@@ -74,6 +87,8 @@ class EpochMetrics(ReportPart, frozen=True, kw_only=True):
     """Mean number of voters of an epoch that did not vote in the previous one."""
     schedule: Annotated[Sequence[CommitteeEpoch], NEITHER]
     """Each epoch that was scheduled to start during the run."""
+    exposure: Annotated[Exposure | None, LESS] = None
+    """Exposure of the scheduled committees to eclipses and to the loss of planes; only if all voters are satellites."""
 
 
 class HandoverRecord(Observer):

@@ -11,6 +11,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.analysis.block_propagation import everywhere_ms
+from quorbit.analysis.committee_exposure import committee_exposure
 from quorbit.analysis.handover_counts import lasers_at_start, turns_until
 from quorbit.bounds.compare import BoundComparison, compare
 from quorbit.bounds.ignored_faults import ignored_faults
@@ -33,6 +34,7 @@ from quorbit.measure.censorship import censorship
 from quorbit.measure.confirmation import confirmation_times_ns
 from quorbit.measure.cpu_load import compute_metrics
 from quorbit.measure.downtime import downtime
+from quorbit.measure.handovers import EpochMetrics
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics, Seating
 from quorbit.measure.network_load import network_metrics
 from quorbit.measure.pauses import standstill_warning
@@ -134,7 +136,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         network=network,
         workload=workload,
         application=None if watch.executions is None else watch.executions.metrics(),
-        epochs=watch.handovers and watch.handovers.metrics(metrics, setup.world.hosts, setup.honest),
+        epochs=_epoch_metrics(setup, watch, metrics),
         followers=watch.followers and watch.followers.metrics(metrics, setup.honest),
         bound=replace(
             bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None
@@ -175,10 +177,21 @@ def _block_metrics(setup: Setup, watch: Watch, until_ns: int) -> tuple[BlockMetr
     return BlockMetrics(ledger, honest[voters[watch.router.current]], weights, until_ns, seating), by_epoch
 
 
+def _epoch_metrics(setup: Setup, watch: Watch, metrics: BlockMetrics) -> EpochMetrics | None:
+    """Compute the `epochs` part of a result, or return None for a run without epochs."""
+    if watch.handovers is None:
+        return None
+    found = watch.handovers.metrics(metrics, setup.world.hosts, setup.honest)
+    terms = [(seconds(each.scheduled_s), each.voters) for each in found.schedule]
+    exposure = committee_exposure(setup.world, terms, setup.committee.quorum, metrics.duration_ns)
+    return replace(found, exposure=exposure)
+
+
 def _with_confirmations(workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool) -> WorkloadMetrics:
-    """Add the time until confirmation to `workload`, if the run has a customer or clients that wait for contacts."""
+    """Add the time until confirmation to `workload`, if the run has a customer, epochs, or waits for contacts."""
     scenario, network = setup.scenario, setup.world.network
     wanted = network.contacts is not None or any(station.customer for station in scenario.ground_station)
+    wanted = wanted or scenario.consensus.epochs is not None
     if not (wanted and scenario.client and workload.submitted and isinstance(pool, Lanes)):
         return workload
     taken_ns = confirmation_times_ns(metrics, pool, network, setup.committee)
