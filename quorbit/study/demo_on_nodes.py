@@ -61,5 +61,5 @@ def describe_comparison(real: Result, virtual: Result) -> str:
         )
     return (
         f"On {len(real.replicas)} real node processes over {real.engine.broker}, {what} give a finality of "
-        f"{ours.p50:,.3f} ms, and in virtual time {theirs.p50:,.3f} ms. These first blocks find cold connections."
+        f"{ours.p50:,.3f} ms, and in virtual time {theirs.p50:,.3f} ms. Connections are still cold then."
     )
