@@ -4,15 +4,28 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import cache
 from glob import glob
-from hashlib import blake2b
+from hashlib import blake2b, file_digest
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
-from quorbit.node.protocol_source import is_kept
+from quorbit.consensus.bounded_dict import BoundedDict
+from quorbit.node.protocol_source import KEPT
+
+_OUTPUT_FOLDERS: Final = (
+    (KEPT,),
+    ("result.json", "scenario.toml"),
+    ("runs.jsonl",),
+    ("emulation.json",),
+    ("input.jsonl", "output.jsonl"),
+)
+"""For each kind of folder that Quorbit writes, the names of the entries that identify it."""
+_snapshots: Final[BoundedDict[str, Mapping[str, bytes]]] = BoundedDict(16)
+"""The contents of the most recently loaded programs, by their hash."""
 
 
 class Command(msgspec.Struct, frozen=True):
@@ -33,12 +46,14 @@ class Command(msgspec.Struct, frozen=True):
         """
         folder = Path(self.folder)
         matched = [file for pattern in self.patterns for file in matching_files(pattern, folder)]
-        files = (Path(os.path.abspath(file)) for file in (*named_files(self.words, folder), *matched))
+        named = [Path(os.path.abspath(file)) for file in named_files(self.words, folder)]
+        files = {*named, *(Path(os.path.abspath(file)) for file in matched)}
         root = Path(os.path.abspath(folder))
+        # A link that the command names, such as the interpreter of a virtual environment, would not work as a copy.
+        links = {file for file in named if file.is_symlink()}
 
         def name(file: Path) -> str:
-            # A link, such as the interpreter of a virtual environment, would not work as a copy.
-            return (file.relative_to(root) if root in file.parents and not file.is_symlink() else file).as_posix()
+            return (file.relative_to(root) if file.is_relative_to(root) and file not in links else file).as_posix()
 
         return dict(sorted((name(file), file) for file in files))
 
@@ -46,8 +61,19 @@ class Command(msgspec.Struct, frozen=True):
         """Return this command with the current hash of its files. Raises OSError if a file cannot be read."""
         digest = blake2b(digest_size=16)
         for name, file in self.files().items():
-            digest.update(blake2b(os.fsencode(name)).digest() + blake2b(file.read_bytes()).digest())
+            with file.open("rb") as content:
+                digest.update(blake2b(os.fsencode(name)).digest() + file_digest(content, "blake2b").digest())
         return msgspec.structs.replace(self, hash=digest.hexdigest())
+
+    def snapshot(self) -> Mapping[str, bytes]:
+        """Return the contents of the program's files inside its folder, by relative path. Raises OSError.
+
+        The contents are cached by the command's hash, so that edits during a run do not reach the run's copy.
+        """
+        if (contents := _snapshots.get(self.hash)) is None:
+            contents = {name: file.read_bytes() for name, file in self.files().items() if not os.path.isabs(name)}
+            _snapshots.put(self.hash, contents)
+        return contents
 
     def scenario_keys(self) -> dict[str, Any]:
         """Return the keys of a scenario's `[consensus]` table that select this program from any folder."""
@@ -91,10 +117,17 @@ def named_files(words: Sequence[str], folder: Path) -> list[Path]:
 
 
 def matching_files(pattern: str, folder: Path) -> list[Path]:
-    """Return the files that a glob pattern matches in `folder`, except for the copies that stored runs keep."""
-    names = map(Path, glob(pattern, root_dir=folder, recursive=True))
-    return [
-        folder / name
-        for name in names
-        if os.path.isfile(folder / name) and not any(is_kept(folder / above) for above in name.parents[:-1])
-    ]
+    """Return the files that a glob pattern matches in `folder`.
+
+    Files that running the program creates are left out: stored runs and studies, saved lines and Python's bytecode.
+    """
+
+    @cache
+    def is_output(subfolder: Path) -> bool:
+        if subfolder == subfolder.parent or (folder / subfolder).resolve() in (home, *home.parents):
+            return False
+        is_ours = any(all(os.path.exists(folder / subfolder / name) for name in names) for names in _OUTPUT_FOLDERS)
+        return is_ours or subfolder.name == "__pycache__" or is_output(subfolder.parent)
+
+    home, names = folder.resolve(), map(Path, glob(pattern, root_dir=folder, recursive=True))
+    return [folder / name for name in names if os.path.isfile(folder / name) and not is_output(name.parent)]

@@ -7,6 +7,7 @@ import select
 import signal
 import subprocess
 import sys
+import threading
 import time
 import weakref
 from collections.abc import Callable, Iterator
@@ -24,7 +25,7 @@ MAX_LINE_BYTES: Final = 16 * 2**20
 START_TIMEOUTS: Final = 12
 """The time allowed for the first answer, in handler timeouts. The command may have to compile the program first."""
 MAX_PROCESSES: Final = 4
-"""The number of different programs that are kept running between runs."""
+"""The number of different programs that each thread keeps running between runs."""
 HELLO: Final = msgspec.json.encode(HelloEvent(format=FORMAT)) + b"\n"
 _READ_BYTES: Final = 2**16
 _STDERR_BYTES: Final = 8192
@@ -60,7 +61,7 @@ class ProgramProcess:
         with ExitStack() as cleanup:
             self._process = _spawn(command, cleanup)
             self.stop = weakref.finalize(self, cleanup.pop_all().close)
-            """Kill the program and its children. This also happens once the object is unused, and at exit."""
+            """End the program and its children. This also happens once the object is unused, and at exit."""
         assert self._process.stdin and self._process.stdout and self._process.stderr  # noqa: PT018
         pipes = self._process.stdin, self._process.stdout, self._process.stderr
         self._input, self._output, self._errors = (pipe.fileno() for pipe in pipes)
@@ -91,6 +92,8 @@ class ProgramProcess:
         try:
             answer = self._write_and_read(line, None if timeout_s is None else time.monotonic() + timeout_s)
         except (OverdueError, TimeoutError):
+            if self._process.poll() is not None:
+                self._fail_at_exit()
             within = "in time" if timeout_s is None else f"within {timeout_s:g} s"
             self.fail(
                 f"has not returned a complete line {within}; it must flush stdout ({TIMEOUT_VARIABLE} sets the limit)"
@@ -98,6 +101,7 @@ class ProgramProcess:
         except BaseException:
             # After an interruption, the next answer would belong to this line.
             self.failure = self.failure or "the program was interrupted"
+            self._process.kill()
             self.stop()
             raise
         if self._record is not None:
@@ -107,6 +111,7 @@ class ProgramProcess:
     def fail(self, fault: str) -> NoReturn:
         """End the program, and raise a `ProgramError` with the clause `fault` and the end of the program's stderr."""
         self._read_stderr()
+        self._process.kill()
         self.stop()
         self.failure = f"the program {fault}; {_describe_stderr(self._stderr)}"
         raise ProgramError(self.failure) from None
@@ -115,7 +120,10 @@ class ProgramProcess:
         unsent, answer = self._write(line), b""
         while True:
             # A line that exceeds the pipe's buffer is rare, so the rest is simply retried after a millisecond.
-            for pipe, _ in self._poller.poll(1 if unsent else _POLL_MS):
+            ready = self._poller.poll(1 if unsent else _POLL_MS)
+            if not ready and self._process.poll():  # the program has failed, but a child keeps its stdout open
+                self._fail_at_exit(answer)
+            for pipe, _ in ready:
                 if pipe == self._errors:
                     self._read_stderr()
                     continue
@@ -126,7 +134,7 @@ class ProgramProcess:
                         self.fail(f"printed more than one line in answer, {quote(answer)}, but logs belong on stderr")
                     return answer
                 if not part:
-                    self._fail_at_exit()
+                    self._fail_at_exit(answer)
                 if len(answer) > MAX_LINE_BYTES:
                     self.fail(f"printed a line of more than {MAX_LINE_BYTES >> 20} MiB, {quote(answer)}")
             if unsent:
@@ -153,12 +161,13 @@ class ProgramProcess:
             else:
                 self._poller.unregister(self._errors)
 
-    def _fail_at_exit(self) -> NoReturn:
+    def _fail_at_exit(self, unfinished: bytes = b"") -> NoReturn:
+        after = f" after the unfinished line {quote(unfinished)}" if unfinished else ""
         try:
             code = self._process.wait(_EXIT_WAIT_S)
         except subprocess.TimeoutExpired:
-            self.fail("closed its stdin or stdout")
-        self.fail(f"exited with code {code}" if code >= 0 else f"was killed by signal {-code}")
+            self.fail(f"closed its stdin or stdout{after}")
+        self.fail(f"exited with code {code}{after}" if code >= 0 else f"was killed by signal {-code}{after}")
 
 
 def handler_timeout_s() -> float:
@@ -200,17 +209,38 @@ def _spawn(command: Command, cleanup: ExitStack) -> subprocess.Popen[bytes]:
         guard = subprocess.Popen(_GUARD, stdin=pipe, stdout=nothing, stderr=nothing, process_group=0)
         processes = [guard]
         cleanup.callback(_end_group, processes, os.getpid())
-        processes.append(
-            subprocess.Popen(
-                command.words, 0, stdin=pipe, stdout=pipe, stderr=pipe, cwd=command.folder, process_group=guard.pid
-            )
+        program = subprocess.Popen(
+            command.words, 0, stdin=pipe, stdout=pipe, stderr=pipe, cwd=command.folder, process_group=guard.pid
         )
+        processes.append(program)
+        cleanup.callback(_await_exit, program)
     except (OSError, ValueError) as error:
         why = getattr(error, "strerror", None) or error
-        local = os.sep not in command.words[0] and os.path.isfile(os.path.join(command.folder, command.words[0]))
-        remedy = f'write "./{command.words[0]}"' if local else "install or build it, and make it executable"
+        remedy = _suggest_start_remedy(command)
         raise StartError(f"the program cannot be started in {command.folder} ({why}); {remedy}") from None
-    return processes[-1]
+    return program
+
+
+def _await_exit(program: subprocess.Popen[bytes]) -> None:
+    """Close a program's input, and wait briefly for the program to exit."""
+    # Programs clean up at the end of their input: `go run`, for example, deletes the binary that it has built.
+    assert program.stdin
+    program.stdin.close()
+    with suppress(subprocess.TimeoutExpired):
+        program.wait(_EXIT_WAIT_S)  # returns at once in a forked child
+
+
+def _suggest_start_remedy(command: Command) -> str:
+    """Return advice on a command that the operating system has refused to start."""
+    first = command.words[0]
+    file = os.path.join(command.folder, first)
+    if not os.path.isfile(file):
+        return "install or build it"
+    if os.sep not in first:
+        return f'write "./{first}"'
+    if not os.access(file, os.X_OK):
+        return "make it executable with chmod +x"
+    return "a script needs a #! line with an installed interpreter and LF line endings, and a binary this platform"
 
 
 def _end_group(processes: list[subprocess.Popen[bytes]], owner: int) -> None:
@@ -229,39 +259,47 @@ def _end_group(processes: list[subprocess.Popen[bytes]], owner: int) -> None:
         process.wait()  # returns at once in a forked child
 
 
-_running: Final[dict[Command, ProgramProcess]] = {}
-"""The programs that are kept for the next run, least recently used first."""
+class _ThreadState(threading.local):
+    """The programs and recorders of one thread. Threads cannot share a program, because their lines would mix."""
+
+    def __init__(self) -> None:
+        self.running: dict[Command, ProgramProcess] = {}
+        """The programs that are kept for the next run, least recently used first."""
+        self.recorders: list[Recorder] = []
+
+
+_thread: Final = _ThreadState()
 _started: Final[weakref.WeakSet[ProgramProcess]] = weakref.WeakSet()
-_recorders: Final[list[Recorder]] = []
 
 
 def running_process(command: Command) -> ProgramProcess:
-    """Return the running process of a program, starting it if necessary. Raises `ProgramError`."""
-    process = _running.pop(command, None)
+    """Return this thread's running process of a program, starting it if necessary. Raises `ProgramError`."""
+    running = _thread.running
+    process = running.pop(command, None)
     if process is None or process.failure is not None:
-        process = ProgramProcess(command, _recorders[-1] if _recorders else None)
+        process = ProgramProcess(command, _thread.recorders[-1] if _thread.recorders else None)
         _started.add(process)
-    _running[command] = process
-    if len(_running) > MAX_PROCESSES:
-        del _running[next(iter(_running))]
+    running[command] = process
+    if len(running) > MAX_PROCESSES:
+        del running[next(iter(running))]
     return process
 
 
 def stop_programs() -> None:
-    """End the programs that are kept between runs. The next run starts its program again."""
-    while _running:
-        _running.popitem()[1].stop()
+    """End the programs that this thread keeps between runs. The next run starts its program again."""
+    while _thread.running:
+        _thread.running.popitem()[1].stop()
 
 
 @contextmanager
 def recording(record: Recorder) -> Iterator[None]:
     """Within this context, run programs in fresh processes, and pass each exchanged line to `record`."""
     stop_programs()
-    _recorders.append(record)
+    _thread.recorders.append(record)
     try:
         yield
     finally:
-        _recorders.pop()
+        _thread.recorders.pop()
         stop_programs()
 
 
@@ -270,7 +308,7 @@ def _release_after_fork() -> None:
     for process in list(_started):
         process.failure = "the program belongs to another process"
         process.stop()
-    _running.clear()
+    _thread.running.clear()
 
 
 if hasattr(os, "register_at_fork"):

@@ -12,7 +12,7 @@ from quorbit.consensus.replica import AllToAll, Chained, ProtocolFacts, Replica,
 from quorbit.node.external import lines
 from quorbit.node.external.command import Command
 from quorbit.node.external.process import ProgramError, ProgramProcess, running_process
-from quorbit.node.external.replica import ProgramReplica, describe_wrong_line
+from quorbit.node.external.replica import ProgramReplica, decode_line, describe_wrong_line
 from quorbit.node.external.translation import MESSAGE_TYPES, Opaque
 
 _PROTOCOLS: Final[dict[Command, type[ProgramReplica]]] = {}
@@ -65,7 +65,7 @@ def _read_description(process: ProgramProcess) -> lines.Description:
         found = msgspec.json.decode(process.greeting)
         if isinstance(found, dict) and type(version := found.get("format")) is int and version != lines.FORMAT:
             process.fail(f"speaks format {version}, but this release of Quorbit speaks format {lines.FORMAT}")
-        return msgspec.convert(found, lines.Description)
+        return decode_line(msgspec.json.Decoder(lines.Description), process.greeting)
     except (ValueError, msgspec.MsgspecError, RecursionError) as error:
         process.fail(f"did not answer hello with its description: it {describe_wrong_line(process.greeting, error)}")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Collection
-from typing import ClassVar, Final
+from typing import ClassVar, Final, TypeVar
 
 import msgspec
 
@@ -37,6 +37,7 @@ _MAX_QUESTIONS: Final = 100_000
 _MESSAGE_EVENT: Final = b'{"event":"message","seat":%d,"now_ns":%d,"from":%d,"message":%b}\n'
 """A `lines.MessageEvent` as a template, so that a broadcast is encoded only once."""
 _encode = msgspec.json.Encoder().encode
+_Line = TypeVar("_Line")
 _decode: msgspec.json.Decoder[list[lines.AnyAction] | lines.Question] = msgspec.json.Decoder(
     list[lines.AnyAction] | lines.Question
 )
@@ -107,7 +108,7 @@ class ProgramReplica(Replica):
             if text == b"[]\n":
                 return
             try:
-                answer = _decode.decode(text)
+                answer = decode_line(_decode, text)
                 if isinstance(answer, list):
                     for action in answer:
                         self._emit_action(action)
@@ -161,9 +162,25 @@ class ProgramReplica(Replica):
             self.emit(Broadcast(message, None if to is None else tuple(map(self._reader.replica, to))))
 
 
+def decode_line(decoder: msgspec.json.Decoder[_Line], line: bytes) -> _Line:
+    """Decode a program's line. As in JSON Schema, a number such as 2.0 or 1e9 counts as an integer."""
+    try:
+        return decoder.decode(line)
+    except msgspec.ValidationError:
+        return decoder.decode(_encode(msgspec.json.Decoder(float_hook=_parse_number).decode(line)))
+
+
+def _parse_number(text: str) -> int | float:
+    # From 2**53 on, a float may already have been rounded.
+    number = float(text)
+    return int(number) if number.is_integer() and abs(number) < 2**53 else number
+
+
 def describe_wrong_line(line: bytes, error: Exception) -> str:
     """Return a clause that quotes a program's invalid `line`, and explains the `error` that reading it raised."""
     if isinstance(error, msgspec.DecodeError | UnicodeError) and not isinstance(error, msgspec.ValidationError):
         return f"printed {quote(line)}, which is not JSON (logs belong on stderr)"
     why = "".join(each if each.isprintable() else " " for each in str(error)[:300])
+    if why == "Object missing required field `ask`":
+        why = "an object must be a question with the field `ask`, and effects belong in an array"
     return f"printed {quote(line)}, which is invalid: {why}"

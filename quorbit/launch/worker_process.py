@@ -9,10 +9,12 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from multiprocessing import resource_tracker
+from multiprocessing.util import Finalize
 from threading import Thread, current_thread, main_thread
 from typing import Final
 
 from quorbit.node.contract import end_process
+from quorbit.node.external.process import stop_programs
 
 _MOST_ON_WINDOWS: Final = 61
 """Largest pool that `ProcessPoolExecutor` allows on Windows."""
@@ -80,6 +82,7 @@ def begin_worker() -> None:
     If Ctrl-C cut a worker's simulation short, the result would look like a stalled protocol.
     """
     leave_ctrl_c_to_parent()
+    Finalize(None, stop_programs, exitpriority=0)  # forked workers skip `atexit`
     Thread(target=_end_with_parent, name="quorbit-orphan", daemon=True).start()
 
 

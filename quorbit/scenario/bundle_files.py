@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import stat
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -83,8 +82,7 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
     if isinstance(name, CommandName):
         if name.stored or folder is None:
             return None
-        own = {path: file for path, file in name.command.files().items() if not os.path.isabs(path)}
-        return folder, {path: file.read_bytes() for path, file in own.items()} | _as_package(name)
+        return folder, {**name.command.snapshot(), **_as_package(name)}
     source = source_of(name, folder)
     return None if source is None else (source.root, _modules(source) | _as_package(name))
 

@@ -68,6 +68,7 @@ def resolve_command(tables: dict[str, object], folder: Path, overridden: Collect
         return ResolvedCommand(failed=True, mistakes=mistakes)
     try:
         command = command.hashed()
+        command.snapshot()  # read the files now, before the user can edit them
         name = CommandName(protocol_of_command(command).facts.name, command)
     except (LookupError, OSError) as error:
         return ResolvedCommand(failed=True, mistakes=[Mistake(_COMMAND, str(error), keys["command"])])
@@ -139,10 +140,17 @@ def _portable_word(word: str, folder: Path) -> str:
 def _check_files(command: Command) -> Iterator[Mistake]:
     for index, pattern in enumerate(command.patterns):
         if "\0" in pattern or not matching_files(pattern, Path(command.folder)):
-            yield Mistake((*_FILES, index), f"matches no file in {command.folder}", pattern)
+            is_folder = os.path.isdir(os.path.join(command.folder, pattern))
+            remedy = f'; for a whole folder, write "{os.path.join(pattern, "**")}"' if is_folder else ""
+            yield Mistake((*_FILES, index), f"matches no file in {command.folder}{remedy}", pattern)
     if not command.patterns and not command.files():
-        text = f'names no file in {command.folder}; correct it, or list the files, as in command_files = ["*.go"]'
-        yield Mistake(_COMMAND, text, list(command.words))
+        if len(command.words) == 1 and " " in command.words[0]:
+            remedy = 'give each argument separately, as in ["node", "replica.js"]'
+        elif os.sep in command.words[0]:
+            remedy = "build the program, or correct its path"
+        else:
+            remedy = 'correct it, or list the files, as in command_files = ["*.go"]'
+        yield Mistake(_COMMAND, f"names no file in {command.folder}; {remedy}", list(command.words))
 
 
 def _check_name(name: CommandName, keys: dict[str, Any]) -> Iterator[Mistake]:

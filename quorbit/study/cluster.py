@@ -5,6 +5,7 @@ Each job is sent with the files that its scenario refers to: element sets, delay
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -13,7 +14,8 @@ import msgspec
 from distributed import Client, Future, KilledWorker, as_completed
 
 from quorbit.atomic_files import scratch_folder
-from quorbit.scenario import Scenario, load_scenario
+from quorbit.node.external.process import stop_programs
+from quorbit.scenario import Scenario, ScenarioError, load_scenario
 from quorbit.scenario.bundle_files import Portable
 from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
 
@@ -65,9 +67,25 @@ def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
     with scratch_folder() as folder:
         try:
-            jobs = [Job(one.key, one.variant, one.repetition, _unpack(one, folder)) for one in parcels]
-            return run_jobs(jobs)
+            jobs, refused = [], []
+            for one in parcels:
+                try:
+                    jobs.append(Job(one.key, one.variant, one.repetition, _unpack(one, folder)))
+                except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
+                    why = " ".join(f"on a worker: {error}".replace(f"{folder / one.key}{os.sep}", "").split())
+                    refused.append(
+                        Row(
+                            key=one.key,
+                            variant=one.variant,
+                            repetition=one.repetition,
+                            ok=False,
+                            error=why,
+                            outside=True,
+                        )
+                    )
+            return [*run_jobs(jobs), *refused]
         finally:
+            stop_programs()
             # Unload the protocol's modules: the worker is reused, and the next protocol may have the same name.
             for module, loaded in list(sys.modules.items()):
                 if folder in Path(getattr(loaded, "__file__", None) or "").parents:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
@@ -40,6 +41,7 @@ def find_nondeterminism(scenarios: Iterable[Scenario], max_lines: int = MAX_LINE
             _run_briefly(scenario, inputs, len(inputs) + max_lines)
     name = scenarios[0].consensus.protocol
     assert isinstance(name, CommandName), "callers check only replica programs"
+    time.sleep(1 - time.time() % 1)  # a seed such as time(NULL) changes only once per second
     try:
         process = ProgramProcess(name.command)
     except ProgramError:

@@ -4,13 +4,17 @@ import json
 import pickle
 import subprocess
 import sys
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from multiprocessing import get_context
 
 import pytest
 
 from quorbit import Result, load_scenario, simulate
 from quorbit.cli import main
+from quorbit.launch.worker_process import begin_worker
+from quorbit.node.external import process
 from quorbit.node.external.lines import replica_schema
-from quorbit.node.external.process import stop_programs
+from quorbit.node.external.process import running_process, stop_programs
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.study.cluster import pack, run_portable_jobs
 from quorbit.study.plan import plan_study
@@ -72,6 +76,64 @@ def test_a_changed_file_changes_the_key_of_a_run(tmp_path):
     assert any("have changed since" in each for each in simulate(after).warnings)
 
 
+def test_whole_numbers_may_be_written_as_floats_and_lines_may_end_in_crlf(tmp_path):
+    prelude = 'sys.stdout.reconfigure(newline="\\r\\n"); HELLO["format"] = 1.0'
+    code = BUILD + 'return [send(block=block | {"view": 2.0}) | {"to": [1e0]}]'
+    assert simulate(small_scenario(tmp_path, code, prelude)).network.by_kind["note"].messages == 1
+
+
+def test_outputs_beside_the_program_are_not_among_its_files(tmp_path):
+    command = small_scenario(tmp_path, consensus={"command_files": ["**"]}).consensus.protocol.command
+    outputs = "runs/a/result.json runs/a/scenario.toml runs/a/data/x studies/b/runs.jsonl __pycache__/small.pyc"
+    for name in (*outputs.split(), "lines/input.jsonl", "lines/output.jsonl", "source/result.json"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    assert [*command.files()] == [sys.executable, "small.py", "source/result.json"]
+
+
+def test_a_run_keeps_the_files_that_ran_including_linked_ones(tmp_path):
+    (tmp_path / "shared").write_text("rules")
+    (tmp_path / "linked.txt").symlink_to("shared")
+    scenario = small_scenario(tmp_path, consensus={"command_files": ["*.txt"]})
+    ran = (tmp_path / "small.py").read_bytes()
+    (tmp_path / "small.py").write_text("edited during the run")
+    files = pack(Job("key", "small", 1, scenario)).files
+    assert (files["protocol/small.py"], files["protocol/linked.txt"]) == (ran, b"rules")
+
+
+def test_threads_do_not_share_a_process(tmp_path):
+    command = small_scenario(tmp_path).consensus.protocol.command
+    with ThreadPoolExecutor(1) as pool:
+        assert pool.submit(running_process, command).result() is not running_process(command)
+
+
+@pytest.mark.validate
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
+def test_a_program_can_clean_up_when_it_is_stopped_and_when_its_worker_ends(tmp_path, monkeypatch):
+    monkeypatch.setattr("quorbit.node.external.process._EXIT_WAIT_S", 60)
+    prelude = 'import atexit; atexit.register(lambda: open("ends", "a").write("x"))'
+    name = small_scenario(tmp_path, prelude=prelude).consensus.protocol
+    stop_programs()
+    assert (tmp_path / "ends").read_text() == "x"
+    with ProcessPoolExecutor(1, get_context("fork"), initializer=begin_worker) as pool:
+        pool.submit(start_program, name).result()
+    assert (tmp_path / "ends").read_text() == "xx"
+
+
+def start_program(name):
+    load_protocol(name)
+
+
+def test_a_worker_that_cannot_start_the_program_returns_an_error_row(tmp_path, monkeypatch):
+    monkeypatch.setenv("MARK", str(tmp_path / "mark"))
+    parcel = pack(Job("key", "small", 1, small_scenario(tmp_path, prelude=MARK)))
+    monkeypatch.delenv("MARK")
+    (row,) = run_portable_jobs([parcel])
+    assert row.outside
+    assert row.error.startswith("on a worker: scenario.toml")
+    assert "KeyError: 'MARK'" in row.error
+
+
 @pytest.mark.validate
 def test_programs_of_one_name_in_two_folders_stay_apart_also_in_a_worker(tmp_path):
     scenarios = []
@@ -119,6 +181,7 @@ def test_an_executable_travels_to_a_worker_of_a_cluster(tmp_path):
     digest, parcel = simulate(scenario).digest, pack(Job("key", "small", 1, scenario))
     script.unlink()
     assert [row.digest for row in run_portable_jobs([parcel])] == [digest]
+    assert not process._thread.running
 
 
 @pytest.mark.validate
@@ -134,7 +197,12 @@ def test_saved_lines_end_with_the_cause_of_a_failure_and_repeat_it(tmp_path):
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("value", "expected"),
-    [("random.random()", "in a second process"), ("count", "in a second run in one process"), ("7", None)],
+    [
+        ("random.random()", "in a second process"),
+        ("int(time.time())", "in a second process"),
+        ("count", "in a second run in one process"),
+        ("7", None),
+    ],
 )
 def test_nondeterminism_is_found_at_its_line(tmp_path, value, expected):
     found = find_nondeterminism([small_scenario(tmp_path, f'return [{{"do": "store", "key": "k", "value": {value}}}]')])
