@@ -282,3 +282,21 @@ class Processor:
             queued_ns=self._queued_ns,
             queued_max_ns=self._queued_max_ns,
         )
+
+
+class UncachedProcessor(Processor):
+    """The modelled CPU of a follower. It sees each signature once, so it saves the memory of a signature cache."""
+
+    __slots__ = ()
+
+    def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
+        """Charge for verifying all signatures of a message that arrived at `due_ns`, and for hashing it."""
+        self._messages += 1
+        if now_ns > due_ns:
+            self._queue(now_ns - due_ns)
+        if self._verifies:
+            signatures = envelope.signatures
+            cost_ns = self._each_ns * len(signatures) or self._cpu.verifying_ns(envelope, signatures)
+            self._verify_ns += cost_ns
+            self.busy_until_ns = now_ns = now_ns + cost_ns
+        return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns

@@ -24,8 +24,10 @@ from quorbit.consensus.byzantine import (
     wrap_in_partitions,
 )
 from quorbit.consensus.epochs.assembly import build_participant
+from quorbit.consensus.epochs.messages import wire_messages
 from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.membership import Membership
+from quorbit.consensus.messages import Message
 from quorbit.consensus.recent_voters import Elect, among_recent_voters
 from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Seat, StateMachine, honest_member
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
@@ -160,6 +162,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         """Create the executor of the application at replica `me`, or return None if the run has no application."""
         return None if self.application is None else Executor(me, self.application, archive, trace)
 
+    def wire_messages(self, protocol: type[Replica]) -> tuple[type[Message], ...]:
+        """Return the types of the messages that the hosts of this run exchange."""
+        return wire_messages(protocol.messages, self.membership)
+
     def spawner(
         self,
         protocol: type[Replica],
@@ -169,12 +175,13 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
         final_chain: Callable[[], FinalChain] = list,
+        snapshot: Callable[[], bytes | None] | None = None,
     ) -> Callable[[], StateMachine]:
         """Return a function that creates replica `me`, with any Byzantine behaviour that the scenario assigns to it.
 
         The function is called at every start and restart. `misbehaviours` collects the number of protocol violations
         for each fault in the scenario. `tally` and `ballots` create the replica's vote collectors, and `final_chain`
-        its list of final blocks.
+        its list of final blocks. `snapshot()` returns the application's state, whose size counts in a handover.
         """
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
@@ -188,7 +195,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
             make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
 
         if self.membership is not None and self.sync is not None:
-            make = partial(build_participant, protocol, self.membership, self.sync, mine, misbehaviours)
+            make = partial(build_participant, protocol, self.membership, self.sync, mine, misbehaviours, snapshot)
 
         def spawn() -> StateMachine:
             seat = Seat(

@@ -9,7 +9,8 @@ from functools import partial
 
 import msgspec
 
-from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, Byzantine, Part, wrap_in_adversaries
+from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, Part, wrap_in_adversaries
+from quorbit.consensus.epochs.handover_lies import HandoverLies
 from quorbit.consensus.epochs.instance import stamped
 from quorbit.consensus.epochs.messages import wrapper_type
 from quorbit.consensus.epochs.participant import Participant, SyncRules
@@ -25,12 +26,13 @@ def build_participant(
     rules: SyncRules,
     adversaries: Sequence[Adversary],
     misbehaviours: Counter[int],
+    snapshot: Callable[[], bytes | None] | None,
     host: Seat,
-    state_bytes: Callable[[], int] | None = None,
 ) -> StateMachine:
     """Create the state machine of the host `host.me`, which runs `protocol` in the epochs in which it votes.
 
     `adversaries` are the host's own Byzantine faults. Most wrap its replica in each epoch; some wrap the whole host.
+    `snapshot()` returns the state of the host's application, if it has one.
     """
     outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
     inside = [each for each in adversaries if each not in outside]
@@ -46,14 +48,19 @@ def build_participant(
         seated = [_with_seats(each, seats) for each in inside]
         return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True)(seat)
 
+    def state_bytes() -> int:
+        if rules.state_bytes is not None or snapshot is None:
+            return rules.state_bytes or 0
+        return len(snapshot() or b"")
+
     def make_host(seat: Seat) -> StateMachine:
         wrap = wrapper_type(protocol.messages, membership.committees)
         return Participant(seat.me, membership, seat.committee, rules, make_replica, wrap, state_bytes)
 
-    if outside or not inside:
-        return wrap_in_adversaries(make_host, protocol, outside, misbehaviours)(host)
-    # The base class changes no message, but drops the facts that a Byzantine host reports.
-    return Byzantine(Part(host, protocol, inside[0], misbehaviours, make_host))
+    def make_liar(seat: Seat) -> StateMachine:
+        return HandoverLies(Part(seat, protocol, HandoverLies.choose(inside), misbehaviours, make_host), membership)
+
+    return wrap_in_adversaries(make_liar if inside else make_host, protocol, outside, misbehaviours)(host)
 
 
 def _stamp_again(protocol: type[Replica], epoch: int, seat: Seat) -> StateMachine:

@@ -70,6 +70,8 @@ EARLY_MESSAGES: Final = 64
 """Number of the newest messages per sender that a voter keeps for an epoch that it has not started yet."""
 ATTESTED_AHEAD: Final = 4096
 """Number of positions beyond its own chain for which a voter keeps attestations."""
+LEAD_STAGES: Final = 6
+"""Number of blocks that are attested for incoming voters before an epoch's last block."""
 _RETRY: Final = "sync"
 
 
@@ -80,9 +82,8 @@ class SyncRules(msgspec.Struct, frozen=True, kw_only=True):
     """Time without progress after which a host asks another voter."""
     lead_ns: int = 0
     """Time before an epoch's scheduled end from which incoming voters get the state and follow the chain."""
-    proof_interval_ns: int = 1
-    """Time between the blocks that are attested for incoming voters."""
-    state_bytes: int = 0
+    state_bytes: int | None = None
+    """Size of a snapshot; None if the application decides, or if there is no state."""
     transfer_ns: int = 0
     """Time that a host allows for the transfer of a snapshot, beyond `retry_ns`."""
 
@@ -114,9 +115,12 @@ class Participant:
         rules: SyncRules,
         make: MakeReplica,
         wrap: type[InEpoch],
-        state_bytes: Callable[[], int] | None = None,
+        state_bytes: Callable[[], int],
     ) -> None:
-        """Create host `me`. `committee` gives the votes by seat, and `wrap` is the run's class of wrapped messages."""
+        """Create host `me`. `committee` gives the votes by seat, and `wrap` is the run's class of wrapped messages.
+
+        `make` creates the protocol's replica for an epoch, and `state_bytes()` returns the current size of a snapshot.
+        """
         self._me, self._membership, self._committee, self._rules = me, membership, committee, rules
         self._make, self._wrap = make, wrap
         self._follows = me in membership.follower_set
@@ -127,7 +131,7 @@ class Participant:
         self._closed = False
         """True if the host has committed the last block of its epoch, and waits for the proof."""
         self._instance: Instance | None = None
-        self._server = ChainServer(rules.retry_ns, state_bytes or (lambda: rules.state_bytes))
+        self._server = ChainServer(rules.retry_ns, state_bytes)
         self._attestations: dict[int, dict[ReplicaId, Attestation]] = {}
         self._early: dict[ReplicaId, deque[InEpoch | Attestation]] = {}
         self._now_ns = 0
@@ -171,7 +175,14 @@ class Participant:
                 self._take(instance, effects)
                 return self._drain()
         self._now_ns = now_ns
-        if isinstance(message, Proven):
+        if type(message) is FinalBlocks and not self._terms and self._is_next_block(message):
+            # A shortcut for the usual message to a host that never votes, of which there may be a million.
+            self._append(message.blocks[0], message.proof.digest)
+            self._source, self._awaited_until_ns = sender, 0
+            self._persist_head()
+            if self._closed:
+                self._on_proof(message.proof)
+        elif isinstance(message, Proven):
             self._on_proven(sender, message)
         elif isinstance(message, SyncRequest):
             follows = sender in self._membership.follower_set
@@ -253,10 +264,17 @@ class Participant:
 
     def _is_for_incoming(self, previous_ns: int, block_ns: int) -> bool:
         """Return True if incoming voters need a proof for a block stamped `block_ns` after one with `previous_ns`."""
-        end_ns, step_ns = self._membership.end_ns(self._head.epoch), self._rules.proof_interval_ns
-        if end_ns is None or block_ns < end_ns - self._rules.lead_ns:
-            return False
-        return (end_ns - 1 - block_ns) // step_ns != (end_ns - 1 - previous_ns) // step_ns
+        return self._lead_stage(block_ns) > self._lead_stage(previous_ns)
+
+    def _lead_stage(self, stamp_ns: int) -> int:
+        """Return 0 for a time before the lead time of this epoch's handover, and then 1, 2 and so on.
+
+        Each stage begins when half as much time is left, so few proofs suffice and few blocks remain for the last one.
+        """
+        end_ns = self._membership.end_ns(self._head.epoch)
+        return (
+            0 if end_ns is None else min(LEAD_STAGES, (self._rules.lead_ns // max(1, end_ns - stamp_ns)).bit_length())
+        )
 
     def _attest(self) -> None:
         head = self._head
@@ -333,7 +351,7 @@ class Participant:
             self._sends.append(Multicast(Proven(proof), tuple(sorted(both))))
             return
         # The pairing rotates, so that a voter that is down delays an incoming voter by one proof only.
-        turn = timestamp_ns(self._server.entries[proof.position].block) // self._rules.proof_interval_ns
+        turn = self._lead_stage(timestamp_ns(self._server.entries[proof.position].block))
         host = committees[proof.epoch + 1][(self._seats[self._me] + turn) % len(self._seats)]
         if host not in self._seats and host not in self._membership.follower_set:
             self._sends.append(Send(host, Proven(proof)))
@@ -372,6 +390,12 @@ class Participant:
             self._on_blocks(sender, message)
         else:
             self._on_gap(sender, proof)
+
+    def _is_next_block(self, message: FinalBlocks) -> bool:
+        """Return True if `message` has nothing but the next block of this host's chain, with a sound proof."""
+        head, proof = self._head, message.proof
+        fits = proof.position == head.position + 1 and proof.epoch == head.epoch and not message.more
+        return fits and len(message.digests) == 1 and self._is_enough(proof.epoch, proof.signers)
 
     def _continues_chain(self, message: FinalBlocks) -> bool:
         """Return True if the blocks of `message` belong to this host's epoch and leave no gap after its chain."""

@@ -114,6 +114,8 @@ class SourceRoutes:
         self._endpoints = endpoints
         self._find = find
         self._trees: dict[int, SourceTree] = {}
+        self._unrouted_ns: dict[int, IntArray] = {}
+        """For each sender, the delay to the receivers without a route, and 0 for the others."""
         interval = find()
         self._senders, self._receivers, self._within_ns = interval.senders, interval.receivers, interval.within_ns
         self._hops = self._matrix(lambda source: self._along(source, np.ones(len(find().used), dtype=np.int64)))
@@ -124,11 +126,7 @@ class SourceRoutes:
         """Return the delays between all endpoints along these routes, given the current delay of each link."""
 
         def delays_ns(source: int) -> IntArray:
-            tree = self._tree(source)
-            found_ns = np.where(tree.reached, tree.combine(link_delay_ns), UNREACHABLE)
-            found_ns[self._together(source)] = self._within_ns[source]
-            found_ns[source : source + 1] = 0
-            return found_ns
+            return self._tree(source).combine(link_delay_ns) + self._unrouted_ns[source]  # type: ignore[no-any-return]
 
         delay_ns = self._matrix(delays_ns)
         delay_ns.nbytes += link_delay_ns.nbytes
@@ -154,16 +152,22 @@ class SourceRoutes:
     def load(self, amount: FloatArray) -> FloatArray:
         """Return the load on each link: the sum of `amount[source, target]` over all routes that cross the link."""
         load = np.zeros(len(self._find().used))
-        for source in np.flatnonzero(amount.any(axis=1)).tolist():
+        for source in np.flatnonzero(amount.sum(axis=1)).tolist():
             tree = self._tree(source)
-            load[tree.edges] += tree.edge_loads(np.where(self._together(source), 0.0, amount[source]))
+            load[tree.edges] += tree.edge_loads(amount[source])
         return load
 
     def _tree(self, source: int) -> SourceTree:
         if source not in self._trees:
             interval = self._find()
             entered_by = interval.ways.tree(int(self._senders[source]))
-            self._trees[source] = SourceTree(entered_by, interval.graph.tail, self._receivers)
+            together = self._together(source)
+            # A receiver at the sender's endpoint needs no route, so it is given the sender's own node.
+            targets = np.where(together, self._senders[source], self._receivers)
+            tree = self._trees[source] = SourceTree(entered_by, interval.graph.tail, targets)
+            unrouted_ns = np.where(together, self._within_ns[source], np.where(tree.reached, 0, UNREACHABLE))
+            unrouted_ns[source : source + 1] = 0
+            self._unrouted_ns[source] = unrouted_ns
         return self._trees[source]
 
     def _together(self, source: int) -> npt.NDArray[np.bool_]:
@@ -172,7 +176,7 @@ class SourceRoutes:
 
     def _along(self, source: int, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
         """Combine the values `per_edge` along the route from `source` to each receiver; 0 without a route."""
-        return np.where(self._together(source), 0, self._tree(source).combine(per_edge, operation))
+        return self._tree(source).combine(per_edge, operation)
 
     def _build_jitter(self, jitter_ns: IntArray) -> Jitter:
         draws = self._matrix(lambda source: self._along(source, (jitter_ns > 0).astype(np.int64)))

@@ -40,11 +40,11 @@ class Dispatcher:
             **{topics.name_of(number): (number, [runner]) for number, runner in runners.items()},
         }
         self._inbox = Inbox(clock, self._needed_ns, self._accept)
-        self._decode = decoder(shared.protocol.messages).decode
+        self._decode = decoder(shared.config.wire_messages(shared.protocol)).decode
         self._early_receipts: Cache[tuple[int, int], set[int]] = Cache(limit=MAX_RUMOURS)
         """For each gossiped broadcast that this process has not seen yet, the replicas that have received it."""
-        self._n = shared.config.committee.n
-        self._aggregated = self._n if shared.config.cpu.verification == "aggregate" else 0
+        self._n = shared.config.hosts
+        self._aggregated = shared.contract.voters if shared.config.cpu.verification == "aggregate" else 0
 
     def receive(self, topic: str, payload: bytes) -> None:
         """Queue the bytes that arrived on `topic` for verification and delivery."""

@@ -115,7 +115,7 @@ class Node:
         config = self._first.config.result()
         self._shared = shared = self._make_runners(config)
         await self._link.subscribe(*self._status_topics)
-        await self._link.subscribe(*topics.incoming_at_node(self._run, shared.local, config.run.committee.n))
+        await self._link.subscribe(*topics.incoming_at_node(self._run, shared.local, config.run.hosts))
         async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
             if config.rpc is not None:
                 from quorbit.node.rpc.service import serve_rpc  # it needs an optional package

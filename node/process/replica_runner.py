@@ -91,7 +91,7 @@ class ReplicaRunner:
         publish: Callable[[int, bytes], None],
     ) -> None:
         """Set up the replica's network model and reliable messaging."""
-        me, n = config.replica, config.run.committee.n
+        me, n = config.replica, config.run.hosts
         self.me = me
         self.progress = ReplicaProgress()
         self.lateness = Lateness()
@@ -176,7 +176,7 @@ class ReplicaRunner:
 
     def _connect(self, host: Host, clock: RealTimeClock, trace: Trace) -> None:
         """Connect `host` to the broker, through gossip and the intake of transactions if the run has them."""
-        config, shared, n = self.config, self._shared, self.config.run.committee.n
+        config, shared, n = self.config, self._shared, self.config.run.hosts
         intake, gossip, receivers = None, None, list[Receiver]([host.deliver] * n)
         if config.clients is not None and shared.lanes is not None:
             self._intake = intake = NodeIntake(config.clients, shared.lanes, host, clock, trace, self._trace_log.write)
@@ -203,7 +203,10 @@ class ReplicaRunner:
         host.attach(bus)
         if intake is not None:
             intake.open(bus, ())
-            intake.resume(map(record_decoder(shared.protocol.messages), self._store.records()), self.stream.boot_ns)
+            intake.resume(
+                map(record_decoder(shared.config.wire_messages(shared.protocol)), self._store.records()),
+                self.stream.boot_ns,
+            )
 
     def renew_delays(self, config: NodeConfig) -> None:
         """Use the delays in `config`, a repeated configuration of a served chain, if they begin later than ours."""

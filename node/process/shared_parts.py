@@ -54,14 +54,14 @@ class SharedParts:
 
         Raises `LookupError` if the protocol or the application cannot be loaded.
         """
-        config, members, n = common.run, common.members, common.run.committee.n
+        config, members, n = common.run, common.members, common.run.hosts
         self.run = run
         self.config = config
         self.local = frozenset(keys)
         """The replicas that this process runs."""
         self.members = dict(enumerate(members))
         self.protocol = config.protocol_class()
-        self.contract = Contract(config.protocol, self.protocol, n)
+        self.contract = Contract(config.protocol, self.protocol, n, config.membership)
         self.generator = None if config.application is None else TransactionGenerator(config.application, config.seed)
         """The source of the clients' transactions; None without an application."""
         self.lanes = (

@@ -181,8 +181,9 @@ class EpochRouter(Observer):
     # Blocks and views
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
-        if isinstance(message, InEpoch) and (found := self._route(message.epoch, replica)):
-            found[0].proposed(now_ns, found[1], block, message.message)
+        epoch, own = (message.epoch, message.message) if isinstance(message, InEpoch) else (epoch_of(block), message)
+        if found := self._route(epoch, replica):
+            found[0].proposed(now_ns, found[1], block, own)
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         self._recorder.entered(now_ns, replica, view, timed_out)

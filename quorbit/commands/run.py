@@ -347,6 +347,8 @@ def _show_nodes(
         display(progress)
 
     def show(view: "LiveView") -> None:
+        if scenario.consensus.epochs or scenario.follower:
+            return  # their blocks are assigned to voters only when the run has ended
         decode = record_decoder(load_protocol(scenario.consensus.protocol).messages)
         with suppress(*UNDECODABLE):  # the result will name the node that sent undecodable records
             view.show(ledger_so_far(progress.blocks, decode))
@@ -364,7 +366,7 @@ def _check_by_hand(world: "World", by_hand: frozenset[int]) -> None:
     """
     from quorbit.world.fault_effects import crashes_of
 
-    n = len(world.plan.endpoints)
+    n = len(world.hosts)
     if unknown := sorted(replica for replica in by_hand if replica >= n):
         raise typer.BadParameter(f"{unknown[0]}: replicas are 0 to {n - 1}", param_hint="--by-hand")
     crashes = crashes_of(world)

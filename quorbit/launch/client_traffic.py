@@ -50,7 +50,7 @@ class ClientTraffic(Observer):
 
 def client_configs(setup: Setup) -> list[ClientConfig | None]:
     """Compute for each replica the transactions that clients send to it. All entries are None without clients."""
-    rules, n = setup.submissions, setup.committee.n
+    rules, n = setup.submissions, setup.hosts
     if rules is None:
         return [None] * n
     arrivals = [bytearray() for _ in range(n)]
@@ -74,7 +74,7 @@ def client_traffic(
     rules = setup.submissions
     if rules is None:
         return None
-    traffic = ClientTraffic(build_lanes(rules, setup.committee.n))
+    traffic = ClientTraffic(build_lanes(rules, setup.hosts))
     lanes, recorded = traffic.lanes, Counter[tuple[int, int, int]]()
     for replica, records in traces.items():
         for record in records:
@@ -115,7 +115,7 @@ def _simulate_clients(
 
     `arrive(intake, replica, transaction, due_ns)` is called for each transaction that reaches a replica.
     """
-    rules, config, network, n = setup.submissions, setup.config, setup.world.network, setup.committee.n
+    rules, config, network, n = setup.submissions, setup.config, setup.world.network, setup.hosts
     assert rules is not None, "the run has clients"
     clock = VirtualClock()
     stack = channels(config.conditions, setup.world.whole_plan, lambda consumer: config.rng(f"{consumer}/clients"))

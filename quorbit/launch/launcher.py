@@ -155,7 +155,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
 def _group(setup: Setup, options: Options) -> Grouping:
     """Assign the replicas to node processes. Raises `ScenarioError` if the processes would not fit into memory."""
     grouping = group_replicas(
-        setup.committee.n,
+        setup.hosts,
         options.processes,
         crashing=[i for i, windows in enumerate(setup.down) if windows],
         byzantine=setup.config.faulty,
@@ -202,7 +202,7 @@ class _Run:
         self._cluster = cluster = options.cluster
         self._cleanup = cleanup
         self._interruption = interruption
-        self._n = setup.committee.n
+        self._n = setup.hosts
         self._time_scale = setup.scenario.mqtt.fixed_scale
         self._down = setup.down
         self._stopped_unix_ns = math.inf

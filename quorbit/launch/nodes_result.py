@@ -12,6 +12,7 @@ import msgspec
 import numpy as np
 
 from quorbit.checks.observers import Watch, watch_run
+from quorbit.consensus.epochs.messages import wire_messages
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
 from quorbit.launch.client_traffic import client_traffic
@@ -179,7 +180,7 @@ def _observe(
     setup: Setup, gathered: Gathered, mempool: Pool, traces: Mapping[ReplicaId, Sequence[TraceRecord]]
 ) -> tuple[Watch, NetworkUsage]:
     """Replay the `traces` of replicas and clients to the run's observers; return those, and the traffic counts."""
-    config, network, n = setup.config, setup.world.network, setup.committee.n
+    config, network, n = setup.config, setup.world.network, setup.hosts
     scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
     if config.signatures == "ed25519":
         scheme = Ed25519({}, gathered.members)
@@ -195,9 +196,9 @@ def _decode_traces(
     setup: Setup, gathered: Gathered, emulated_ns: Callable[[int], int]
 ) -> dict[ReplicaId, list[TraceRecord]]:
     """Decode each replica's trace, and insert its crashes. `emulated_ns` converts a Unix time to the run's time."""
-    decode, end_ns = record_decoder(setup.protocol.messages), setup.config.duration_ns
+    decode, end_ns = record_decoder(setup.config.wire_messages(setup.protocol)), setup.config.duration_ns
     traces = {}
-    for i in range(setup.committee.n):
+    for i in range(setup.hosts):
         try:
             records = gathered.collections[i].records(decode)
         except UNDECODABLE as error:
@@ -245,7 +246,9 @@ def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator
 
 def replay_result(result: Result, observers: Sequence[Observer]) -> None:
     """Replay to `observers` the events that a run on real nodes saved in the table `records` of its `result`."""
-    decode = record_decoder(load_protocol(result.scenario.consensus.protocol).messages, StoppedRecord)
+    membership = result.sky.membership if result.epochs or result.followers else None
+    messages = wire_messages(load_protocol(result.scenario.consensus.protocol).messages, membership)
+    decode = record_decoder(messages, StoppedRecord)
     traces: dict[ReplicaId, list[TraceRecord]] = {ReplicaId(i): [] for i in range(len(result.replicas))}
     for replica, record in zip(*(result.records[name].to_pylist() for name in ("replica", "record")), strict=True):
         traces[replica].append(decode(record))

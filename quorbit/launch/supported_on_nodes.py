@@ -20,6 +20,7 @@ SUPPORTS: Final = frozenset(
         *(Feature.CLIENTS, Feature.APPLICATION, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
         *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
+        *(Feature.EPOCHS, Feature.FOLLOWERS),
     }
 )
 """The features that real nodes support. A node must compute a message's due time when sending, from its own traffic
@@ -48,6 +49,10 @@ def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
         mistakes.append(
             use.refusal(f"exists in virtual time only; {'' if served else 'leave out --bus mqtt, or '}{remedy}")
         )
+    if (scenario.consensus.epochs or scenario.follower) and (scenario.client or scenario.application or served):
+        key = ("consensus", "epochs") if scenario.consensus.epochs else ("follower",)
+        text = "works with [[client]] and [application] in virtual time only; on real nodes, remove it or them"
+        mistakes.append(Mistake(key, text))
     if scenario.application is not None and (size := scenario.workload.block_max_bytes) > MAX_BLOCK_BYTES:
         text = f"must be at most {MAX_BLOCK_BYTES:,} with an [application] on real nodes, which send blocks' content"
         mistakes.append(Mistake(("workload", "block_max_bytes"), text, size))

@@ -97,8 +97,6 @@ def check_membership(places: Places) -> Iterator[Mistake]:
     if draft.workload.batches is not None:
         text = f"{refusal}, because only voters receive the batches; remove one of them"
         yield Mistake(("workload", "batches"), text)
-    if epochs and draft.application is not None:
-        yield Mistake(("application",), f"{refusal}; remove one of them")
     for number, fault in enumerate(draft.fault):
         if fault.leaders is not None:
             yield Mistake(("fault", number, "leaders"), f"{refusal}; remove the schedule", list(fault.leaders))

@@ -14,13 +14,16 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault
-from quorbit.node.applications.execution import TransactionGenerator
+from quorbit.node.applications.execution import Executor, TransactionGenerator
+from quorbit.node.applications.restored_history import RestoredHistory, SharedChain
 from quorbit.node.contract import Contract
+from quorbit.node.cpu import UncachedProcessor
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
+from quorbit.node.run_config import RunConfig
 from quorbit.node.store import MemoryArchive, MemoryStore, NoStore
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
@@ -81,6 +84,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     restarts = any(end_ns is not None for windows in down for _, end_ns in windows)
     store_class = MemoryStore if restarts else NoStore
     ballots = _ballots(setup, observers, clock)
+    executors = _build_executors(config, trace)
     hosts = [
         Host(
             ReplicaId(i),
@@ -90,6 +94,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
                 mempool.payloads(ReplicaId(i)),
                 misbehaviours,
                 *(() if ballots is None else (ballots.tally(i), ballots.ballots(i))),
+                snapshot=None if executor is None else executor.snapshot,
             ),
             clock=clock,
             notary=notary,
@@ -98,12 +103,14 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
             cpu=config.cpu,
             contract=contract,
             windows_down=down[i],
-            executor=config.executor(ReplicaId(i), MemoryArchive(), trace),
+            executor=executor,
         )
-        for i in range(n)
+        for i, executor in enumerate(executors)
     ]
     if ballots is not None:
         ballots.hosts = hosts
+    for host in () if config.membership is None else config.membership.follower_set - config.membership.terms.keys():
+        hosts[host].replace_processor(UncachedProcessor(config.cpu))
     intake = None if lanes is None else build_intake(setup, lanes, hosts, clock, trace)
     messaging = build_messaging(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:
@@ -116,6 +123,17 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     for host in hosts:
         host.power_on()
     return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)
+
+
+def _build_executors(config: RunConfig, trace: Trace) -> list[Executor | None]:
+    """Create the executor of each host's application; all are None in a run without one."""
+    executors, chain = [], SharedChain()
+    for host in range(config.hosts):
+        archive = MemoryArchive()
+        executors.append(executor := config.executor(ReplicaId(host), archive, trace))
+        if executor is not None and config.membership is not None and config.membership.length_ns is not None:
+            executor.history = RestoredHistory(archive, chain)
+    return executors
 
 
 def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:

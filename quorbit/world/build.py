@@ -13,6 +13,7 @@ import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.membership import Membership
+from quorbit.network.arrays import UNREACHABLE
 from quorbit.network.delay_map import Among, DelayMap, Outage
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
@@ -453,10 +454,10 @@ def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation
 
 def _unreachable_client_warnings(scenario: Scenario, whole_plan: DelayMap, n: int) -> Iterator[str]:
     """Yield a warning for each client that has no route to its target replica at the start."""
-    reachable = whole_plan.at(0).reachable
     for number, client in enumerate(scenario.client):
         replica = client.replica
-        if not reachable[n + number, slice(n) if replica is None else slice(replica, replica + 1)].any():
+        delay_ns = whole_plan.at(0).delay_ns[n + number]
+        if (delay_ns[slice(n) if replica is None else slice(replica, replica + 1)] == UNREACHABLE).all():
             deed = "reaches no replica" if replica is None else f"does not reach replica {replica}"
             yield f"client[{number}] at {client.at} {deed} at the start"
 

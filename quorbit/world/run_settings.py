@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from quorbit.scenario import Fault, Scenario
     from quorbit.world.build import World
 
-PROOFS_IN_LEAD = 20
-"""Number of proofs of finality that incoming voters get during `consensus.epochs.lead_s`."""
 SLOWEST_TRANSFER_BITS_PER_S = 100e6
 """A new voter asks another host for the state if the transfer is slower than this. Each further attempt gets longer."""
 
@@ -157,9 +155,9 @@ def _sync_rules_of(scenario: Scenario, protocol: type[Replica]) -> SyncRules:
     return SyncRules(
         retry_ns=retry_ns,
         lead_ns=lead_ns,
-        proof_interval_ns=max(1, lead_ns // PROOFS_IN_LEAD),
-        state_bytes=state_bytes,
-        transfer_ns=state_bytes and 8 * delta_ns + round(state_bytes * 8e9 / SLOWEST_TRANSFER_BITS_PER_S),
+        state_bytes=epochs.state_bytes,
+        transfer_ns=8 * delta_ns * bool(state_bytes or scenario.application)
+        + round(state_bytes * 8e9 / SLOWEST_TRANSFER_BITS_PER_S),
     )
 
 

@@ -1,0 +1,76 @@
+"""What a Byzantine host does outside the protocol's instance: it lies in attestations and in proofs of finality."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from quorbit.consensus.byzantine import Adversary, Byzantine, Part
+from quorbit.consensus.byzantine.invalid_proofs import WeakCertificates
+from quorbit.consensus.byzantine.lying import Equivocate
+from quorbit.consensus.effects import Broadcast, Committed, Effect, Multicast, Send
+from quorbit.consensus.epochs.messages import Attestation, FinalBlocks, FinalityProof, StateSnapshot, extend_digest
+from quorbit.consensus.membership import Membership
+from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.types import ReplicaId
+
+LIARS = (Equivocate.name, WeakCertificates.name)
+"""The behaviours that also lie about finality."""
+
+
+class HandoverLies(Byzantine):
+    """Wraps a Byzantine host, drops the facts that it reports, and lies about finality if its behaviour is in `LIARS`.
+
+    Instead of each committed block, a liar attests a forged one. With `weak_certificate` it also sends the forged
+    block to the followers and the next voters, with a proof that repeats its own signature f + 1 times.
+    """
+
+    def __init__(self, part: Part, membership: Membership) -> None:
+        super().__init__(part)
+        self._membership = membership
+        self._committed = GENESIS
+        self._digests = {0: b""}
+        self._forged: dict[bytes, tuple[bytes, Block]] = {}
+        """For each forged digest, the digest before it and the forged block."""
+
+    @staticmethod
+    def choose(adversaries: Sequence[Adversary]) -> Adversary:
+        """Return the one of a host's `adversaries` that the wrapper acts for: a liar, if there is one."""
+        return next((each for each in adversaries if each.behaviour in LIARS), adversaries[0])
+
+    def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
+        if sender == self.me and isinstance(message, Attestation) and message.digest in self._forged:
+            return list(self._send_forgery(message))  # its own attestation has come back with a signature
+        return super().receive(sender, message, now_ns)
+
+    def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
+        self._committed = next((each.block for each in effects[::-1] if isinstance(each, Committed)), self._committed)
+        return super().edit(effects)
+
+    def edit_message(self, outgoing: Send | Broadcast) -> Iterator[Effect]:
+        attestation = outgoing.message
+        if self._adversary.behaviour not in LIARS or not isinstance(attestation, Attestation):
+            yield outgoing
+            return
+        self.count_deviation()
+        before, forged = (
+            self._digests.get(attestation.position - 1, b""),
+            replace(self._committed, proposer=ReplicaId(-1)),
+        )
+        self._digests = {attestation.position: attestation.digest}
+        digest = extend_digest(before, forged)
+        self._forged[digest] = before, forged
+        yield Multicast(replace(attestation, digest=digest), tuple(self.recipients(outgoing)))
+
+    def _send_forgery(self, signed: Attestation) -> Iterator[Effect]:
+        before, block = self._forged.pop(signed.digest)
+        membership, copies = self._membership, self._part.seat.committee.f + 1
+        following = membership.committees[min(signed.epoch + 1, len(membership.committees) - 1)]
+        to = tuple(sorted({*following, *membership.followers} - {self.me}))
+        if self._adversary.behaviour == WeakCertificates.name:
+            proof = FinalityProof(
+                signed.epoch, signed.position, signed.digest, (self.me,) * copies, (signed.signature,) * copies
+            )
+            yield Multicast(FinalBlocks(proof, before, (block,)), to)
+            yield Multicast(StateSnapshot(proof, before, (block,)), to)
