@@ -2,7 +2,8 @@
 
 A replica shares new transactions with the voters of the epoch that the schedule has for that time. When it commits an
 epoch's last block, it hands over the transactions that still wait. Those of its own clients go to all new voters. Those
-of its peers go to the next holder of its seat, so that they survive if one of the two senders is down.
+of its peers go to the next holder of its seat. The other new voters get a list of them, and ask the old voters in turn
+for any that do not arrive.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Multicasts
-from quorbit.node.client_intake import BATCH_BYTES, Batch, Intake
+from quorbit.node.client_intake import BATCH_BYTES, REQUEST_BYTES, Batch, Intake
 
 HANDOVER: Final = "transaction_handover"
 """The kind of message that carries waiting transactions to the next committee."""
@@ -27,6 +28,24 @@ class Handover(NamedTuple):
     """A message with waiting transactions. All earlier transactions of the batches' lanes are committed."""
 
     batches: tuple[Batch, ...]
+
+
+class Offer(NamedTuple):
+    """A list of the waiting transactions that `sender` has. The receiver waits `turn` timeouts before it asks."""
+
+    batches: tuple[Batch, ...]
+    sender: int
+    turn: int
+
+
+class Pull(NamedTuple):
+    """A request of the new voter `asker` for offered transactions."""
+
+    batches: tuple[Batch, ...]
+    asker: int
+
+
+_PARCELS: Final = (Handover, Offer, Pull)
 
 
 class CommitteeIntake(Intake):
@@ -46,26 +65,54 @@ class CommitteeIntake(Intake):
         """Send the waiting transactions of a voter, given with its epoch, to the new voters of the next epoch."""
         (replica, epoch), membership = voter, self._membership
         seats, following = membership.seats[epoch], membership.committees[epoch + 1]
-        waiting = [Batch(*span) for span in self._lanes.waiting(replica, now_ns)]
+        waiting = tuple(Batch(*span) for span in self._lanes.waiting(replica, now_ns))
         own = tuple(batch for batch in waiting if batch.lane == replica)
         others = tuple(batch for batch in waiting if batch.lane != replica)
-        for batches, targets in ((own, following), (others, [following[seats[replica]]])):
-            new = [host for host in targets if host not in seats]
-            if batches and new and self._hosts[replica].up:
-                self._multicast(replica, new, HANDOVER, self._size_bytes(Handover(batches)), Handover(batches), now_ns)
+        if not self._hosts[replica].up:
+            return
+        for seat, host in enumerate(following):
+            if host in seats:
+                continue
+            turn = (seats[replica] - seat) % len(seats)
+            if batches := own if turn else (*own, *others):
+                self._send_parcel(replica, host, Handover(batches), now_ns)
+            if waiting and turn:
+                self._send_parcel(replica, host, Offer(waiting, replica, turn), now_ns)
+
+    def _send_parcel(self, source: int, target: int, parcel: Handover | Offer | Pull, now_ns: int) -> None:
+        self._transmit(source, target, HANDOVER, self._size_bytes(parcel), parcel, now_ns)
 
     def _deliver(self, replica: int, parcel: Any, due_ns: int) -> int | None:
-        if type(parcel) is not Handover:
+        if type(parcel) not in _PARCELS:
             return super()._deliver(replica, parcel, due_ns)
         now_ns = self._hosts[replica].admit(self._size_bytes(parcel), due_ns)
-        for batch in () if now_ns is None else parcel.batches:
-            if batch.lane != replica:
+        if now_ns is None:
+            return None
+        if isinstance(parcel, Offer):
+            self._clock.at(now_ns + parcel.turn * self._retry_timeout_ns, self._pull_missing, (replica, parcel))
+        elif isinstance(parcel, Pull):
+            self._send_parcel(replica, parcel.asker, Handover(parcel.batches), now_ns)
+        else:
+            for batch in self._lacking(replica, parcel.batches):
                 self._lanes.known(replica, batch.lane).add(0, batch.end)
         return now_ns
 
+    def _pull_missing(self, offered: tuple[int, Offer], now_ns: int) -> None:
+        """Request the transactions of an offer that the receiving replica still lacks."""
+        replica, offer = offered
+        if self._hosts[replica].up and (missing := self._lacking(replica, offer.batches)):
+            self._send_parcel(replica, offer.sender, Pull(missing, replica), now_ns)
+
+    def _lacking(self, replica: int, batches: Sequence[Batch]) -> tuple[Batch, ...]:
+        """Return those of `batches` of which `replica` has not received or committed every transaction."""
+        others = (batch for batch in batches if batch.lane != replica)
+        return tuple(each for each in others if self._lanes.known(replica, each.lane).end_from(each.first) < each.end)
+
     def _size_bytes(self, parcel: Any) -> int:
-        if type(parcel) is not Handover:
+        if type(parcel) not in _PARCELS:
             return super()._size_bytes(parcel)
+        if not isinstance(parcel, Handover):
+            return REQUEST_BYTES * len(parcel.batches)
         lanes = self._lanes.lanes
         return sum(BATCH_BYTES + lanes[lane].bytes_of(first, end) for lane, first, end in parcel.batches)
 
@@ -75,12 +122,8 @@ class CommitteeIntake(Intake):
         if target is not None:
             return super()._transmit(source, target, kind, size_bytes, parcel, now_ns)
         voters = self._membership.committees[self._membership.scheduled_epoch(now_ns)]
-        return self._multicast(source, [host for host in voters if host != source], kind, size_bytes, parcel, now_ns)
-
-    def _multicast(
-        self, source: int, targets: Sequence[int], kind: str, size_bytes: int, parcel: object, now_ns: int
-    ) -> IntArray:
-        assert isinstance(self._bus, Multicasts), "clients exist in virtual time only"
-        due_ns = self._bus.multicast(source, np.array(targets, dtype=np.int64), size_bytes, parcel, now_ns)
+        targets = np.array([host for host in voters if host != source], dtype=np.int64)
+        assert isinstance(self._bus, Multicasts), "clients and epochs are combined in virtual time only"
+        due_ns = self._bus.multicast(source, targets, size_bytes, parcel, now_ns)
         self._trace.carried(now_ns, source, None, kind, size_bytes, due_ns)
         return due_ns

@@ -44,8 +44,9 @@ class LazyMatrix(NDArrayOperatorsMixin):
             return self._dense[key]
         return np.array([self[row][columns] for row in chosen.tolist()])
 
-    def item(self, row: int, column: int) -> Any:
-        """Return one entry as a Python number."""
+    def item(self, *index: Any) -> Any:
+        """Return the entry at (row, column) as a Python number. The two may be given separately or as a pair."""
+        row, column = index if len(index) == 2 else index[0]
         return self[int(row)].item(column)
 
     def setflags(self, *, write: bool) -> None:

@@ -8,12 +8,14 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cache
+from itertools import combinations
 from typing import Any
 
 import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.consensus.replica import Chained, Lottery, ProtocolFacts, Replica
+from quorbit.consensus.epochs.handover_lies import LIARS
+from quorbit.consensus.replica import Chained, Dag, Lottery, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
@@ -53,6 +55,8 @@ SLEEPERS = 25
 """Every `SLEEPERS`-th scenario has a replica that is down for a long time. Such scenarios are much slower to run."""
 FLAPPING = 5
 """Every `FLAPPING`-th scenario has a replica that crashes while it catches up."""
+HANDOVERS = 10
+"""Every `HANDOVERS`-th scenario of a built-in protocol has epochs or followers."""
 SLEEP = (150, 400)
 """The minimum and maximum downtime in the scenarios of `draw_sleeper`, in multiples of Δ."""
 ORBITS_MS = 150.0
@@ -181,17 +185,69 @@ def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
     }
 
 
+def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
+    """Draw a scenario with short epochs and perhaps followers, in which hosts crash and lie around the handovers.
+
+    At most f of all candidates are faulty, so every committee is within the fault bound. A protocol that cannot have
+    epochs gets only followers.
+    """
+    replica_class, rng = load_protocol(protocol), python_random(seed, f"fuzz/{protocol}/{number}/handovers")
+    facts, delta_ms = replica_class.facts, 40
+    n, changes = rng.choice(SIZES[facts.resilience][:-1]), not (isinstance(facts.shape, Dag) or facts.by_plane)
+    candidates, followers = n + rng.randint(0, n) * changes, rng.choice((0, 0, 3) if changes else (3,))
+    timeout_s = delta_ms / 1e3 * (facts.timeout_deltas or 4)
+    length_s = round(max(timeout_s, 0.16) * rng.uniform(1.5, 4), 3)
+    consensus: Tables = {"protocol": protocol, "delta_ms": delta_ms}
+    if changes:
+        lead_s, state_bytes = round(length_s * rng.choice((0, 0.1, 0.5)), 3), rng.choice((0, 100_000))
+        consensus["epochs"] = {"length_s": length_s, "count": n, "lead_s": lead_s, "state_bytes": state_bytes}
+    hosts, heal_s = candidates + followers, round(4 * length_s, 3)
+    faults = [_draw_boundary_fault(rng, hosts, length_s, timeout_s) for _ in range(rng.randint(1, 6))]
+    faulty = rng.sample(range(candidates), len(_draw_faulty(rng, facts, n)))
+    for replica in faulty:
+        lie = {"kind": "byzantine", "behaviour": rng.choice(LIARS), "target": [f"replica/{replica}"], "window_s": [0.0]}
+        lies = rng.random() < 0.4 and not facts.crashes_only and not isinstance(facts.shape, Dag)
+        faults += [lie] if lies else _draw_adversary(rng, facts, replica, candidates, heal_s)
+    one_committee = {"committee": [{"on": LABORATORY, "count": n}], "consensus": {}}
+    recovers = all(must_recover(one_committee, facts, seats) for seats in combinations(range(n), len(faulty)))
+    end_s = heal_s + max(3 * heal_s, RECOVERY * timeout_s) if recovers else 1.5 * heal_s
+    return {
+        "title": f"fuzz {protocol}, seed {seed}, scenario {number}",
+        "seed": rng.randrange(2**31),
+        "duration_s": round(end_s, 3),
+        "consensus": consensus,
+        "committee": [{"on": LABORATORY, "count": candidates}],
+        **({"follower": [{"on": LABORATORY, "count": followers}]} if followers else {}),
+        "network": {"model": "uniform", "delay_low_ms": rng.choice((10, 25)), "delay_high_ms": delta_ms - 5},
+        "workload": {"transactions_per_s": 100},
+        "compute": {"signatures": "modelled", "sign_us": rng.choice((0, 500)), "verify_us": 0},
+        "fault": faults,
+        "expect": {"progress_after_s": heal_s} if recovers else {},
+    }
+
+
+def _draw_boundary_fault(rng: random.Random, hosts: int, length_s: float, timeout_s: float) -> Tables:
+    """Draw a crash, a partition or message loss that begins around one of the first three ends of an epoch."""
+    begin_s = max(0.0, length_s * rng.randint(1, 3) + rng.uniform(-1, 1) * min(timeout_s, length_s / 2))
+    window_s = [round(begin_s, 3), round(min(begin_s + 0.002 + rng.expovariate(1 / length_s), 4 * length_s), 3)]
+    target = [f"replica/{host}" for host in sorted(rng.sample(range(hosts), rng.randint(1, max(1, hosts // 2))))]
+    kind = rng.choice(("crash", "crash", "partition", "loss"))
+    return {"kind": kind, "target": target, "window_s": window_s, **({"rate": 0.5} if kind == "loss" else {})}
+
+
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
     """Draw random scenario `number` of this `seed` for fuzzing `protocol`.
 
-    Most scenarios mix random faults. Some instead test how a crashed replica catches up. Longest-chain protocols get
-    only the mixed faults.
+    Most scenarios mix random faults. Some instead test how a crashed replica catches up, or the handover between
+    epochs. Longest-chain protocols get only the mixed faults.
     """
     if not isinstance(load_protocol(protocol).facts.shape, Lottery):
         if number % SLEEPERS == 4:
             return draw_sleeper(protocol, seed, number)
         if number % FLAPPING == 1:
             return draw_flapping(protocol, seed, number)
+        if number % HANDOVERS == 7 and protocol in PROTOCOLS:
+            return draw_handovers(protocol, seed, number)
     return draw(protocol, seed, number)
 
 
@@ -245,6 +301,9 @@ def is_within_fault_bound(tables: Tables, facts: ProtocolFacts) -> bool:
     faulty = faulty_replicas(tables)
     if facts.crashes_only and any(fault["kind"] == "byzantine" for fault in tables["fault"]):
         return False
+    if (epochs := tables["consensus"].get("epochs")) is not None:  # the faulty replicas may all be in one committee
+        committee = committee_of({"committee": [{"count": epochs["count"]}]}, facts)
+        return len(faulty) <= _tolerated_votes(committee, facts)
     few = _tolerates(faulty, committee_of(tables, facts), facts)
     return few and ("progress_after_s" not in tables["expect"] or must_recover(tables, facts, faulty))
 

@@ -53,7 +53,8 @@ def _simplify_scenario(tables: Tables) -> Iterator[Tables]:
         yield copy
     if "shell" in tables or tables["network"].get("model") != "fixed" or len(tables["committee"]) > 1:
         yield _on_laboratory_network(tables)
-    if len(tables["committee"]) == 1 and committee_size(tables) > 1:
+    all_vote = "epochs" not in tables["consensus"] and "follower" not in tables
+    if len(tables["committee"]) == 1 and committee_size(tables) > 1 and all_vote:
         yield from _without_one_replica(tables)
     if tables["workload"].get("transactions_per_s"):
         yield {**tables, "workload": {"transactions_per_s": 0}}

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+from collections import Counter
 from dataclasses import dataclass, field
 
+from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import Block, Message, Vote, votes_in
 from quorbit.consensus.replica import Replica
-from quorbit.consensus.types import ReplicaId, View
+from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_size, faulty_replicas
 from quorbit.network.arrays import IntArray
 from quorbit.node.trace_observers import Observer
@@ -73,6 +75,35 @@ class RunFeatures(Observer):
         return not self._stuck
 
 
+class EpochFeatures(RunFeatures):
+    """The features of a run with epochs. It has recovered once a later committee and all followers commit."""
+
+    def __init__(self, tables: Tables) -> None:
+        heal_ns, hosts = _awaited(tables)
+        super().__init__(heal_ns, frozenset(host for host in hosts if not 0 <= host < committee_size(tables)))
+        epochs = tables["consensus"]["epochs"]
+        self._epoch = 1 + (heal_ns or 0) // seconds(epochs["length_s"])
+        """The first epoch that begins after the network has healed."""
+        self._needed = epochs["count"] - len(faulty_replicas(tables))
+        self._candidates = committee_size(tables)
+        self._commits = Counter[BlockId]()
+        self._committee_recovered = False
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        super().committed(now_ns, replica, block)
+        if epoch_of(block) >= self._epoch and replica < self._candidates:
+            self._commits[block.id] += 1
+            self._committee_recovered |= self._commits[block.id] >= self._needed
+
+    @property
+    def is_stuck(self) -> bool:
+        """True if the scenario expects a recovery, and there has been none."""
+        return self._heal_ns is not None and not self._committee_recovered
+
+    def all_recovered(self) -> bool:
+        return self._committee_recovered and super().all_recovered()
+
+
 @dataclass(frozen=True)
 class Trial:
     """The outcome of one fuzzed scenario or step schedule."""
@@ -94,7 +125,7 @@ def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
     If `protocol` is given, it replaces the scenario's protocol. Raises `ScenarioError` if the scenario is invalid.
     """
     scenario = make_scenario(tables)
-    observed = RunFeatures(*_awaited(tables))
+    observed = EpochFeatures(tables) if "epochs" in tables["consensus"] else RunFeatures(*_awaited(tables))
     try:
         result = simulate(
             scenario,
@@ -118,19 +149,25 @@ def _awaited(tables: Tables) -> tuple[int | None, frozenset[int]]:
     heal_s = tables["expect"].get("progress_after_s")
     if heal_s is None:
         return None, frozenset({-1})
-    return seconds(heal_s), frozenset(range(committee_size(tables))) - faulty_replicas(tables)
+    hosts = committee_size(tables) + sum(table["count"] for table in tables.get("follower", ()))
+    return seconds(heal_s), frozenset(range(hosts)) - faulty_replicas(tables)
 
 
 def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
     ignored = set() if _has_idle_fault(result) else {IDLE}
     if "progress_after_s" not in tables.get("expect", {}):
         ignored.add("progress")
+    if result.partial and isinstance(observed, EpochFeatures):
+        ignored.add("recovery")  # the run ended early because it had recovered, perhaps before every seat had
     failed = tuple(check.name for check in result.safety.checks if not check.ok and check.name not in ignored)
     behaviours = frozenset(
         table["behaviour"]
         for table, fault in zip(tables["fault"], result.faults, strict=True)
         if table["kind"] == "byzantine" and fault.effect.count
     )
+    if isinstance(observed, EpochFeatures) and observed.is_stuck and not failed:
+        sentence = "recovery: no epoch that began after the faults had ended was committed by its honest voters"
+        return Trial(("recovery",), (sentence,), deliveries=result.engine.deliveries, digest=result.digest)
     happened = {
         "view changes": observed.view_changes,
         "locks": observed.locks,

@@ -184,7 +184,7 @@ class Transcript(Observer):
             event.to = {*(event.to or ()), *(() if envelope.to is None else (envelope.to,))}
         else:
             to = None if envelope.to is None else {int(envelope.to)}
-            if envelope.targets is not None and not isinstance(_own_message(envelope), InEpoch):
+            if envelope.targets is not None and not isinstance(envelope.message, InEpoch):
                 to = set(envelope.targets.tolist())
             event = self._keep(ReplicaEvent(taken_ns, envelope.sender, _own_message(envelope), copy, to))
             if event is None:
