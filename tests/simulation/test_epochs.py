@@ -123,7 +123,7 @@ def test_no_transaction_of_a_client_is_lost_in_a_backlog(tmp_path):
     trace.write_text("at_s\n" + "0.6\n" * 40, encoding="utf-8")
     clients = {"client": [{"at": "lab/0", "trace": str(trace)}], "workload.block_max_bytes": 750}
     for faults in ([], [crash(0, 0.75)]):  # replica 0 is the one that took them in
-        result = run(from_file(tmp_path, range(4), range(4, 8)) | clients | {"fault": faults})
+        result = run(from_file(tmp_path, range(4), range(4, 8)) | clients | {"fault": faults, "duration_s": 3})
         assert result.workload.final == 40
         assert result.epochs.schedule[1].handover.by_kind["transaction_handover"] > 20 * 250
 
