@@ -163,11 +163,14 @@ class Host:
             Rejected: self._record_rejected,
         }
 
-    def attach(self, bus: Bus[Envelope]) -> None:
-        """Connect to the bus, and schedule crashes and restarts. Call `power_on` when all hosts are attached."""
+    def attach(self, bus: Bus[Envelope], multicasts: Multicasts | None = None) -> None:
+        """Connect to the bus, and schedule crashes and restarts. Call `power_on` when all hosts are attached.
+
+        `multicasts` carries each `Multicast` in one call. Without it, every recipient is sent its own message.
+        """
         self._bus = bus
-        if isinstance(bus, Multicasts):
-            self._effect_handlers[Multicast] = partial(self._multicast, bus)
+        if multicasts is not None:
+            self._effect_handlers[Multicast] = partial(self._multicast, multicasts)
         for begin_ns, end_ns in self._windows_down:
             self._clock.at(begin_ns, self._crash)
             if end_ns is not None:

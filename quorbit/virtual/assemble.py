@@ -114,7 +114,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     intake = None if lanes is None else build_intake(setup, lanes, hosts, clock, trace)
     messaging = build_messaging(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:
-        host.attach(messaging.bus)
+        host.attach(messaging.bus, messaging.bus)
     if intake is not None and submissions is not None:
         if config.application is not None:
             max_bytes = config.block_max_bytes if submissions.batches is None else None
