@@ -108,6 +108,9 @@ class AbciConnection:
             why = str(error) or "it closed the connection"
             name = request.name.title().replace("_", "")
             raise AbciError(f"the ABCI application at {self._address} failed in {name}: {why}") from error
+        except BaseException:
+            self.close()  # or the next request would read the late response to this one
+            raise
         return response
 
     def call_when_ready(self, request: Request, *fields: tuple[int, int | bytes | str]) -> bytes:

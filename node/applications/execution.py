@@ -11,6 +11,7 @@ So the application is never ahead of the history, and after a restart the execut
 
 from __future__ import annotations
 
+import re
 import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -32,6 +33,8 @@ from quorbit.node.trace_observers import Execution, Trace
 
 Answer = TypeVar("Answer")
 _encode = msgspec.msgpack.Encoder().encode
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
+"""The characters that UTF-8 cannot encode. Decoding a transaction with `surrogateescape` produces them."""
 
 
 class ApplicationError(ProtocolError):
@@ -54,14 +57,13 @@ class ApplicationCaller:
         """Call the application's `method` with `arguments`. `name` describes the call in errors."""
         self.handling = [name]
         try:
-            answer = method(*arguments)
+            return method(*arguments)
         except PROTOCOL_EXCEPTIONS as error:
-            self.handling = None
             raise self.blame(
                 [name], f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at"
             ) from error
-        self.handling = None
-        return answer
+        finally:
+            self.handling = None
 
     def expect(self, name: str, answer: Answer, valid: bool, wanted: str) -> Answer:
         """Return the `answer` of the call `name` if it is `valid`, or raise an error that says what was `wanted`."""
@@ -116,6 +118,9 @@ class Executor(ApplicationCaller):
         self.position = self.expect(
             "last_position", position, type(position) is int and 0 <= position <= length, wanted
         )
+        if position and self.history.get(position) is None:
+            fault = f"returned {position}, but that block was never committed to the application"
+            raise self.blame(["last_position"], f"{fault}; it must count a block only from its commit on")
         self.root = self._state_root(instance)
         if not position:
             self.history.record_initial_root(self.root)
@@ -181,11 +186,12 @@ class Executor(ApplicationCaller):
 
 
 def _is_reply(reply: object) -> bool:
-    """Return True if `reply` is a `Reply` whose fields have the declared types, and whose code fits into 32 bits."""
+    """Return True if `reply` is a `Reply` with the declared types, a code of 32 bits and a log of valid Unicode."""
     return (
         isinstance(reply, Reply)
         and (type(reply.code), type(reply.log), type(reply.data)) == (int, str, bytes)
         and 0 <= reply.code < 2**32
+        and not _SURROGATE.search(reply.log)
     )
 
 

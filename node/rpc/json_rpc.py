@@ -15,6 +15,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from quorbit.node.handler_timeout import TIMEOUT_VARIABLE, OverdueError
+
 PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS, INTERNAL_ERROR = -32700, -32600, -32601, -32602, -32603
 _MESSAGES: Final = {
     PARSE_ERROR: "Parse error. Invalid JSON",
@@ -172,6 +174,8 @@ async def _execute(method: Method, arguments: Json, request_id: object) -> Json:
         return {"jsonrpc": "2.0", "id": request_id, "result": await method.call(**arguments)}
     except RpcError:
         raise
+    except OverdueError:  # the watchdog has interrupted the application's check or query
+        raise RpcError(f"the application has not answered in time ({TIMEOUT_VARIABLE} sets the limit)") from None
     except Exception as error:  # no request may stop the node
         logging.getLogger(__name__).exception("an RPC method failed")
         raise RpcError(f"{type(error).__name__}: {error}") from None

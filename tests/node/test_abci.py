@@ -16,6 +16,7 @@ from quorbit.node.applications.abci import AbciConnection, AbciError, AbciParame
 from quorbit.node.applications.execution import ApplicationError, Executor
 from quorbit.node.applications.protobuf import Fields, encode_message
 from quorbit.node.applications.registry import ApplicationConfig
+from quorbit.node.handler_timeout import OverdueError
 from quorbit.node.rpc.methods import RpcMethods
 from quorbit.node.rpc.settings import RpcSettings
 from quorbit.node.store import MemoryArchive
@@ -111,6 +112,18 @@ def test_a_request_that_breaks_its_connection_does_not_stop_the_blocks():
         assert executor.query("/raise", b"").code == 1
         commit(executor, (b"a=1",))
         assert executor.query("/", b"a").data == b"1"
+
+
+def test_the_response_to_an_interrupted_query_does_not_answer_the_next(monkeypatch):
+    def interrupt(read):
+        raise OverdueError
+
+    with listening(Counters()) as address, executing(address) as executor:
+        with monkeypatch.context() as patch:
+            patch.setattr(abci, "read_varint", interrupt)
+            with pytest.raises(OverdueError):
+                executor.query("/", b"start")
+        assert executor.query("/", b"other").data == b"0"
 
 
 @pytest.mark.parametrize(

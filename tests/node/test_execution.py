@@ -95,6 +95,35 @@ def test_a_durable_application_replays_only_what_it_lacks(step, replayed, start,
     assert [restarted.history.get(position).replies for position in (1, 2, 3)] == [(Reply(),)] * 3
 
 
+def test_an_application_that_counts_a_block_before_its_commit_is_refused(start, tmp_path):
+    class Eager(Journal):
+        def last_position(self):
+            return 2
+
+    executor = start(tmp_path / "store")
+    executor.history.append(block(1, b"a"))
+    executor.history.append(block(2, b"b"))
+    executor.apply_through(1, 0)
+    with pytest.raises(ApplicationError, match="returned 2, but that block was never committed to the application"):
+        start(after_sigkill(tmp_path), Eager)
+
+
+def test_a_log_that_cannot_be_stored_is_blamed_on_the_application(start, tmp_path):
+    class Echo(Journal):
+        def apply(self, block):
+            return [Reply(1, each.decode(errors="surrogateescape")) for each in block.transactions]
+
+    executor = start(tmp_path / "store", Echo)
+    commit(executor, block(1, "é😀".encode()))
+    with pytest.raises(ApplicationError, match=r"apply\(position 2\).*not a list with one Reply"):
+        commit(executor, block(2, b"\xff"))
+
+
+def test_blocks_that_differ_only_in_their_content_have_different_ids():
+    blocks = block(1), block(1, b""), block(1, b"ab"), block(1, b"a", b"b"), block(1, b"ab", time_ns=1)
+    assert len({each.id for each in blocks}) == len(blocks)
+
+
 def test_a_query_cannot_stop_the_replica(start, tmp_path):
     executor = start(tmp_path / "store")
     failure = executor.query("", b"")
