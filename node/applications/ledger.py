@@ -71,10 +71,13 @@ class Account(NamedTuple):
         return b"%x %x %x" % self
 
 
-@lru_cache(maxsize=4096)
 def account_key(name: str) -> SigningKey:
     """Derive the private key of a named account. Its `public` key is the account's address."""
-    return SigningKey(sha256(_DOMAIN + name.encode(errors="surrogateescape")).digest())
+    return _key_from_seed(sha256(_DOMAIN + name.encode(errors="surrogateescape")).digest())
+
+
+# The cache is keyed by the seed, because a name in a query can have hundreds of kilobytes.
+_key_from_seed = lru_cache(maxsize=4096)(SigningKey)
 
 
 def sign_transfer(sender: SigningKey, recipient: bytes, amount: int, nonce: int, memo: bytes = b"") -> bytes:

@@ -1,6 +1,7 @@
 """`quorbit transfer` and `quorbit balance`: a client for the example ledger on the nodes of `quorbit serve`."""
 
 import json
+import os
 import sys
 import time
 from base64 import b64decode, b64encode
@@ -12,7 +13,7 @@ import typer
 
 from quorbit.commands.terminal import DONE, FAILED, print_line
 from quorbit.node.applications.ledger import USED_NONCE, account_key, address_of, sign_transfer
-from quorbit.node.rpc.settings import DUPLICATE, FIRST_PORT, PORT_STEP, url_of
+from quorbit.node.rpc.settings import FIRST_PORT, PORT_STEP, url_of
 
 NONCE_ATTEMPTS: Final = 8
 """Number of nonces that a transfer tries. A node may not know yet of the account's latest transfers."""
@@ -33,12 +34,17 @@ def transfer(
     node: Node = "0",
 ) -> int:
     """Pay on a served ledger, and wait for the commit."""
+    if address_of(sender) != account_key(sender).public:
+        raise typer.BadParameter(f"{sender}: a public key cannot sign; give the account's name", param_hint="SENDER")
     try:
         first, _ = _query_number(node, "nonce", sender)
-        for nonce in range(first, first + NONCE_ATTEMPTS):
-            transaction = sign_transfer(account_key(sender), address_of(recipient), amount, nonce)
+        for attempt in range(NONCE_ATTEMPTS):
+            # Without a random memo, two equal commands that run at once could send the same bytes. Both would be
+            # confirmed, and only one paid.
+            nonce, memo = min(first + attempt, 2**64 - 1), os.urandom(8)
+            transaction = sign_transfer(account_key(sender), address_of(recipient), amount, nonce, memo)
             began_s = time.monotonic()
-            result = _commit(node, transaction)
+            result = _call(node, "broadcast_tx_commit", tx=b64encode(transaction).decode())
             refusal = result["check_tx"] if result["check_tx"]["code"] else result["tx_result"]
             if refusal["code"] != USED_NONCE.code:
                 break
@@ -66,16 +72,6 @@ def balance(
         return FAILED
     print_line(f"{account} has {amount:,} as of block {height}")
     return DONE
-
-
-def _commit(node: str, transaction: bytes) -> dict[str, Any]:
-    """Submit a transfer and return the result of `broadcast_tx_commit`. A duplicate counts as a used nonce."""
-    try:
-        return _call(node, "broadcast_tx_commit", tx=b64encode(transaction).decode())
-    except NodeRefusedError as error:
-        if not str(error).endswith(DUPLICATE):
-            raise
-        return {"check_tx": {"code": USED_NONCE.code, "log": USED_NONCE.log}}
 
 
 def _query_number(node: str, path: str, account: str) -> tuple[int, str]:

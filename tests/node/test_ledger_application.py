@@ -1,5 +1,6 @@
 """The example ledger: signatures, balances, nonces in any order, and its state root."""
 
+import tracemalloc
 from itertools import permutations
 from random import Random
 
@@ -82,3 +83,13 @@ def test_a_generated_transfer_is_valid_and_has_the_requested_size():
 def test_unknown_queries_get_an_error_and_any_bytes_name_an_account():
     assert ledger().query("balances", b"alice").code == ledger().query("balance", b"").code == 5
     assert ledger().query("/balance", b"\xff").data == b"0"
+
+
+def test_queries_for_long_names_leave_no_copies_in_memory():
+    application = ledger()
+    tracemalloc.start()
+    try:
+        assert balances(application, *(f"{number:100000}" for number in range(10))) == [0] * 10
+        assert tracemalloc.get_traced_memory()[0] < 100_000
+    finally:
+        tracemalloc.stop()

@@ -16,6 +16,7 @@ from quorbit.consensus.messages import GENESIS
 from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.client_intake import Admission
+from quorbit.node.handler_timeout import OverdueError
 from quorbit.node.rpc import http_server
 from quorbit.node.rpc.json_rpc import RpcError
 from quorbit.node.rpc.methods import RpcMethods, format_time
@@ -238,6 +239,17 @@ async def test_a_body_that_never_ends_times_out(node, monkeypatch):
     assert (status, response["error"]["code"]) == (400, -32600)
 
 
+@pytest.mark.parametrize(("method", "target"), [("query", "/abci_query"), ("check", '/broadcast_tx_sync?tx="x"')])
+async def test_a_call_that_the_watchdog_interrupts_gets_an_error_and_the_node_goes_on(node, method, target):
+    def hang(*arguments):
+        raise OverdueError
+
+    setattr(node.executor._instance, method, hang)
+    assert "has not answered in time" in (await node.get(target))["error"]["data"]
+    assert node.executor.handling is None  # or the watchdog would end the process
+    assert "result" in await node.get("/status")
+
+
 async def test_connections_beyond_the_limit_are_closed(node, monkeypatch):
     monkeypatch.setattr(http_server, "MAX_CONNECTIONS", 0)
     with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
@@ -276,6 +288,25 @@ async def test_the_commands_transfer_and_read_a_balance(node, capsys):
     assert code == 1
     assert "mempool is full" in text
     assert await asyncio.to_thread(main, ["balance", "bob", "--node", "ftp://x"]) == 2
+
+
+async def test_equal_transfers_at_two_nodes_at_once_are_different_transactions(node, capsys):
+    other = Node()
+    async with http_server.listen(0, other.methods.table(), other.travel) as other.port:
+        for each in (node, other):
+            words = ["transfer", "alice", "bob", "5", "--node", f"http://127.0.0.1:{each.port}"]
+            assert await asyncio.to_thread(main, words) == 0
+    # Both have the same nonce, so the later one is refused, and its command tries the next nonce.
+    node.commit(*other.executor.history.get(1).block.transactions)
+    assert [reply.code for reply in node.executor.history.get(2).replies] == [3]
+
+
+async def test_a_sender_that_cannot_pay_gets_one_sentence(node, capsys):
+    node.commit(sign_transfer(account_key("alice"), address_of("bob"), 1, 2**64 - 1))
+    for sender, code, reason in (("alice", 1, "nonce already used"), (address_of("bob").hex(), 2, "cannot sign")):
+        words = ["transfer", sender, "carol", "5", "--node", f"http://127.0.0.1:{node.port}"]
+        assert await asyncio.to_thread(main, words) == code
+        assert reason in capsys.readouterr().err
 
 
 def test_a_route_gives_the_delay_in_effect():
