@@ -62,6 +62,10 @@ class CleanupProcess:
         """
         self._instruct({"command": list(command), "log": str(log or self.log)})
 
+    def restart(self, log: Path) -> None:
+        """Ask the cleanup process to kill the command whose output goes to `log`, and then to start it again."""
+        self._instruct({"restart": str(log)})
+
     def _instruct(self, instruction: dict[str, object]) -> None:
         assert self._process.stdin is not None
         self._process.stdin.write(json.dumps(instruction).encode() + b"\n")

@@ -5,7 +5,8 @@ end of its standard input, which the operating system closes however the launche
 process ends every other process of its group, into which the launcher puts its nodes, and removes the run's folder.
 
 It reads one JSON object per line: {"folder": PATH} names the folder to remove, {"command": [...], "log": PATH} names a
-command to keep running. It is started by its path and imports only the standard library, to be ready at once.
+command to keep running, and {"restart": PATH} restarts the command with that log. It is started by its path and imports
+only the standard library, to be ready at once.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class RestartedCommand:
 
     def __init__(self, command: list[str], log: str) -> None:
         self._command = command
-        self._log = log
+        self.log = log
         self._process: subprocess.Popen[bytes] | None = None
         self._pause_s = FIRST_PAUSE_S
         self._started_s = self._due_s = time.monotonic()
@@ -53,9 +54,14 @@ class RestartedCommand:
             self._start(now_s)
         return None if self._process is not None else max(0.0, self._due_s - now_s)
 
+    def kill(self) -> None:
+        """Send SIGKILL to the command's process, if it runs."""
+        if self._process is not None:
+            self._process.kill()
+
     def _start(self, now_s: float) -> None:
         self._started_s = now_s
-        with open(os.open(self._log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as log:
+        with open(os.open(self.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as log:
             try:
                 self._process = subprocess.Popen(
                     self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
@@ -88,6 +94,9 @@ class Instructions:
             self.folder = instruction.get("folder", self.folder)
             if instruction.get("command"):
                 self.commands.append(RestartedCommand(instruction["command"], instruction["log"]))
+            for command in self.commands:
+                if command.log == instruction.get("restart"):
+                    command.kill()
         return arrived != b""
 
 

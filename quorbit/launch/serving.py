@@ -85,10 +85,10 @@ class ServedRun:
         assert config.application is not None
         self.setup = setup
         """The run's setup. After `end`, its scenario lasts as long as the run did."""
-        self._config, self._configs = config, configs
+        self._config, self._configs, self._cleanup = config, configs, cleanup
         self._serving, self._scale = serving, scenario.mqtt.fixed_scale
         self._logs: dict[str, Path] = {}
-        """The log file of each application that was started here, by its address."""
+        """The log file of each application that was started here, by its address, in the order of replicas."""
         self._genesis = Genesis(
             chain_id="quorbit",
             unix_ns=round((scenario.start or datetime.now(UTC)).timestamp() * 1e6) * 1000,
@@ -101,7 +101,7 @@ class ServedRun:
         if serving.location is not None:
             self._plan = setup.world.plan_between([*setup.world.plan.endpoints, serving.location])
         if scenario.application.is_external:
-            parameters = msgspec.to_builtins(AbciParameters(self._start_applications(cleanup), self._genesis))
+            parameters = msgspec.to_builtins(AbciParameters(self._start_applications(), self._genesis))
             application = msgspec.structs.replace(config.application, parameters=parameters)
             self._config = msgspec.structs.replace(config, application=application)
 
@@ -145,6 +145,14 @@ class ServedRun:
         self.setup = Setup(replace(world, scenario=scenario, episodes=episodes), self.setup.protocol)
         return end_ns if now_ns > 0 and end_s >= shortest_s else None
 
+    def restart_applications(self, replicas: Sequence[int]) -> None:
+        """Restart the ABCI commands of `replicas`, whose node has died. Applications of other kinds are left alone."""
+        # ABCI expects a node and its application to crash together. An application that survived between FinalizeBlock
+        # and Commit would get that block again, on top of its uncommitted changes.
+        for replica, log in enumerate(self._logs.values()):
+            if replica in replicas:
+                self._cleanup.restart(log)
+
     def application_log(self, message: str) -> str:
         """Return the end of an application's log to append to the error `message`, or "" if it names no application."""
         logs = [log for address, log in self._logs.items() if f"{address} " in message]
@@ -164,7 +172,7 @@ class ServedRun:
 
         return ClientRoute(self._plan.endpoints[-1], times_ns, delays_ns(-1, replica), delays_ns(replica, -1))
 
-    def _start_applications(self, cleanup: CleanupProcess) -> tuple[str, ...]:
+    def _start_applications(self) -> tuple[str, ...]:
         """Start the scenario's command for each replica, if it has one, and return the applications' addresses."""
         table, n = self.setup.scenario.application, self._config.committee.n
         assert table is not None
@@ -173,7 +181,7 @@ class ServedRun:
             templates = tuple(f"tcp://{LOOPBACK}:{port}" for port in claim_ports([0] * n))
         addresses = []
         for number, template in enumerate(templates):
-            folder = cleanup.folder.absolute() / f"application-{number}"
+            folder = self._cleanup.folder.absolute() / f"application-{number}"
             values = {"number": str(number), "folder": str(folder)}
             addresses.append(address := expand_abci_placeholders(template, values))
             if table.command is not None:
@@ -184,5 +192,5 @@ class ServedRun:
                     raise LaunchError(f"application.command: {command[0]} is not an executable file, and not on PATH")
                 folder.mkdir()
                 self._logs[address] = folder.with_suffix(".log")
-                cleanup.keep_running(command, self._logs[address])
+                self._cleanup.keep_running(command, self._logs[address])
         return tuple(addresses)

@@ -42,6 +42,8 @@ class NodeSupervisor:
         self.released = False
         """True once the launcher lets the node exit, whether it has finished or not."""
         self.restarts = 0
+        self.before_restart: Callable[[], None] = lambda: None
+        """A function that is called when the process has died, before it is started again."""
         self._finished = finished
 
     def crash(self, planned_ns: int) -> None:
@@ -75,6 +77,7 @@ class NodeSupervisor:
             self.restarts += 1
             if self.restarts > MAX_DEATHS:
                 raise await self._failure(f"died {self.restarts} times")
+            self.before_restart()
 
     @property
     def _may_exit(self) -> bool:

@@ -65,6 +65,17 @@ def test_it_starts_again_what_ends_and_waits_longer_each_time(cleanup: CleanupPr
     assert third - second > 0.5
 
 
+def test_it_restarts_only_the_command_that_is_named(cleanup: CleanupProcess) -> None:
+    logs = cleanup.folder / "first.log", cleanup.folder / "second.log"
+    for log in logs:
+        cleanup.keep_running(["sh", "-c", "echo $$; exec sleep 600"], log)
+    eventually(lambda: all(map(lines, logs)))
+    cleanup.restart(logs[1])
+    eventually(lambda: len(lines(logs[1])) == 2)
+    running = alive(cleanup.process_group)
+    assert [int(pid) in running for log in logs for pid in lines(log)] == [True, False, True]
+
+
 def test_a_command_that_does_not_exist_is_said_in_the_log(cleanup: CleanupProcess) -> None:
     cleanup.keep_running(["/nowhere/broker"])
     eventually(lambda: len(lines(cleanup.log)) >= 2)

@@ -41,6 +41,18 @@ async def test_its_traceback_is_shown_to_users_who_ask(tmp_path: Path, monkeypat
     assert str(caught.value) == "Traceback\nZeroDivisionError\nprotocol p broke"
 
 
+async def test_the_callback_runs_between_a_death_and_the_restart(tmp_path: Path) -> None:
+    node, calls = supervisor(tmp_path, "import os; os.kill(os.getpid(), 9)"), []
+
+    def before_restart():
+        calls.append((node.restarts, node.process.pid))
+        node.released = node.restarts == 2
+
+    node.before_restart = before_restart
+    await node.run()
+    assert calls == [(1, None), (2, None)]
+
+
 async def test_any_other_exit_code_is_a_failure_of_the_node(tmp_path: Path) -> None:
     with pytest.raises(NodeFailedError, match=r"node 2 failed \(exit code 1\); its log ends:\n.*ours"):
         await supervisor(tmp_path, "raise SystemExit('ours')").run()
