@@ -70,7 +70,7 @@ class RpcMethods:
         node = {
             "protocol_version": {"p2p": str(abci.P2P_VERSION), "block": str(abci.BLOCK_VERSION), "app": "0"},
             "id": genesis.address(self._me).hex(),
-            "listen_addr": "",
+            "listen_addr": "mqtt",  # clients require a value, although peers meet at a broker
             "network": genesis.chain_id,
             "version": abci.COMETBFT_VERSION,
             "channels": "",

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 LONGEST_S: Final = 86_400
 """The duration of a served run that nothing ends. Eclipses and other recurring faults are computed for all of it."""
+STARTUP_CALLS: Final = 6
+"""The number of progress reports, two per second, after which the URLs are printed even if a replica is down."""
 
 
 @report_user_errors
@@ -119,11 +121,15 @@ class _Announcement:
     def __init__(self, serving: "Serving") -> None:
         self._serving = serving
         self._printed = False
+        self._calls = 0
 
     def __call__(self, progress: "NodesProgress") -> None:
         from quorbit.node.rpc.settings import url_of
 
         if self._printed or progress.virtual_s <= 0:
+            return
+        self._calls += 1
+        if self._calls < STARTUP_CALLS and not all(node.up for node in progress.nodes):
             return
         self._printed = True
         for node, port in zip(progress.nodes, self._serving.ports, strict=True):

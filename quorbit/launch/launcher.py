@@ -32,6 +32,7 @@ from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
+from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import run_name
 from quorbit.node.protocol_registry import load_protocol
@@ -314,6 +315,7 @@ class _Run:
         """Start the run when all nodes are ready, and wait for their reports; returns False if it is partial."""
         channel = self._channel
         timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self._grouping.groups)
+        timeout_s += 0 if self.served is None else APPLICATION_TIMEOUT_S
         if not await self._until_all(lambda i: channel.nodes[i].ready, "get ready", timeout_s):
             channel.stop()
             return False

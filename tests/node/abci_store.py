@@ -18,9 +18,9 @@ from abci.server import Server
 class Counters(SimpleApp):
     def __init__(self, folder=None):
         super().__init__(lambda height: None)
-        self.file = None if folder is None else Path(folder, "state.json")
+        self.file = None if folder is None else Path(folder, "states.jsonl")
         stored = self.file is not None and self.file.exists()
-        self.height, self.values = json.loads(self.file.read_text()) if stored else (0, {})
+        self.height, self.values = json.loads(self.file.read_text().splitlines()[-1]) if stored else (0, {})
         self.pending, self.calls, self.requests = None, [], {}
 
     async def info(self, request):
@@ -53,8 +53,8 @@ class Counters(SimpleApp):
     async def commit(self, request):
         self.height, self.values = self.pending
         if self.file is not None:
-            self.file.with_suffix(".new").write_text(json.dumps(self.pending))
-            self.file.with_suffix(".new").replace(self.file)
+            with self.file.open("a") as file:  # replacing a file would wait for the disk
+                print(json.dumps(self.pending), file=file)
         return types.ResponseCommit()
 
     async def query(self, request):

@@ -1,0 +1,79 @@
+"""The launcher's side of a served chain, without processes: renewed delays, the end, ports and mistakes."""
+
+import socket
+import time
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from quorbit.cli import main
+from quorbit.launch.launcher_channel import SERVED_RECORD_BYTES, SERVED_RECORDS, _latest_records
+from quorbit.launch.node_configs import node_configs
+from quorbit.launch.serving import ServedRun, Serving, claim_ports
+from quorbit.node.process.node_config import pack, unpack
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.scenario import load_scenario
+from quorbit.scenario.load import with_cities
+from quorbit.world.build import build_world
+from quorbit.world.run_settings import Setup
+
+SECOND_NS = 10**9
+KEYS = tuple(bytes([number]) * 32 for number in range(4))
+
+
+def served_run(cleanup=None, **keys):
+    scenario = load_scenario("ledger", set={"client": [], "duration_s": 86_400} | keys)
+    setup = Setup(build_world(with_cities(scenario, ["berlin"]), warn=False), load_protocol("tendermint"))
+    return ServedRun(setup, Serving((1, 2, 3, 4), "gs/berlin"), KEYS, cleanup, partial(node_configs, setup, KEYS, 1, ()))
+
+
+def test_an_hour_in_a_node_gets_only_the_delays_around_that_time():
+    run, now_ns = served_run(), 3600 * SECOND_NS
+    config, world = unpack(pack(run.configs_at(now_ns)[2])), run.setup.world
+    timetable, client = config.timetable(), world.plan_between(["gs/berlin", world.plan.endpoints[2]])
+    assert (config.rpc.port, len(timetable.times_ns)) == (3, 34)
+    for at_ns in (now_ns - SECOND_NS, now_ns + 29 * SECOND_NS):
+        assert timetable.at(at_ns).delay_ns[2].tolist() == world.plan.at(at_ns).delay_ns[2].tolist()
+        assert config.rpc.route.delay_ns(at_ns, is_reply=False) == client.at(at_ns).delay_ns[0, 1] > 4e6
+
+
+def test_the_scenario_ends_when_the_user_does_unless_a_fault_is_still_to_come():
+    fault = [{"kind": "crash", "target": "replica/1", "window_s": [500, 5000]}]
+    for passed_s, complete in ((6000, True), (10, False)):
+        run = served_run(fault=fault)
+        end_ns = run.end(time.time_ns() - passed_s * SECOND_NS)
+        assert (end_ns is not None) == complete
+        assert run.setup.config.duration_ns == (end_ns or 5000 * SECOND_NS) > passed_s * SECOND_NS
+
+
+def test_each_replica_gets_its_own_copy_of_the_command(tmp_path):
+    commands = []
+    cleanup = SimpleNamespace(folder=tmp_path, keep_running=lambda command, log: commands.append(command))
+    run = served_run(cleanup, application={"command": ["true", "{port}", "{number}", "{folder}", "${port}"]})
+    addresses = run.configs_at(0)[0].run.application.parameters["addresses"]
+    assert len(set(addresses)) == 4
+    assert commands[3] == ["true", addresses[3].rpartition(":")[2], "3", str(tmp_path / "application-3"), "${port}"]
+    assert "log ends" in run.application_log(f"the ABCI application at {addresses[1]} failed")
+
+
+def test_the_launcher_keeps_only_the_latest_block_records():
+    small = [b"%d" % number for number in range(2 * SERVED_RECORDS)]
+    assert _latest_records(small) == small[SERVED_RECORDS:]
+    assert _latest_records([bytes(SERVED_RECORD_BYTES), b"a", b"b"]) == [b"a", b"b"]
+
+
+@pytest.mark.validate
+def test_mistakes_are_reported_before_anything_starts(capsys, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = str(taken.getsockname()[1])
+        for words, remedy in (
+            (["smoke"], "add [application]"),
+            (["ledger", "--port", port], f"port {port} cannot be used"),
+            (["ledger", "--port", "0", "--from", "tokio"], 'did you mean "tokyo"'),
+        ):
+            assert main(["serve", *words]) == 2
+            assert remedy in capsys.readouterr().err
+    with pytest.raises(ValueError, match="the highest is 65535"):
+        claim_ports([70_000])

@@ -1,0 +1,188 @@
+"""`quorbit serve` as a user runs it: real processes, real clients, and nodes that are killed."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+from base64 import b64decode
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from hashlib import sha256
+from http.client import HTTPConnection, HTTPException
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from benchmarks.serve import served
+from quorbit.application import account_key, address_of, sign_transfer
+from quorbit.cli import main
+from tests.realtime.nodes import descendants, processes, until
+
+pytestmark = [pytest.mark.realtime, pytest.mark.validate]
+STORE = Path(__file__).parents[1] / "node" / "abci_store.py"
+
+
+def get(url, target):
+    """Return the result of a request with URL parameters, or None after an error or if the node is dead."""
+    with closing(HTTPConnection(url.removeprefix("http://"), timeout=150)) as connection:
+        try:
+            connection.request("GET", target)
+            return json.load(connection.getresponse()).get("result")
+        except (ConnectionError, HTTPException):
+            return None
+
+
+def height(url):
+    status = get(url, "/status")
+    return -1 if status is None else int(status["sync_info"]["latest_block_height"])
+
+
+def query(url, path, data="x"):
+    return json.loads(b64decode(get(url, f'/abci_query?path="{path}"&data="{data}"')["response"]["value"]))
+
+
+def left_over(started):
+    return [words for pid, _, words in processes() if started.get(pid) == words]
+
+
+def test_the_readme_example_ends_with_an_ordinary_result(tmp_path, capsys):
+    with served(tmp_path, "ledger", "--from", "berlin") as chain:
+        assert main(["transfer", "alice", "bob", "25", "--node", chain.urls[0]]) == 0
+        block = int(re.search(r"final in block (\d+)", capsys.readouterr().out)[1])
+        until(lambda: height(chain.urls[2]) >= block, "the commit at node 2")
+        assert main(["balance", "bob", "--node", chain.urls[2]]) == 0
+        assert capsys.readouterr().out.startswith("bob has 1,000,025 as of block")
+        host, _, path = re.search(r"live at http://(\S+)", chain.log())[1].partition("/")
+        with closing(HTTPConnection(host, timeout=150)) as globe:
+            globe.request("GET", f"/{path}scenes")
+            scene = json.loads(globe.getresponse().readline().removeprefix(b"data: "))
+        assert (scene["manifest"]["shown_s"], scene["over"]) == (120, False)
+        started = descendants(chain.process.pid)
+        result = chain.stop()
+    assert result.ok
+    assert not result.partial
+    assert chain.process.returncode == (0 if result.invalid is None else 3)
+    assert 0 < result.scenario.duration_s == result.engine.virtual_s < 150
+    assert result.blocks["transactions"].to_numpy()[result.blocks["final"].to_numpy()].sum() == 1
+    assert not left_over(started)
+
+
+@pytest.mark.parametrize(("protocol", "durable"), [("tendermint", True), ("hotstuff", False), ("mysticeti", True)])
+def test_no_confirmed_transaction_is_lost_or_applied_twice_when_nodes_are_killed(tmp_path, protocol, durable):
+    command = [sys.executable, str(STORE), "{port}", *["{folder}"] * durable]
+    settings = f"application={{command={json.dumps(command)}}}", f'consensus.protocol="{protocol}"'
+    sent, confirmed, numbers, over = [], [], count(), threading.Event()
+
+    def client(url):
+        while not over.wait(0.05):
+            if height(url) < 0:  # the node is dead
+                over.wait(0.3)
+                continue
+            transaction = f"x=1;{next(numbers)}".encode()
+            sent.append(transaction)
+            for _ in range(2):  # a client that gets no answer tries again
+                result = get(url, f"/broadcast_tx_commit?tx=0x{transaction.hex()}")
+                if result is not None and result["height"] != "0":
+                    confirmed.append((transaction, result["height"]))
+
+    def more_confirmed():
+        before = len(confirmed)
+        until(lambda: len(confirmed) >= before + 10, "ten more confirmations")
+
+    with served(tmp_path, "ledger", "--no-live", "--set", *settings) as chain, ThreadPoolExecutor(8) as pool:
+        clients = [pool.submit(client, url) for url in chain.urls * 2]
+        try:
+            for victims in ([1], [0, 2, 3]):
+                more_confirmed()
+                reached = height(chain.urls[victims[0]])
+                for victim in victims:
+                    os.kill(chain.pids[victim], signal.SIGKILL)
+                until(lambda least=reached + 3: min(map(height, chain.urls)) > least, "the recovery")
+            more_confirmed()
+        finally:
+            over.set()
+        for each in clients:
+            each.result()
+        assert max(Counter(transaction for transaction, _ in confirmed).values()) == 1
+
+        def committed(url):
+            found = {each: get(url, f"/tx?hash=0x{sha256(each).hexdigest()}") for each in sent}
+            return {each: result["height"] for each, result in found.items() if result is not None}
+
+        for url in chain.urls:
+            until(lambda url=url: height(url) >= max(int(at) for _, at in confirmed), "the last confirmed block")
+        # A transaction whose client lost its connection may still be on its way into a block.
+        for _ in range(10):
+            counters, found = [query(url, "/") for url in chain.urls], committed(chain.urls[1])
+            if counters == [len(found)] * 4:
+                break
+        assert counters == [len(found)] * 4
+        assert set(confirmed) <= found.items()
+        # pyabci exits when its node dies. With its state on disk, it does not get the old blocks again.
+        calls = query(chain.urls[1], "/calls")
+        assert calls == list(range(calls[0], calls[-1] + 1))
+        assert (calls[0] > 1) == durable
+        started = descendants(chain.process.pid)
+        result = chain.stop()
+    assert sum("abci_store" in words for words in started.values()) == 4
+    assert not left_over(started)
+    assert not result.safety.violations
+    assert result.engine.node_deaths == 4
+
+
+def test_an_application_that_does_not_start_is_reported_with_its_log(tmp_path):
+    command = [sys.executable, "-c", "raise SystemExit('no such option: {port}')"]
+    serve = [sys.executable, "-m", "quorbit", "serve", "ledger", "--port", "0", "--no-live", "--set"]
+    settings = f"application={{command={json.dumps(command)}}}"
+    done = subprocess.run([*serve, settings], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert re.search(r"ABCI application at tcp://.* failed in Info.*log ends:\nno such option", done.stderr, re.DOTALL)
+
+
+def test_cosmjs_uses_the_chain(tmp_path):
+    if not (shutil.which("node") and shutil.which("npm")):
+        pytest.skip("Node.js is not installed")
+    install = ["npm", "install", "--prefix", str(tmp_path), "--ignore-scripts", "--no-audit", "--fetch-retries=0"]
+    if subprocess.run([*install, "@cosmjs/tendermint-rpc@0.39.0"], capture_output=True, check=False).returncode:
+        pytest.skip("npm cannot install CosmJS")
+    script = shutil.copy(Path(__file__).with_name("programs") / "cosmjs_client.cjs", tmp_path)
+    payments = [sign_transfer(account_key("alice"), address_of("dave"), 7, nonce).hex() for nonce in range(2)]
+    with served(tmp_path, "ledger", "--no-live") as chain:
+        done = subprocess.run(["node", script, chain.urls[3], *payments], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    seen = json.loads(done.stdout)
+    assert (seen["client"], seen["codes"], seen["balance"]) == ("Comet38Client", [0, 0, 0], "7")
+    assert seen["transactions"] == payments[:1] * 2
+    assert seen["first"] == 1 <= min(seen["heights"]) == max(seen["heights"]) <= seen["latest"]
+    assert seen["validators"] == 4
+
+
+def resident_mb(pid):
+    return int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) / 1e3
+
+
+def test_memory_stays_flat_for_an_hour(tmp_path):
+    """An hour with a block every 5 s passes in under two minutes. Each transaction has 25 kB, so that a leak shows."""
+    settings = ["mqtt.time_scale=0.03", "consensus.delta_ms=60000", "consensus.parameters.block_interval_ms=5000"]
+    settings += ["network.update_interval_s=15", 'consensus.protocol="pbft"']
+    numbers, memo = count(), bytes(25_000)
+    with served(tmp_path, "ledger", "--from", "berlin", "--set", *settings) as chain:
+
+        def memory_at(blocks):
+            while height(chain.urls[0]) < blocks:
+                for url in chain.urls:
+                    transaction = sign_transfer(account_key("alice"), address_of("bob"), 1, next(numbers), memo)
+                    get(url, f"/broadcast_tx_commit?tx=0x{transaction.hex()}")
+            return [resident_mb(pid) for pid in (chain.process.pid, *chain.pids)], query(
+                chain.urls[0], "nonce", "alice"
+            )
+
+        (early_mb, first), (late_mb, last) = memory_at(360), memory_at(720)
+    assert (last - first) * len(memo) > 4e6
+    assert max(late - early for early, late in zip(early_mb, late_mb, strict=True)) < 1.5, (early_mb, late_mb)
