@@ -91,7 +91,7 @@ async def listen(port: int, methods: Mapping[str, Method], travel: Travel) -> As
         return _Connection(
             server,
             loop=loop,
-            access_log=None,
+            access_log=None,  # type: ignore[arg-type]  # aiohttp documents None as no log
             auto_decompress=False,
             keepalive_timeout=IDLE_TIMEOUT_S,
             max_line_size=MAX_URL_BYTES,

@@ -199,7 +199,7 @@ class RpcMethods:
     async def _until_applied(self, hashed: bytes) -> tuple[int, Reply]:
         """Wait for the transaction with this hash to be applied, and return its height and result."""
         # Only one request waits for a transaction: the mempool refuses a second one as a duplicate.
-        future = self._waiting[hashed] = asyncio.get_running_loop().create_future()
+        future = self._waiting[hashed] = asyncio.Future[tuple[int, Reply]]()
         try:
             return await asyncio.wait_for(future, self._settings.commit_timeout_s)
         except TimeoutError:

@@ -25,7 +25,9 @@ KEYS = tuple(bytes([number]) * 32 for number in range(4))
 def served_run(cleanup=None, **keys):
     scenario = load_scenario("ledger", set={"client": [], "duration_s": 86_400} | keys)
     setup = Setup(build_world(with_cities(scenario, ["berlin"]), warn=False), load_protocol("tendermint"))
-    return ServedRun(setup, Serving((1, 2, 3, 4), "gs/berlin"), KEYS, cleanup, partial(node_configs, setup, KEYS, 1, ()))
+    return ServedRun(
+        setup, Serving((1, 2, 3, 4), "gs/berlin"), KEYS, cleanup, partial(node_configs, setup, KEYS, 1, ())
+    )
 
 
 def test_an_hour_in_a_node_gets_only_the_delays_around_that_time():
