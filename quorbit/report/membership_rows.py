@@ -1,4 +1,4 @@
-"""Describes a run's epochs and followers in the rows of a summary table."""
+"""Describes a run's epochs and followers for reports."""
 
 from __future__ import annotations
 
@@ -19,6 +19,13 @@ def membership_rows(result: Result) -> Iterator[tuple[str, str]]:
         yield "Handovers", _describe_handovers(result.epochs, result.committee_size)
     if result.followers is not None:
         yield "Followers", _describe_followers(result.followers)
+
+
+def epoch_starts_s(result: Result) -> list[float]:
+    """Return the time at which each epoch began, up to the last one that the chain reached; [0] without epochs."""
+    if result.epochs is None:
+        return [0.0]
+    return [each.began_s for each in result.epochs.schedule if each.began_s is not None]
 
 
 def _describe_handovers(epochs: EpochMetrics, voters: int) -> str:

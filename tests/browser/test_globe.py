@@ -34,6 +34,13 @@ RUNS = {
         "expect.progress_after_s=3",
     ),
     "waits": ("five_satellites",),
+    "epochs": (
+        "smoke",
+        "duration_s=3",
+        "committee.0.count=12",
+        "consensus.epochs={length_s=1, count=4, lead_s=0.3}",
+        "follower=[{on='star', select='plane:5'}]",
+    ),
     "begun": ("smoke", "consensus.protocol=longest_chain", "duration_s=0.01"),
 }
 
@@ -117,6 +124,31 @@ def test_its_numbers_are_those_of_the_result(demo: Page) -> None:
     expect(demo.locator("#moment")).to_contain_text("0.5")
     window_bytes = max(load["bytes"] for load in result.loads.to_pylist() if load["begin_ns"] == 0)
     assert f"busiest link {window_bytes * 8 / 1e6:.2f} Mbit/s" in told(demo, "#moment")
+
+
+def test_it_shows_the_current_voters_and_the_followers(open_page: OpenPage) -> None:
+    result, opened = run_of("epochs"), globe(open_page, "epochs")
+    page, schedule = opened.page, result.epochs.schedule
+    assert f"4 voters per epoch, {result.followers.count} followers" in told(page, "header")
+    assert page.get_attribute("#epochs", "d").count("M") == 2
+    drawn_voters = """() => {
+        const { scene, voters } = view;
+        return [...voters].map((host) => scene.names[scene.member[host]]);
+    }"""
+    endpoints = result.replicas["endpoint"].to_pylist()
+    for epoch in schedule:
+        page.evaluate("at_s => { view.play(false); view.showRun(at_s); }", epoch.began_s + 0.01)
+        expect(page.locator("#moment")).to_contain_text(f"epoch {epoch.epoch}")
+        assert page.evaluate(drawn_voters) == [endpoints[host] for host in epoch.voters]
+    row = schedule[0].blocks + 1
+    page.evaluate("row => { view.showBlock(row); view.block_ms = view.life.axis.end_ms; }", row)
+    expect(page.locator("#moment")).to_contain_text("Received by 4 of 4 · committed by 4")
+    assert page.evaluate(drawn_voters) == [endpoints[host] for host in result.voters[row]]
+    assert set(result.voters[row]) != set(schedule[0].voters)
+    page.fill("#wanted", f"follower {len(endpoints) - 1}")
+    page.press("#wanted", "Enter")
+    expect(page.locator("#tag")).to_contain_text(f"{endpoints[-1]}follower")
+    assert opened.messages == []
 
 
 def test_an_address_is_followed_though_the_page_puts_its_own_back(demo: Page) -> None:

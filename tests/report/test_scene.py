@@ -11,6 +11,7 @@ import pytest
 from quorbit import Result, load_scenario, simulate
 from quorbit.network.arrays import FloatArray
 from quorbit.network.space.constants import SECOND_NS
+from quorbit.report.figures import timeline
 from quorbit.report.globe import drawn_network, scene
 from quorbit.report.globe.packed_columns import PackedColumns, unpack
 from quorbit.report.globe.scene import Scene, scene_of
@@ -45,6 +46,20 @@ def test_columns_come_back_as_they_were() -> None:
         assert unpack(columns.manifest, columns.blob(), name).tolist() == counts
     np.testing.assert_allclose(unpack(columns.manifest, columns.blob(), "place"), [-6900, np.nan, 6900], atol=0.2)
     np.testing.assert_allclose(unpack(columns.manifest, columns.blob(), "rows"), rows, rtol=1e-5, atol=1.1)
+
+
+def test_scene_and_figure_show_the_epochs() -> None:
+    settings = ["duration_s=2.9", "committee.0.count=12", "consensus.epochs={length_s=1, count=4, lead_s=0.3}"]
+    result = simulate(load_scenario("smoke", [*settings, "consensus.protocol=hotstuff", "compute.signatures=modelled"]))
+    made, schedule = scene_of(result), result.epochs.schedule
+    assert column(made, "epoch_s").tolist() == [epoch.began_s for epoch in schedule]
+    assert column(made, "epoch_voters").tolist() == [epoch.voters for epoch in schedule]
+    assert column(made, "voters").tolist() == result.voters.tolist()
+    assert column(made, "held_ms").shape == (len(result.blocks), 4)
+    (marks,) = (each for each in timeline.blocks(result).axes[0].collections if each.get_label() == "new epoch")
+    assert [line[0, 0] for line in marks.get_segments()] == [epoch.began_s for epoch in schedule[1:]]
+    discarded = sum(epoch.handover.discarded_blocks for epoch in schedule[1:])
+    assert f"; {discarded} discarded at the end of an epoch" in timeline.blocks_summary(result)
 
 
 def test_blocks_say_what_their_protocol_calls_their_views() -> None:

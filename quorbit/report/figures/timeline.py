@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
@@ -28,6 +29,7 @@ from quorbit.report.figures.canvas import (
     styled,
 )  # fmt: skip
 from quorbit.report.figures.scales import LOG_SCALE_RATIO, format_axis_ticks, limits_for_equal_values, with_unit
+from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import counted, format_seconds, format_time_range
 from quorbit.time_units import clock_unit, format_duration, unit_of
 
@@ -39,7 +41,7 @@ if TYPE_CHECKING:
 
 UNDECIDED: Final = "not final by the end"
 MOST_CHANGES: Final = 40
-"""Link changes are marked by vertical lines only if there are at most this many; more would hide the data."""
+"""Link changes and epochs are marked by vertical lines only if there are at most this many; more would hide the data."""
 CROWDED: Final = 80
 """Blocks per inch above which smaller markers are used."""
 MOST_IN_TREE: Final = 80
@@ -89,7 +91,7 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
         axes.set_yticks([])
     until = "Propagation to 90 %" if is_mined(result) else "Finality"
     set_axes_title(axes, with_unit(axes.yaxis, unit, until))
-    _mark_events(axes, result, at_s[~known & tree.stale], at_s[~known & ~tree.stale])
+    _mark_events(axes, result, at_s[~known & tree.stale], at_s[~known & ~tree.stale & ~_is_discarded(result)])
     end = result.engine.virtual_s / clock.s
     axes.set_xlim(-0.004 * end, 1.004 * end)
     format_axis_ticks(axes.xaxis, clock)
@@ -110,8 +112,14 @@ def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
     return at_s, times_to_reach_shares(reached_ms, times.base, np.array([share]))[:, 0]
 
 
+def _is_discarded(result: Result) -> BoolArray:
+    """Return a mask of the blocks that were discarded because they followed the last block of their epoch."""
+    discarded: BoolArray = (result.blocks["height"].to_numpy() == 0) & (result.epochs is not None)
+    return discarded
+
+
 def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: FloatArray) -> None:
-    """Annotate the plot of block latencies with faults, view changes, link changes and any long pause.
+    """Annotate the plot of block latencies with faults, view changes, epochs, link changes and any long pause.
 
     Blocks that have no latency are marked in a strip along the top. `stale_s` has the proposal times of stale blocks,
     and `never_s` those of the other blocks without a latency.
@@ -148,9 +156,18 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
         axes.plot(
             changed / unit_s, np.full(len(changed), 0.03), "|", color=LOST, ms=7, transform=edge, label="view change"
         )
+    _mark_epochs(axes, epoch_starts_s(result), unit_s)
     turns = np.union1d(_times_s(result, "handover"), _times_s(result, "acquisition"))
     if 0 < len(turns) <= MOST_CHANGES:
         axes.vlines(turns / unit_s, 0, 1, color=VOTE, lw=0.9, ls=":", transform=edge, label="link change")
+
+
+def _mark_epochs(axes: Axes, starts_s: Sequence[float], unit_s: float) -> None:
+    """Mark the start of each epoch after the first with a vertical line, or with a tick if there are many epochs."""
+    if len(starts_s) > 1:
+        top = 1 if len(starts_s) <= MOST_CHANGES else 0.04
+        at, edge = np.array(starts_s[1:]) / unit_s, axes.get_xaxis_transform()
+        axes.vlines(at, 0, top, color=DIM, lw=0.9, ls="--", transform=edge, zorder=1, label="new epoch")
 
 
 def _remove_top_ticks(axes: Axes) -> None:
@@ -176,13 +193,16 @@ def _legend(axes: Axes) -> None:
 def blocks_summary(result: Result) -> str:
     """Describe the figure of block latencies in one sentence."""
     _, took_ms = block_durations(result)
-    known, stale = took_ms[np.isfinite(took_ms)], block_tree(result).stale[np.isinf(took_ms)]
+    discarded = _is_discarded(result)
+    known, stale = took_ms[np.isfinite(took_ms)], block_tree(result).stale[np.isinf(took_ms) & ~discarded]
     outcome = "reached 90 % of the replicas" if is_mined(result) else "became final"
     if not len(known):
         return f"None of the {len(took_ms):,} blocks {outcome}."
     rest = f"; {stale.sum():,} went stale" * bool(stale.any())
+    rest += f"; {discarded.sum():,} discarded at the end of an epoch" * bool(discarded.any())
     rest += f"; {(~stale).sum():,} did not by the end of the run" * (not stale.all())
-    disturbed = {"view change": result.consensus.view_changes, "fault": len(result.faults)}
+    handovers = len(epoch_starts_s(result)) - 1
+    disturbed = {"handover": handovers, "view change": result.consensus.view_changes, "fault": len(result.faults)}
     there = " and ".join(counted(count, what) for what, count in disturbed.items() if count)
     return (
         f"{len(known):,} blocks {outcome} after {format_time_range(float(known.min()), float(known.max()))}"

@@ -1,6 +1,6 @@
 // The globe: the Earth, the links, and the marks of all places, in three or four draw calls.
 
-const ROLE = { relay: 0, member: 1, proposer: 2, ground: 3, down: 4 };
+const ROLE = { relay: 0, member: 1, proposer: 2, ground: 3, down: 4, follower: 5 };
 // Number of segments in a fibre link, which follows the curve of the ground.
 const FIBRE_PIECES = 10;
 
@@ -65,7 +65,7 @@ class Globe {
     for (let index = 0; index < km.length; index++) tables.places.values[index] = km[index] / EARTH_KM;
     tables.places.upload();
     const zoom = (camera.room / 380) * Math.min(1.8, 4.6 / camera.distance);
-    const members_px = scene.replicas > 400 ? 4.6 : 8.5;
+    const members_px = scene.seats > 400 ? 4.6 : 8.5;
     const values = {
       ...camera.uniforms(width, height),
       ...tables,

@@ -10,7 +10,8 @@ function lifeOf(scene, block) {
   const held = ascending(held_ms), committed = ascending(committed_ms);
   // Between the last replica that gets the block and the first that commits it, there is little to see.
   const quiet_ms = [held[held.length - 1], committed[0]], axis = axisOf(toldOf(held, committed, scene.finality_ms[block]));
-  return { block, at_s, source, links, delays, light_ms, held_ms, committed_ms, quiet_ms, axis };
+  const voters = scene.voters ? ofBlock(scene, scene.voters, block) : votersOf(scene, 0);
+  return { block, at_s, source, voters, links, delays, light_ms, held_ms, committed_ms, quiet_ms, axis };
 }
 
 // For store-and-forward networks: the block's earliest arrival at each replica, counting only the waits for contacts.
@@ -24,8 +25,8 @@ function contactFront(scene, block) {
 
 // Return an empty history, for scenes without blocks.
 function noLife(scene) {
-  const never = new Float32Array(scene.replicas).fill(NaN), dark = new Float32Array(scene.names.length).fill(Infinity);
-  const came = { light_ms: dark, held_ms: never, committed_ms: never };
+  const never = new Float32Array(scene.seats).fill(NaN), dark = new Float32Array(scene.names.length).fill(Infinity);
+  const came = { voters: votersOf(scene, 0), light_ms: dark, held_ms: never, committed_ms: never };
   return { ...came, block: -1, at_s: 0, source: -1, links: [], delays: [], quiet_ms: [], axis: axisOf([]) };
 }
 
@@ -42,20 +43,21 @@ function ascending(values) {
   return Float32Array.from(values).filter((value) => !Number.isNaN(value)).sort();
 }
 
-// Pack each endpoint's state for the shaders; see place.vert.
-function livesOf(scene, life, down) {
+// Pack each endpoint's state for the shaders; see place.vert. `voters` are the hosts to draw as the committee.
+function livesOf(scene, life, voters, down) {
   const lives = new Float32Array(4 * scene.names.length);
   const known = (value) => (Number.isFinite(value) ? value : NEVER_MS);
   for (let place = 0; place < scene.names.length; place++) {
     const role = place < scene.satellites_shown ? ROLE.relay : ROLE.ground;
     lives.set([known(life.light_ms[place]), -1, -1, role], 4 * place);
   }
-  for (let replica = 0; replica < scene.replicas; replica++) {
-    const place = scene.member[replica], held = known(life.held_ms[replica]);
+  for (const host of scene.followers) lives[4 * scene.member[host] + 3] = ROLE.follower;
+  for (let seat = 0; seat < scene.seats; seat++) {
+    const place = scene.member[voters[seat]], held = known(life.held_ms[seat]);
     // If replicas forward blocks themselves, they do so when they receive them.
     const leaves = scene.floods ? held : lives[4 * place];
     const role = place === life.source ? ROLE.proposer : ROLE.member;
-    lives.set([leaves, held, known(life.committed_ms[replica]), role], 4 * place);
+    lives.set([leaves, held, known(life.committed_ms[seat]), role], 4 * place);
   }
   for (const place of down) lives[4 * place + 3] = ROLE.down;
   return lives;

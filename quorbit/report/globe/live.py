@@ -24,6 +24,7 @@ import pyarrow as pa
 
 from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.network.space.constants import SECOND_NS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.globe.page import render_scene_page
 from quorbit.report.globe.scene import MOST_ARRIVALS, Scene, SceneBuilder, SceneRun, scene_of, shown_s, why_no_globe
@@ -229,7 +230,7 @@ class LiveView:
 
         The snapshot has no link loads or finality times, because those are computed only when the run ends.
         """
-        most = MOST_ARRIVALS // len(self._honest)
+        most = MOST_ARRIVALS // ledger.n
         # Copy the arrays, because the ledger cannot grow while a view of them exists.
         blocks, proposed_ns = ledger.blocks[:most], ledger.proposed_ns[:most].copy()
         held_ns, committed_ns = ledger.held_ns[:most].copy(), ledger.committed_ns[:most].copy()
@@ -238,9 +239,14 @@ class LiveView:
         committees = np.array([range(ledger.n)] if membership is None else membership.committees)
         voters = committees[[min(epoch_of(block), len(committees) - 1) for block in blocks]]
         columns["proposer"] = [int(hosts[block.proposer]) for block, hosts in zip(blocks, voters, strict=True)]
+        first_commit_s = np.where(committed_ns == NOT_YET, np.inf, committed_ns).min(axis=1) / SECOND_NS
+        last_blocks = [
+            row for row, block in enumerate(blocks) if membership and block.height and membership.closes_epoch(block)
+        ]
         return SceneRun(
             until_s=self._until_s,
             honest=self._honest,
+            epochs_s=[0.0, *filter(np.isfinite, first_commit_s[last_blocks].tolist())],
             blocks=pa.table(
                 {
                     "block": [block.id.hex() for block in blocks],

@@ -86,10 +86,19 @@ def _script_safe_json(value: object) -> Markup:
     return Markup(json.dumps(value, ensure_ascii=False).replace("<", "\\u003c"))
 
 
+def _describe_hosts(scene: Scene) -> Iterator[str]:
+    """Yield the size of the committee and, if there are any, the number of followers, as phrases."""
+    columns = scene.manifest["columns"]
+    (_, seats), (followers,) = columns["epoch_voters"]["shape"], columns["followers"]["shape"]
+    yield f"{counted(seats, 'voter')} per epoch" if scene.manifest["has_epochs"] else counted(seats, "replica")
+    if followers:
+        yield counted(followers, "follower")
+
+
 def _header_notes(scene: Scene) -> Iterator[str]:
     """Yield the notes shown below the globe's title."""
     about, columns = scene.manifest, scene.manifest["columns"]
-    parts = [] if about["alone"] else [about["protocol"], counted(columns["honest"]["shape"][0], "replica")]
+    parts = [] if about["alone"] else [about["protocol"], *_describe_hosts(scene)]
     if about["satellites"]:
         parts.append(f"{about['satellites']:,} satellites")
     if about["alone"] and about["stations"]:
@@ -97,6 +106,8 @@ def _header_notes(scene: Scene) -> Iterator[str]:
     yield f"{', '.join(parts)}, {format_duration(about['duration_s'])}"
     if about["satellites"]:
         yield "Dim satellites are in the Earth's shadow."
+    if columns["followers"]["shape"][0]:
+        yield "Violet dots are followers."
     if about["satellites_shown"] < about["satellites"]:
         yield f"{about['satellites_shown']:,} of the satellites are drawn: a sample of whole planes."
     if "link" not in columns:

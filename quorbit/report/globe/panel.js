@@ -9,25 +9,26 @@ function describeBlock(scene, life) {
   const became = {
     final: Number.isNaN(finality) ? "final" : `final after ${lasting(finality)}`,
     stale: "stale: another block took its place",
+    discarded: "discarded: its epoch had ended",
     open: scene.goes_on ? "not final yet" : "not final when the run ended",
   }[fate];
   const proposed = `at ${sinceStart(scene, life.at_s, 3)} by replica ${replica} (${scene.names[life.source]})`;
   const content = `${scene.view_names[block]}, ${counted(scene.transactions[block])} transactions`;
   const parent = scene.parent[block] < 0 ? "the genesis block" : blockName(scene, scene.parent[block]);
-  say("subject", ["b", `Block ${scene.height[block]}`], " ", ["span", became, fate === "stale" ? "wrong" : ""],
+  say("subject", ["b", fate === "discarded" ? "Block" : `Block ${scene.height[block]}`], " ", ["span", became, fate === "stale" ? "wrong" : ""],
     ["span", proposed], ["span", content], ["span", `${blockName(scene, block)}, child of ${parent}`]);
   drawCurves(scene, life);
 }
 
 function drawCurves(scene, life) {
-  const light_ms = Float32Array.from(life.held_ms, (_, replica) => life.light_ms[scene.member[replica]]);
+  const light_ms = Float32Array.from(life.voters, (host) => life.light_ms[scene.member[host]]);
   const curves = { light: scene.link_kind ? light_ms : [], held: life.held_ms, committed: life.committed_ms };
   for (const [name, times_ms] of Object.entries(curves)) $(name).setAttribute("d", coverage(times_ms, life.axis));
-  const quorum = CURVE_HEIGHT * (1 - (scene.quorum ?? 0) / scene.replicas);
+  const quorum = CURVE_HEIGHT * (1 - (scene.quorum ?? 0) / scene.seats);
   $("quorum").setAttribute("d", scene.quorum ? `M0,${quorum}H${CURVE_WIDTH}` : "");
   drawAxis(life.axis);
   const held = ascending(life.held_ms);
-  const half_ms = held[(scene.replicas - 1) >> 1];
+  const half_ms = held[(scene.seats - 1) >> 1];
   const half = half_ms === undefined ? "Fewer than half received it" : `Half received it within ${lasting(half_ms)}`;
   $("curves").querySelector("svg").setAttribute("aria-label", `Share of replicas over time. ${half}.`);
 }
@@ -60,13 +61,15 @@ function describeMoment(scene, life, now_ms) {
   const passed = (times_ms) => times_ms.reduce((count, time) => count + (time <= now_ms), 0);
   const held = passed(life.held_ms), committed = passed(life.committed_ms);
   say("moment", ["b", lasting(now_ms, life.axis.end_ms)], " after its proposal", ["br", ""],
-    "Received by ", ["b", counted(held), "held"], ` of ${counted(scene.replicas)} · committed by `,
+    "Received by ", ["b", counted(held), "held"], ` of ${counted(scene.seats)} · committed by `,
     ["b", counted(committed), "committed"]);
 }
 
 function describeRun(scene, at_s) {
   const parts = [["b", sinceStart(scene, at_s, 1)], scene.alone ? " after the start" : " into the run"];
   const add = (text, kind) => parts.push(["br", ""], ["span", text, kind]);
+  const epoch = epochAt(scene, at_s);
+  if (scene.has_epochs && !scene.alone) add(`epoch ${epoch}, since ${sinceStart(scene, scene.epoch_s[epoch], 1)}`);
   if (scene.loads?.length) add(`busiest link ${rate(scene.busiest_mbps[windowAt(scene, at_s)])}`);
   const changes = scene.view_change_s.reduce((count, time) => count + (time <= at_s), 0);
   if (scene.view_change_s.length) add(`${changes} of ${scene.view_change_s.length} view changes so far`);

@@ -7,7 +7,7 @@ flat out int shape;
 flat out float across;
 
 const int DOT = 0, RING = 1, DISC = 2, DIAMOND = 3, CROSS = 4, SQUARE = 5;
-const int MEMBER = 1, PROPOSER = 2, GROUND = 3, DOWN = 4;
+const int MEMBER = 1, PROPOSER = 2, GROUND = 3, DOWN = 4, FOLLOWER = 5;
 
 // Whether an endpoint is in the Earth's shadow.
 bool dark(vec3 place) {
@@ -29,6 +29,9 @@ void main() {
     tint = committed ? vec4(.50, .95, .74, 1) : held ? vec4(1., .70, .28, 1) : vec4(.82, .90, .97, .95);
     float fresh = committed ? exp((life.z - now_ms) / 30.) : held ? exp((life.y - now_ms) / 30.) : 0.;
     across = member_px * (role == PROPOSER ? 1.6 : 1.) * (committed ? 1.25 : 1.) * (1. + .8 * fresh);
+  } else if (role == FOLLOWER) {
+    tint = mix(vec4(.78, .55, 1., dark(place) ? .55 : 1.), vec4(1., .80, .45, 1), flash);
+    across *= 1.5;
   } else if (role == DOWN) {
     shape = CROSS;
     tint = vec4(1., .45, .45, 1);

@@ -6,6 +6,7 @@ A run does not store positions and links, so they are rebuilt from its scenario.
 from __future__ import annotations
 
 import json
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil
@@ -24,6 +25,7 @@ from quorbit.network.space.sunlight import sun_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS
 from quorbit.report.globe.drawn_network import MOST_CHOICES, DrawnNetwork, LinkLifetimes
 from quorbit.report.globe.packed_columns import LARGEST_CODE, PackedColumns
+from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import format_targets
 from quorbit.report.stored_report_parts import ProtocolNotes, stored_notes, voting_of
 from quorbit.result.columns import COLUMNS
@@ -45,7 +47,7 @@ MAX_POSITIONS: Final = 4_000_000
 MOST_DRAWN: Final = 100_000
 """Maximum number of satellites drawn. For a larger constellation, only every n-th plane is drawn."""
 MOST_ARRIVALS: Final = 1_000_000
-"""Maximum number of (block, replica) pairs in a scene."""
+"""Maximum number of (block, voter) pairs in a scene."""
 LINKS_S: Final = 300.0
 """Longest interval between two samples of the links. A satellite passes over a station in about ten minutes."""
 LOAD_STEPS: Final = 16
@@ -63,7 +65,10 @@ class Scene:
         keyframe  `keyframe_s`; Earth-fixed `position` (km) and `velocity` (km/s) by endpoint and axis; `sun`, a unit
                   vector
         endpoint  `names`, one UTF-8 line each, satellites first; `relays`
-        member    `member`, the endpoint of each replica, then of each client; `honest`, for replicas only
+        member    `member`, the endpoint of each host, then of each client; `honest`, for hosts only; `followers`, the
+                  numbers of the hosts that follow
+        epoch     `epoch_s`, the time at which it began; `epoch_voters`, its hosts by seat. A run without epochs has
+                  one row.
         link      `link`, its two endpoints; `link_begin_s`, `link_end_s`, `link_kind` (0 laser, 1 radio, 2 fibre);
                   `link_extra_ms`, its delay beyond straight-line propagation. A link that is set up again has
                   another row.
@@ -71,8 +76,8 @@ class Scene:
         load      `load_link`, the link's row, delta-encoded within each window; `load`, see `LOAD_STEPS`
         block     `block_name`, 8 hexadecimal digits as a number; `proposed_s`, `parent` (a row, or -1), `height`,
                   `view_names` (one UTF-8 line each), `proposer`, `transactions`, `final`, `finality_ms`; `held_ms` and
-                  `committed_ms` by replica, from the proposal; `contacts_ms`, the earliest possible arrival, if
-                  messages wait for contacts
+                  `committed_ms` by seat, from the proposal; `voters`, the host in each seat, if the committee changes;
+                  `contacts_ms`, the earliest possible arrival, if messages wait for contacts
         outage    `down`, an endpoint; `down_begin_s`, `down_end_s`
         others    `view_change_s`, one row per abandoned view; `coast` and `coast_points`, see land.json
     """
@@ -102,13 +107,15 @@ class SceneRun(NamedTuple):
     loads: Table
     events: Table
     violations: Sequence[str] = ()
+    epochs_s: Sequence[float] = (0.0,)
+    """The time at which each epoch began, for the epochs that the chain has reached."""
 
     @classmethod
     def of(cls, result: Result) -> SceneRun:
         """Collect the data of a finished run from its result."""
         honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
         tables = result.blocks, result.arrivals, result.links, result.loads, result.events
-        return cls(result.engine.virtual_s, honest, *tables, result.safety.violations)
+        return cls(result.engine.virtual_s, honest, *tables, result.safety.violations, epoch_starts_s(result))
 
 
 def empty_table(name: str) -> Table:
@@ -170,9 +177,10 @@ class SceneBuilder:
         """Add a run's blocks, link loads and outages to the prepared data, and return the scene."""
         columns, network = self._columns.copy(), self._network
         columns.add("honest", run.honest.astype("u1"))
+        seats = _add_committees(columns, run, self._world)
         if network.links is not None:
             _add_loads(columns, run, network.links, network.names)
-        _add_blocks(columns, run, self._until_s, self._view_name, self._model)
+        _add_blocks(columns, run, seats, self._until_s, self._view_name, self._model)
         _add_disturbances(columns, run, self._world, network, self._drawn)
         about = {"duration_s": run.until_s, "violations": list(run.violations), "columns": columns.manifest}
         return Scene(self._about | about, columns.blob())
@@ -185,7 +193,7 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
     """
     places = len(world.constellation) if world.constellation is not None else 1
     keyframes = MAX_POSITIONS // min(places, MOST_DRAWN)
-    too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.hosts)) :][:1]
+    too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.plan.endpoints)) :][:1]
     limits_s: list[float] = (too_late_ns / SECOND_NS).tolist()
     links_s = max(LINKS_S, world.scenario.network.reconfiguration_interval_s)
     limits_s += [KEYFRAME_S * keyframes, links_s * MOST_CHOICES]
@@ -209,6 +217,7 @@ def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
         "title": scenario.title or scenario.consensus.protocol,
         "protocol": scenario.consensus.protocol,
         "quorum": quorum,
+        "has_epochs": scenario.consensus.epochs is not None,
         "update_s": min(scenario.network.update_interval_s, float(scenario.duration_s) + 1),
         "floods": scenario.network.dissemination == "flood",
         "faults": faults,
@@ -317,7 +326,19 @@ def _link_endpoints(links: Table, names: Sequence[str]) -> IntArray:
 # -- blocks and disturbances ------------------------------------------------------------------------------------------
 
 
-def _add_blocks(columns: PackedColumns, run: SceneRun, until_s: float, name_of: ViewNames, model: NetworkModel) -> None:
+def _add_committees(columns: PackedColumns, run: SceneRun, world: World) -> int:
+    """Add the followers, and the start and the voters of each epoch. Return the number of seats in a committee."""
+    membership = world.membership if len(run.honest) else None
+    committees = [range(len(run.honest))] if membership is None else membership.committees[: len(run.epochs_s)]
+    columns.add("epoch_s", np.array(run.epochs_s, dtype="f8"))
+    columns.add_counts("epoch_voters", np.array(committees, dtype=np.int64))
+    columns.add_counts("followers", np.array(() if membership is None else membership.followers, dtype=np.int64))
+    return len(committees[0])
+
+
+def _add_blocks(
+    columns: PackedColumns, run: SceneRun, seats: int, until_s: float, name_of: ViewNames, model: NetworkModel
+) -> None:
     """Add the blocks proposed up to `until_s`, with the times at which replicas received and committed them."""
     proposed_ns = run.blocks["proposed_ns"].to_numpy()
     rows = np.flatnonzero(proposed_ns <= until_s * SECOND_NS)
@@ -332,14 +353,14 @@ def _add_blocks(columns: PackedColumns, run: SceneRun, until_s: float, name_of: 
     columns.add("view_names", _lines(map(name_of, blocks["view"].to_pylist())))
     columns.add("final", blocks["final"].to_numpy(zero_copy_only=False).astype("u1"))
     columns.add("finality_ms", _milliseconds(blocks["finality_ns"]).astype("f4"))
-    replicas, seats = len(run.honest), len(run.arrivals) // max(1, len(run.blocks))
-    voters = run.arrivals["replica"].to_numpy().astype(np.int64).reshape(len(run.blocks), seats)
+    shape = len(run.blocks), seats
+    if len(run.epochs_s) > 1:
+        columns.add_counts("voters", run.arrivals["replica"].to_numpy().astype(np.int64).reshape(shape)[rows])
     for name in ("held", "committed"):
-        at_ms = np.full((len(blocks), replicas), np.nan)  # a host has no times for blocks on which it does not vote
-        np.put_along_axis(at_ms, voters[rows], _milliseconds(run.arrivals[f"{name}_ns"]).reshape(voters.shape)[rows], 1)
+        at_ms = _milliseconds(run.arrivals[f"{name}_ns"]).reshape(shape)[rows]
         columns.add_coded_rows(f"{name}_ms", at_ms - proposed_ns[rows, None] / MILLISECOND_NS)
     if model.contacts is not None:
-        ways_ms = model.travel_ms(proposed_ns[rows], blocks["proposer"].to_numpy())[:, :replicas]
+        ways_ms = model.travel_ms(proposed_ns[rows], blocks["proposer"].to_numpy())[:, :seats]
         columns.add_coded_rows("contacts_ms", np.where(np.isfinite(ways_ms), ways_ms, np.nan))
 
 
@@ -363,10 +384,11 @@ def _add_disturbances(
     columns.add_counts("down", np.array([place for place, *_ in down], dtype=np.int64))
     columns.add("down_begin_s", np.array([begin_s for _, begin_s, _ in down], dtype="f4"))
     columns.add("down_end_s", np.array([end_s for *_, end_s in down], dtype="f4"))
-    given_up: dict[int, float] = {}
+    given_up: dict[tuple[int, int], float] = {}
     for event in run.events.to_pylist():
         if event["event"] == "view change":
-            given_up.setdefault(event["view"], event["at_ns"] / SECOND_NS)
+            at_s = event["at_ns"] / SECOND_NS
+            given_up.setdefault((bisect_right(run.epochs_s, at_s), event["view"]), at_s)  # each epoch has its own views
     columns.add("view_change_s", np.array(sorted(given_up.values()), dtype="f4"))
 
 

@@ -4,8 +4,8 @@ const MOST_OFFERED = 12;
 
 // Resolve a search text to { place } or { block }, or null if nothing matches.
 function find(scene, text) {
-  const wanted = text.trim().toLowerCase(), [, kind, number] = wanted.match(/^(replica|block)?\s*(\d+)$/) ?? [];
-  if (kind === "replica") return number < scene.replicas ? { place: scene.member[number] } : null;
+  const wanted = text.trim().toLowerCase(), [, kind, number] = wanted.match(/^(replica|follower|block)?\s*(\d+)$/) ?? [];
+  if (kind === "replica" || kind === "follower") return number < scene.replicas ? { place: scene.member[number] } : null;
   if (kind === "block") return blockCalled(scene, number);
   const exact = scene.names.findIndex((name) => name.toLowerCase() === wanted);
   const place = exact >= 0 ? exact : scene.names.findIndex((name) => name.toLowerCase().endsWith(`/${wanted}`));

@@ -161,6 +161,11 @@ class View {
     return Math.min(at_s, this.scene.shown_s);
   }
 
+  // The hosts that vote on the block shown or, when the whole run is shown, at the current time.
+  get voters() {
+    return this.mode === "block" ? this.life.voters : votersOf(this.scene, epochAt(this.scene, this.at_s));
+  }
+
   #lookAt(place) {
     const km = positionsAt(this.scene, this.at_s), [x, y, z] = km.subarray(3 * place);
     // Aim slightly beside the endpoint, so that the block's spread is visible too.
@@ -197,9 +202,9 @@ class View {
 
   #paint() {
     const { scene, life, mode, at_s } = this, inBlock = mode === "block";
-    const down = downAt(scene, at_s), lives = `${life.block} ${down}`;
+    const down = downAt(scene, at_s), lives = `${life.block} ${inBlock || epochAt(scene, at_s)} ${down}`;
     if (lives !== this.#painted.lives) {
-      this.globe.setLives(livesOf(scene, life, down));
+      this.globe.setLives(livesOf(scene, life, this.voters, down));
       this.#painted.lives = lives;
     }
     this.#setLinks(at_s);
@@ -257,17 +262,17 @@ class View {
   }
 
   #facts(place) {
-    const { scene, life, at_s } = this, members = membersAt(scene, place);
+    const { scene, life, at_s } = this, members = membersAt(scene, place, this.voters);
     const facts = [members || (scene.relays[place] ? "relays messages" : "not involved")];
     if (downAt(scene, at_s).includes(place)) facts.push("down");
     if (this.mode !== "block") return facts;
-    const replica = scene.member.subarray(0, scene.replicas).indexOf(place);
+    const seat = life.voters.findIndex((host) => scene.member[host] === place);
     const after = (what, ms) => (Number.isFinite(ms) ? facts.push(`${what} after ${lasting(ms)}`) : 0);
     after(scene.contacts_ms ? "reachable" : "earliest arrival", life.light_ms[place]);
-    if (replica < 0) return facts;
-    if (!scene.honest[replica]) facts.push("Byzantine in this run");
-    after("received", life.held_ms[replica]);
-    after("committed", life.committed_ms[replica]);
+    if (seat < 0) return facts;
+    if (!scene.honest[life.voters[seat]]) facts.push("Byzantine in this run");
+    after("received", life.held_ms[seat]);
+    after("committed", life.committed_ms[seat]);
     return facts;
   }
 }

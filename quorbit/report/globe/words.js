@@ -43,12 +43,15 @@ function blockName(scene, block) {
   return scene.block_name[block].toString(16).padStart(8, "0");
 }
 
-// Describe the replicas and clients at an endpoint: "replica 3", "replicas 3, 7", "a client".
-function membersAt(scene, place) {
-  const replicas = [], clients = [];
+// Describe the hosts and clients at an endpoint, given the current voters: "replicas 3, 7", "follower 20", "a client".
+function membersAt(scene, place, voters) {
+  const replicas = [], others = [], clients = [];
   scene.member.forEach((at, member) => {
-    if (at === place) (member < scene.replicas ? replicas : clients).push(member);
+    if (at !== place) return;
+    if (member >= scene.replicas) clients.push(member);
+    else if (voters.includes(member)) replicas.push(member);
+    else others.push(scene.followers.includes(member) ? `follower ${member}` : `replica ${member} (not voting now)`);
   });
   const named = replicas.length > 1 ? `replicas ${replicas.join(", ")}` : `replica ${replicas[0]}`;
-  return [replicas.length ? named : "", clients.length ? "a client" : ""].filter(Boolean).join(" and ");
+  return [replicas.length ? named : "", ...others, clients.length ? "a client" : ""].filter(Boolean).join(" and ");
 }
