@@ -99,7 +99,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS] = None
     """Time from a transaction's submission until its client has replies from f + 1 replicas that committed it, over
     the transactions that were confirmed during the run. Replies wait for contacts and outages, but do not queue and
-    meet no other fault. Only with a customer, or with clients under store and forward."""
+    meet no other fault. Only with a customer, or with clients under epochs or store and forward."""
     confirmed_share: Annotated[float | None, MORE, AtMost(1.0)] = None
     """Share of submitted transactions that were confirmed during the run; only these count in `confirmation_ms`."""
     censored: Censorship | None = None

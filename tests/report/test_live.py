@@ -103,6 +103,15 @@ def test_it_shows_the_run_grow_and_the_run_does_not_notice(
 
 
 @pytest.mark.validate
+def test_a_snapshot_has_the_epochs_that_have_begun() -> None:
+    settings = ["duration_s=2.9", "committee.0.count=12", "consensus.epochs={length_s=1, count=4, lead_s=0.3}"]
+    world, reports = build_world(load_scenario("smoke", [*settings, "compute.signatures=modelled"])), []
+    result = simulate(world.scenario, sky=world, progress=reports.append)
+    with LiveView(world) as view:
+        seen = view._seen(reports[-1].watch.ledger, [])
+    assert seen.epochs_s == [epoch.began_s for epoch in result.epochs.schedule]
+
+
 def test_a_run_leaves_its_report_and_ctrl_c_keeps_what_was_measured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -48,6 +48,7 @@ def test_columns_come_back_as_they_were() -> None:
     np.testing.assert_allclose(unpack(columns.manifest, columns.blob(), "rows"), rows, rtol=1e-5, atol=1.1)
 
 
+@pytest.mark.validate
 def test_scene_and_figure_show_the_epochs() -> None:
     settings = ["duration_s=2.9", "committee.0.count=12", "consensus.epochs={length_s=1, count=4, lead_s=0.3}"]
     result = simulate(load_scenario("smoke", [*settings, "consensus.protocol=hotstuff", "compute.signatures=modelled"]))

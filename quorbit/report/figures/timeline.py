@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 UNDECIDED: Final = "not final by the end"
 MOST_CHANGES: Final = 40
-"""Link changes and epochs are marked by vertical lines only if there are at most this many; more would hide the data."""
+"""Link changes and epochs get vertical lines only if there are at most this many; more would hide the data."""
 CROWDED: Final = 80
 """Blocks per inch above which smaller markers are used."""
 MOST_IN_TREE: Final = 80
@@ -126,7 +126,8 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
     """
     edge, unit_s = axes.get_xaxis_transform(), clock_unit(result.engine.virtual_s).s
     windows = {on_s for fault in result.faults for on_s in fault.times_s(result.engine.virtual_s)}
-    if windows or len(stale_s) or len(never_s):
+    discarded_s = result.blocks["proposed_ns"].to_numpy()[_is_discarded(result)] / SECOND_NS
+    if windows or len(stale_s) or len(never_s) or len(discarded_s):
         axes.autoscale_view()
         low, high = (axes.transAxes + axes.transData.inverted()).transform([(0, 0), (0, 1 / DATA_HEIGHT_SHARE)])[:, 1]
         axes.set_ylim(low, high)
@@ -138,11 +139,12 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
         )
     label_faults(axes, result.faults, result.engine.virtual_s, unit_s, 0.91)
     never = "did not reach 90 %" if is_mined(result) else UNDECIDED
-    for times_s, marker, name in ((stale_s, "x", "stale"), (never_s, "v", never)):
+    marks = (stale_s, "x", LOST, "stale"), (never_s, "v", LOST, never), (discarded_s, "x", DIM, "discarded")
+    for times_s, marker, colour, name in marks:
         if len(times_s):
             high = np.full(len(times_s), 0.95)
             axes.plot(
-                times_s / unit_s, high, marker, color=LOST, ms=3.8, mfc="none", mew=0.9, transform=edge, label=name
+                times_s / unit_s, high, marker, color=colour, ms=3.8, mfc="none", mew=0.9, transform=edge, label=name
             )
     proposed_s = np.sort(result.blocks["proposed_ns"].to_numpy()) / SECOND_NS
     pauses_s = np.diff(proposed_s, append=result.engine.virtual_s)

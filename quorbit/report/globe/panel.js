@@ -9,7 +9,7 @@ function describeBlock(scene, life) {
   const became = {
     final: Number.isNaN(finality) ? "final" : `final after ${lasting(finality)}`,
     stale: "stale: another block took its place",
-    discarded: "discarded: its epoch had ended",
+    discarded: "discarded: proposed after the end of its epoch",
     open: scene.goes_on ? "not final yet" : "not final when the run ended",
   }[fate];
   const proposed = `at ${sinceStart(scene, life.at_s, 3)} by replica ${replica} (${scene.names[life.source]})`;
