@@ -135,8 +135,8 @@ class ProgramReplica(Replica):
                 self.emit(SetTimer(action.name, action.after_ns))
             case lines.CancelTimerAction():
                 self.emit(CancelTimer(action.name))
-            case lines.StoreAction():
-                self.emit(Persist(action.key, StoredJson(bytes(action.value))))
+            case lines.StoreAction():  # the decoder has not checked that the value is UTF-8
+                self.emit(Persist(action.key, StoredJson(bytes(action.value).decode().encode())))
             case lines.EnteredAction():
                 self.emit(Entered(View(action.view), action.timed_out))
             case lines.RejectedAction():

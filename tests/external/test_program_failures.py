@@ -27,6 +27,10 @@ FAILURES = {
     "two lines": ('os.write(1, b"[]\\n[]\\n"); time.sleep(9)', "printed more than one line"),
     "endless line": ('while True: os.write(1, b"x" * 65536)', "printed a line of more than 16 MiB"),
     "not UTF-8": ("""os.write(1, b'[{"do":"cancel_timer","name":"\\xff"}]\\n'); time.sleep(9)""", "is not JSON"),
+    "stored value not UTF-8": (
+        """os.write(1, b'[{"do":"store","key":"k","value":"\\xff"}]\\n'); input()""",
+        "not JSON",
+    ),
     "unknown effect": ('return [{"do": "jump"}]', "Invalid value 'jump' - at `$[0].do`"),
     "unknown field": ('return [{"do": "cancel_timer", "name": "t", "x": 1}]', "unknown field `x`"),
     "negative delay": ('return [{"do": "set_timer", "name": "t", "after_ns": -1}]', "`$[0].after_ns`"),
