@@ -50,7 +50,7 @@ def finality() -> Iterator[Figure]:
         leaders = (0, 4, 8, 12) if isinstance(committee, str) else (0,)
         means_ms = []
         for leader in leaders:
-            consensus = {"protocol": "pbft", "first_leader": leader}
+            consensus = {"protocol": "pbft", "first_leader": leader, "timeout_ms": 1_000_000}
             consensus["parameters"] = {"block_interval_ms": 50_000 * len(leaders)}
             scenario = tables(committee, consensus, duration_s=10_800, compute=NO_CPU_TIME)
             result = simulate(make_scenario(scenario | {"workload": {"transactions_per_s": 0}}))
