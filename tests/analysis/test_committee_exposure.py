@@ -14,7 +14,7 @@ SECOND_NS = 10**9
 
 
 def test_exposure_agrees_with_sampled_eclipses_and_counted_planes():
-    chosen = ["03/00", "03/01", "03/02", "03/03", "00/00", "01/00", "02/00"]
+    chosen = ["02/00", "02/01", "02/02", "02/03", "03/00", "04/00", "05/00"]
     listed = [f"sat/star/{each}" for each in chosen]
     settings = ["shell.0.satellites_per_plane=22", f"committee=[{{on='star', select={listed}}}]"]
     world = build_world(load_scenario("smoke", settings))
