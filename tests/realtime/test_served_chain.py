@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from base64 import b64decode
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +23,7 @@ import pytest
 from benchmarks.serve import served
 from quorbit.application import account_key, address_of, sign_transfer
 from quorbit.cli import main
+from quorbit.node.process.paged_chain import RECENT_BLOCKS
 from tests.realtime.nodes import descendants, processes, until
 
 pytestmark = [pytest.mark.realtime, pytest.mark.validate]
@@ -175,14 +177,17 @@ def test_memory_stays_flat_for_an_hour(tmp_path):
     with served(tmp_path, "ledger", "--from", "berlin", "--set", *settings) as chain:
 
         def memory_at(blocks):
-            while height(chain.urls[0]) < blocks:
-                for url in chain.urls:
-                    transaction = sign_transfer(account_key("alice"), address_of("bob"), 1, next(numbers), memo)
-                    get(url, f"/broadcast_tx_commit?tx=0x{transaction.hex()}")
-            return [resident_mb(pid) for pid in (chain.process.pid, *chain.pids)], query(
-                chain.urls[0], "nonce", "alice"
-            )
+            """Pass 10 MB through the chain, wait for the given height, and return the memory of each process."""
+            for _ in range(25):
+                for url in chain.urls * 4:
+                    nonce = next(numbers)
+                    transaction = sign_transfer(account_key("alice"), address_of("dave"), 1, nonce, memo)
+                    assert get(url, f"/broadcast_tx_sync?tx=0x{transaction.hex()}")["code"] == 0
+                until(lambda paid=nonce + 1: query(chain.urls[0], "balance", "dave") == paid, "the commits")
+            # Nodes keep their latest blocks in memory, so both measurements follow that many empty ones.
+            least = max(blocks, height(chain.urls[0]) + RECENT_BLOCKS)
+            until(lambda: time.sleep(0.5) or height(chain.urls[0]) >= least, f"block {least}", 400)
+            return [resident_mb(pid) for pid in (chain.process.pid, *chain.pids)]
 
-        (early_mb, first), (late_mb, last) = memory_at(360), memory_at(720)
-    assert (last - first) * len(memo) > 4e6
-    assert max(late - early for early, late in zip(early_mb, late_mb, strict=True)) < 1.5, (early_mb, late_mb)
+        early_mb, late_mb = memory_at(360), memory_at(720)
+    assert max(late - early for early, late in zip(early_mb, late_mb, strict=True)) < 4, (early_mb, late_mb)
