@@ -21,6 +21,7 @@ if TYPE_CHECKING:
         Constellation,
         Propagator,
     )  # brings skyfield; a scenario is read without it
+    from quorbit.network.space.frames import Epoch
 
 SAMPLE_S: Final = 30
 """Interval at which a condition is sampled. A shorter window may be missed."""
@@ -41,11 +42,16 @@ class Condition(ABC):
     """Clause for the reference page that says when the condition holds for a satellite."""
 
     @abstractmethod
-    def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return, for each of `satellites`, a signed measure of how far it is inside the condition at `at_s`.
+    def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
+        """Return a signed measure of how far each Earth-fixed position is inside the condition, `at_s` after `epoch`.
 
-        The value is positive where the condition holds, and changes continuously with time. It is NaN where SGP4 fails.
+        The value is positive where the condition holds, and changes continuously with time. For an array of times, the
+        positions are indexed by [satellite, time, axis].
         """
+
+    def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
+        """Return how far each of `satellites` is inside the condition at `at_s`; NaN where SGP4 fails."""
+        return self.excess_at(constellation.positions_itrs_km(at_s)[satellites], constellation.epoch, at_s)
 
     def holds(self, constellation: Propagator, satellites: IntArray, at_s: float) -> BoolArray:
         """Return a mask of the `satellites` for which the condition holds `at_s` seconds after the start."""
@@ -59,13 +65,12 @@ class Shadow(Condition):
     name = "shadow"
     does = "the Earth hides at least half of the Sun from it"
 
-    def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
+    def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
         """Return the angle in radians by which the Sun's centre is behind the Earth's edge, as seen from each
         satellite."""
         from quorbit.network.space.sunlight import shadow_depth_rad, sun_itrs_km
 
-        position_km = constellation.positions_itrs_km(at_s)[satellites]
-        return shadow_depth_rad(position_km, sun_itrs_km(constellation.epoch, at_s))
+        return shadow_depth_rad(position_km, sun_itrs_km(epoch, at_s))
 
 
 @dataclass(frozen=True)
@@ -78,15 +83,14 @@ class Belt(Condition):
     protons_per_cm2_s: Annotated[FromOne, "Proton flux threshold"] = 100
     """Flux of trapped protons over 30 MeV, per cm² and second, above which radiation counts as strong."""
 
-    def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
+    def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
         """Return sqrt(proton flux) - sqrt(threshold) for each satellite, which is positive in strong radiation.
 
         The square root is used because it varies more smoothly than the flux.
         """
         from quorbit.network.space.radiation import trapped_protons
 
-        flux = trapped_protons(constellation.positions_itrs_km(at_s)[satellites])
-        return np.asarray(np.sqrt(flux) - np.sqrt(self.protons_per_cm2_s))
+        return np.asarray(np.sqrt(trapped_protons(position_km)) - np.sqrt(self.protons_per_cm2_s))
 
 
 CONDITIONS: dict[str, type[Condition]] = {condition.name: condition for condition in (Shadow, Belt)}

@@ -71,7 +71,7 @@ class Epoch:
         """
         return float(self._turned_rad(at_s))
 
-    def sidereal_angles_rad(self, times_s: FloatArray) -> FloatArray:
+    def sidereal_angles_rad(self, times_s: float | FloatArray) -> FloatArray:
         """Return the Earth's rotation angle (Greenwich mean sidereal time) at each of `times_s`, in seconds after the
         start."""
         return np.asarray(self._turned_rad(times_s))

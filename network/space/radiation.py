@@ -37,7 +37,7 @@ def trapped_protons(position_itrs_km: FloatArray) -> FloatArray:
     from scipy.ndimage import map_coordinates  # imported lazily: it is slow, and few scenarios need it
 
     height_km, splines = _belt()
-    x, y, z = position_itrs_km.T
+    x, y, z = np.moveaxis(position_itrs_km, -1, 0)
     radius_km = np.sqrt(x * x + y * y + z * z)
     above_km = radius_km - EARTH_EQUATORIAL_RADIUS_KM
     levels, latitudes, longitudes = splines.shape

@@ -19,6 +19,8 @@ MAX_REPLICA_SAMPLES: Final = 1_000_000
 """Limit on replicas times sampled instants. It is higher because short peaks can break a quorum: 700 replicas are
 sampled every `STEP_S` for a day."""
 MOST_MEMBER_TIMES: Final = 5_000
+_SAMPLES_AT_ONCE: Final = 20_000
+"""Number of positions that are computed together, which limits the memory."""
 
 
 def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[str, object]]:
@@ -57,18 +59,14 @@ def _count(flying: Propagator, members: IntArray, times_s: Sequence[float]) -> d
     """Count the satellites and replicas in each orbital condition, such as eclipse, at each of `times_s`.
 
     `flying` computes the satellites' positions. `members` has the satellite index of each replica. Returns a list per
-    condition, with one (satellite count, replica count) pair per time. A list ends early once it has both extremes, no
-    satellite and all satellites.
+    condition, with one (satellite count, replica count) pair per time.
     """
-    satellites = np.arange(len(flying))
     counts: dict[str, list[tuple[int, int]]] = {name: [] for name in CONDITIONS}
-    unseen = {name: {0, len(flying)} for name in CONDITIONS}
-    for time_s in times_s:
+    for some_s in np.array_split(times_s, min(len(times_s), 1 + len(flying) * len(times_s) // _SAMPLES_AT_ONCE)):
+        position_km = flying.tracks_itrs_km(some_s)
         for name, kind in CONDITIONS.items():
-            if unseen[name]:
-                held = kind().holds(flying, satellites, time_s)
-                counts[name].append((int(held.sum()), int(held[members].sum())))
-                unseen[name].discard(counts[name][-1][0])
+            held = kind().excess_at(position_km, flying.epoch, some_s) > 0
+            counts[name] += zip(held.sum(axis=0).tolist(), held[members].sum(axis=0).tolist(), strict=True)
     return counts
 
 
