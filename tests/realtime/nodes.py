@@ -21,6 +21,8 @@ from quorbit.world.build import build_world
 QUORBIT = [sys.executable, "-m", "quorbit.cli"]
 DEADLINE_S = 150.0
 """Far more than anything here takes, for machines that are busy."""
+EMPTY_STORE_BYTES = 50_000
+"""More than the tables of a store take before a run has started."""
 LAUNCHED: list[subprocess.Popen[Any]] = []
 """Processes of the current test; none of them outlives it: see `conftest.py`."""
 

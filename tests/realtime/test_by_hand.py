@@ -21,7 +21,17 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from quorbit.launch.brokers import Mosquitto, write_privately
-from tests.realtime.nodes import DEADLINE_S, LAUNCHED, QUORBIT, launch, needs_broker, starlink, until, write_scenario
+from tests.realtime.nodes import (
+    DEADLINE_S,
+    EMPTY_STORE_BYTES,
+    LAUNCHED,
+    QUORBIT,
+    launch,
+    needs_broker,
+    starlink,
+    until,
+    write_scenario,
+)
 
 HOST, GUEST = "10.203.77.1", "10.203.77.2"
 
@@ -47,9 +57,9 @@ def shell(command: str, folder: Path, *prefix: str, **more: str) -> subprocess.P
 
 def writes_more(folder: Path) -> None:
     """Wait until the node in a folder has written some blocks into its store, and what was said of them."""
-    (store,) = until(lambda: list(folder.glob("quorbit-*.sqlite-wal")), f"a store in {folder}")
+    (store,) = until(lambda: list(folder.glob("quorbit-*.sqlite")), f"a store in {folder}")
     before = store.stat().st_size
-    until(lambda: store.stat().st_size > before + 150_000, f"some blocks in {folder}")
+    until(lambda: store.stat().st_size > max(before, EMPTY_STORE_BYTES) + 10_000, f"some blocks in {folder}")
 
 
 @pytest.mark.validate

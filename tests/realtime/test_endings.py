@@ -14,6 +14,7 @@ from quorbit.cli import main
 from quorbit.node.contract import ProtocolError
 from tests.realtime.nodes import (
     DEADLINE_S,
+    EMPTY_STORE_BYTES,
     broker_pid,
     descendants,
     launch,
@@ -67,7 +68,7 @@ def test_ctrl_c_keeps_what_was_measured_and_leaves_nothing_behind(tmp_path: Path
     folder = private_folder(launcher.pid)
     until(lambda: running(launcher.pid), "all nodes running")
     pids = descendants(launcher.pid)
-    until(lambda: sum(file.stat().st_size for file in folder.glob("*.sqlite-wal")) > 1_500_000, "some blocks")
+    until(lambda: has_blocks(folder), "some blocks")
     launcher.send_signal(signal.SIGINT)
     out, err = launcher.communicate(timeout=DEADLINE_S)
     assert launcher.returncode == 130, err
@@ -148,12 +149,10 @@ def test_no_password_stands_in_a_command_line_an_environment_or_an_artefact(tmp_
 @pytest.mark.realtime
 def test_a_broker_that_dies_comes_back_and_nothing_is_lost(tmp_path: Path) -> None:
     """The words that went with it are said again, late; the outage stands in the result."""
-    launcher = launch(
-        write_scenario(tmp_path, starlink("longest_chain", 4, 8, consensus={"parameters": {"block_interval_s": 0.1}})),
-        tmp_path,
-    )
+    # HotStuff always has a message under way, so even a short outage delays one.
+    launcher = launch(write_scenario(tmp_path, starlink("hotstuff", 4, 8)), tmp_path)
     until(lambda: running(launcher.pid), "all nodes running")
-    until(lambda: wal_bytes(private_folder(launcher.pid)) > 600_000, "some blocks")
+    until(lambda: has_blocks(private_folder(launcher.pid)), "some blocks")
     os.kill(broker_pid(launcher.pid), signal.SIGKILL)
     _, err = launcher.communicate(timeout=DEADLINE_S)
     assert launcher.returncode in (0, 3), err
@@ -166,8 +165,9 @@ def test_a_broker_that_dies_comes_back_and_nothing_is_lost(tmp_path: Path) -> No
     assert report["engine"]["deliveries"] <= report["network"]["messages"]
 
 
-def wal_bytes(folder: Path) -> int:
-    return sum(file.stat().st_size for file in folder.glob("*.sqlite-wal"))
+def has_blocks(folder: Path) -> bool:
+    """Return True once a store in the run's private folder has grown by some blocks."""
+    return any(file.stat().st_size > EMPTY_STORE_BYTES + 10_000 for file in folder.glob("*.sqlite"))
 
 
 def test_options_for_nodes_without_nodes_are_mistakes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
