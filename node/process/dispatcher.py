@@ -6,7 +6,7 @@ the process's replicas receive it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
@@ -121,7 +121,11 @@ class Dispatcher:
         rumours, content = self._shared.rumours, copy.content
         if rumours is None or copy.origin >= self._n:
             raise Refused(Refusal.UNREADABLE)
-        rumour = rumours.get((copy.origin, copy.number))
+        name: Hashable = copy.origin, copy.number
+        rumour = rumours.get(name)
+        if rumour is not None and rumour.content != content:
+            # Only the relay has signed the name. A copy that misuses it must not replace the origin's broadcast.
+            rumour = rumours.get(name := (name, content))
         if rumour is None:
             parcel = (
                 self._open_message(copy.origin, content, None)
@@ -132,7 +136,7 @@ class Dispatcher:
             rumour.have[copy.origin] = rumour.asked[copy.origin] = True
             for replica in self._early_receipts.pop((copy.origin, copy.number), ()):
                 rumour.have[replica] = True
-            rumours.put((copy.origin, copy.number), rumour)
+            rumours.put(name, rumour)
         return rumour
 
     def _open_batch(self, sender: int, parcel: BatchParcel, to: int) -> Batch | Request:

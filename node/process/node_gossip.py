@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from itertools import count
 from typing import Final
 
@@ -43,8 +43,8 @@ class NamedRumour(Rumour):
         self.content = encode(parcel.message) if isinstance(parcel, Envelope) else BatchParcel(*parcel)
 
 
-Rumours = Cache[tuple[int, int], NamedRumour]
-"""The recent broadcasts that a process knows, by origin and number."""
+Rumours = Cache[Hashable, NamedRumour]
+"""The recent broadcasts that a process knows, by origin and number; also by content, if copies disagree on it."""
 
 
 class NodeGossip(Gossip):

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
+from quorbit.node.process.frame_types import parse_frame
+from quorbit.node.process.parcels import GossipCopy, decode_parcel, encode_parcel
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
 from tests.launch.instant_nodes import InstantNodes
@@ -71,3 +74,23 @@ async def test_packed_replicas_give_the_results_of_virtual_time(case):
     assert ours["network"] == {key: value for key, value in theirs["network"].items() if key not in VIRTUAL_ONLY}
     assert real.messages == ideal.messages
     assert any("simulated inside" in each for each in real.warnings) == (CRASH in CASES[case].get("fault", ()))
+
+
+async def test_a_relay_cannot_suppress_a_gossiped_broadcast_by_sending_other_content_under_its_name():
+    made = scenario(duration_s=0.3, **CASES["push gossip"])
+
+    class WithForger(InstantNodes):
+        def _publish(self, sender, to, payload):
+            body = parse_frame(payload).body
+            copy = decode_parcel(body.message) if body.is_parcel else None
+            if isinstance(copy, GossipCopy) and copy.origin == sender != 5:
+                # Replica 5 is quicker than the origin, with a copy in which one bit of the signature is wrong.
+                signature = self.dispatchers[GROUPS[0]]._decode(copy.content).signature
+                wrong = copy.content.replace(signature, bytes([signature[0] ^ 1]) + signature[1:])
+                forged = encode_parcel(msgspec.structs.replace(copy, content=wrong))
+                self.replicas[5].runner.stream.send(1, (-1,), forged, True)
+            super()._publish(sender, to, payload)
+
+    real = WithForger(made, GROUPS).run()
+    assert real.consensus.committed_blocks > 0
+    assert real.to_dict()["consensus"] == simulate(made).to_dict()["consensus"]
