@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from quorbit.study.plan import Plan
 
 DURATION_S: Final = 6.0
+BLOCK_INTERVAL_MS: Final = 250
+"""The pause between blocks. It is shorter than in the study, so that several blocks become final in `DURATION_S`."""
 _VARIANT: Final = ("In orbit", "Tuned TCP")
 
 
@@ -40,14 +42,16 @@ def compare_on_nodes(plan: Plan) -> str:
 
 
 def short_variant(plan: Plan) -> Scenario:
-    """Return the demo's scenario in orbit over tuned TCP, shortened to `DURATION_S`."""
+    """Return the demo's scenario in orbit over tuned TCP, shortened to `DURATION_S` and with more frequent blocks."""
     committees, transports = plan.design.factors
     name = next(
         name
         for name, (committee, transport) in plan.design.variants.items()
         if (committees.levels[committee].text, transports.levels[transport].text) == _VARIANT
     )
-    return plan.sweep.variants[name].model_copy(update={"duration_s": DURATION_S})
+    variant = plan.sweep.variants[name]
+    consensus = variant.consensus.model_copy(update={"parameters": {"block_interval_ms": BLOCK_INTERVAL_MS}})
+    return variant.model_copy(update={"duration_s": DURATION_S, "consensus": consensus})
 
 
 def describe_comparison(real: Result, virtual: Result) -> str:
@@ -60,6 +64,7 @@ def describe_comparison(real: Result, virtual: Result) -> str:
             "Try again later with: quorbit run smoke --bus mqtt --time-scale auto"
         )
     return (
-        f"On {len(real.replicas)} real node processes over {real.engine.broker}, {what} give a finality of "
-        f"{ours.p50:,.3f} ms, and in virtual time {theirs.p50:,.3f} ms. Connections are still cold then."
+        f"On {len(real.replicas)} real node processes over {real.engine.broker}, {what} give {ours.count} blocks "
+        f"with a median finality of {ours.p50:,.3f} ms, and in virtual time {theirs.p50:,.3f} ms. "
+        "Connections are still cold then."
     )

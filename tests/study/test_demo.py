@@ -2,9 +2,12 @@
 
 from types import SimpleNamespace
 
+import pytest
+
 from quorbit.launch import LaunchError, brokers
 from quorbit.study import demo_on_nodes
 from quorbit.study.demo import describe_finality, plan_demo
+from quorbit.virtual.simulation import simulate
 
 
 def test_the_sentence_follows_the_measurements() -> None:
@@ -41,7 +44,8 @@ def test_the_demo_ends_with_a_sentence_without_a_broker_or_when_nodes_fail(monke
 
 def test_the_demo_shows_the_finality_of_real_nodes_only_if_they_were_in_time() -> None:
     def result(p50_ms, invalid=None):
-        consensus, engine = SimpleNamespace(finality_ms=SimpleNamespace(p50=p50_ms)), SimpleNamespace(broker="nats")
+        consensus = SimpleNamespace(finality_ms=SimpleNamespace(p50=p50_ms, count=4))
+        engine = SimpleNamespace(broker="nats")
         return SimpleNamespace(consensus=consensus, invalid=invalid, engine=engine, replicas=range(5))
 
     assert "1,001.000 ms, and in virtual time 999.000 ms" in demo_on_nodes.describe_comparison(
@@ -50,3 +54,8 @@ def test_the_demo_shows_the_finality_of_real_nodes_only_if_they_were_in_time() -
     late = demo_on_nodes.describe_comparison(result(1001, "late"), result(999))
     assert late.startswith("This machine was too busy")
     assert "1,001" not in late
+
+
+@pytest.mark.validate
+def test_the_seconds_on_real_nodes_are_enough_for_several_blocks() -> None:
+    assert simulate(demo_on_nodes.short_variant(plan_demo())).consensus.finality_ms.count >= 4
