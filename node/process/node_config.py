@@ -17,7 +17,7 @@ from quorbit.node.process.node_gossip import GossipConfig
 from quorbit.node.rpc.settings import RpcSettings
 from quorbit.node.run_config import RunConfig
 
-_COMPRESSION_LEVEL = 6
+_COMPRESSION_LEVEL = 1
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -37,7 +37,6 @@ from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import run_name
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
-from quorbit.world.build import world_for
 from quorbit.world.resource_estimate import check_processes
 from quorbit.world.run_settings import Setup
 
@@ -180,7 +179,7 @@ def _with_time_scale(setup: Setup, scale: float) -> Setup:
     """Return `setup` with `scale` written into its scenario, so that the stored scenario repeats the run."""
     scenario = setup.scenario
     scenario = scenario.model_copy(update={"mqtt": scenario.mqtt.model_copy(update={"time_scale": scale})})
-    return setup_of(world_for(scenario, setup.world), setup.protocol)
+    return replace(setup, world=replace(setup.world, scenario=scenario))
 
 
 class _Run:

@@ -75,6 +75,8 @@ class LocalProcess:
             self.command += ["--store", str(store)]
         hidden = (USER, PASSWORD, CA_FILE) if spec.own_broker else ()
         self.environment = {name: value for name, value in os.environ.items() if name not in hidden}
+        # Otherwise NumPy starts a thread per core, and each spins for a while. A node needs none of them.
+        self.environment.setdefault("OPENBLAS_NUM_THREADS", "1")
         self._process: asyncio.subprocess.Process | None = None
 
     @property

@@ -56,6 +56,9 @@ def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
     if scenario.application is not None and (size := scenario.workload.block_max_bytes) > MAX_BLOCK_BYTES:
         text = f"must be at most {MAX_BLOCK_BYTES:,} with an [application] on real nodes, which send blocks' content"
         mistakes.append(Mistake(("workload", "block_max_bytes"), text, size))
+    if scenario.application is not None and scenario.application.is_external and scenario.mqtt.time_scale == "auto":
+        text = "needs a trial run in virtual time, which an ABCI application cannot join; give a number"
+        mistakes.append(Mistake(("mqtt", "time_scale"), text, "auto"))
     if mistakes:
         raise scenario.error(mistakes)
     check_needs(scenario, on_nodes=True)

@@ -10,7 +10,7 @@ import math
 import os
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import numpy as np
@@ -51,17 +51,17 @@ class Machine:
 
     @classmethod
     def measure(cls) -> Machine:
-        """Time signature verifications for about a tenth of a CPU-second."""
+        """Time signature verifications for about a twentieth of a CPU-second."""
         key = SigningKey(bytes(32))
         signature, batches_ns = key.sign(b""), []
         began_ns = time.perf_counter_ns()
         for _ in range(20):
             before_ns = time.thread_time_ns()
-            for _ in range(50):
+            for _ in range(25):
                 is_signed(b"", signature, key.public)
             batches_ns.append(time.thread_time_ns() - before_ns)
         slowdown = (time.perf_counter_ns() - began_ns) / max(1, sum(batches_ns))
-        return cls(min(batches_ns) / 50, usable_cores(), max(1.0, slowdown))
+        return cls(min(batches_ns) / 25, usable_cores(), max(1.0, slowdown))
 
 
 class _Workload(Observer):
@@ -144,13 +144,19 @@ def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> f
 
 def _sample(setup: Setup, work: _Workload) -> int:
     """Run the beginning of the scenario in virtual time for the observer `work`, and return its CPU time in ns."""
-    run = assemble(setup.world, observers=[work])
+    # `work` counts the verifications, so real signatures would only be paid for twice.
+    compute = setup.scenario.compute.model_copy(update={"signatures": "modelled"})
+    world = replace(setup.world, scenario=setup.scenario.model_copy(update={"compute": compute}))
+    run = assemble(world, observers=[work])
     began_ns = time.thread_time_ns()
     with watched(run.hosts, patience_s(os.environ)):
         for _ in range(_MAX_SLICES):
             if not run.clock.run(setup.config.duration_ns, _SLICE) or work.deliveries >= SAMPLE_DELIVERIES:
                 break
-    return time.thread_time_ns() - began_ns
+        cpu_ns = time.thread_time_ns() - began_ns
+        for host in run.hosts:
+            host.close()
+    return cpu_ns
 
 
 def _waits_ns(at_ns: FloatArray, cost_ns: FloatArray) -> FloatArray:

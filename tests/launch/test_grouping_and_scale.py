@@ -10,10 +10,14 @@ import pytest
 
 from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.launch.grouping import MAX_KILLED, group_replicas
+from quorbit.launch.launcher import _with_time_scale
+from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale, round_up, scale_after_late_run
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario import make_scenario
+from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.world.build import build_world
+from tests.few_satellites import five_satellites
+from tests.launch.test_packed_parity import CASES, scenario
 
 
 def test_small_committees_get_a_process_per_replica_and_large_ones_a_process_per_core():
@@ -75,3 +79,24 @@ def test_scales_are_rounded_up():
 )
 def test_a_late_run_is_advised_a_larger_scale(scale, p99_ms, estimate, advised):
     assert scale_after_late_run(scale, p99_ms, 5.0, estimate) == advised
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("case", CASES)
+def test_a_scale_is_estimated_with_clients_gossip_crashes_and_a_transport(case):
+    setup = setup_of(build_world(scenario(duration_s=0.3, **CASES[case])), load_protocol("hotstuff"))
+    assert 1 < estimate_time_scale(setup, group_replicas(6, 2), Machine(verify_ns=1e7, cores=1)) < 10_000
+
+
+def test_choosing_the_scale_does_not_repeat_the_warnings_of_a_network_with_contacts():
+    made = five_satellites(duration_s=4000, mqtt={"time_scale": "auto"})
+    before = setup_of(build_world(made), load_protocol(made.consensus.protocol))
+    after = _with_time_scale(before, 2.0)
+    assert after.scenario.mqtt.time_scale == 2
+    assert after.world.warnings == before.world.warnings != ()
+
+
+def test_the_scale_of_an_abci_application_cannot_be_automatic():
+    made = scenario(application={"abci": [f"unix://{i}" for i in range(6)]}, mqtt={"time_scale": "auto"})
+    with pytest.raises(ScenarioError, match=r"mqtt\.time_scale.*ABCI application cannot join; give a number"):
+        check_for_nodes(made, served=True)
