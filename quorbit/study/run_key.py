@@ -9,6 +9,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
+from quorbit.network.text_files import cached_by_file
 from quorbit.scenario import Scenario
 from quorbit.scenario.bundle_files import input_files
 
@@ -22,10 +23,11 @@ def run_key(scenario: Scenario) -> str:
     It hashes the resolved scenario, the files that it refers to, the code of its protocol and application, Quorbit's
     source code and the versions of the numerical libraries.
     """
-    files = input_files(scenario)
+    data = scenario.files()
+    hashes = ((_data_hash if file in data else _code_hash)(file) for file in input_files(scenario))
     whole = blake2b(_source(), digest_size=16)
-    for part in (scenario.toml().encode(), *(_content(file) for file in files)):
-        whole.update(blake2b(part).digest())
+    for part in (blake2b(scenario.toml().encode()).digest(), *hashes):
+        whole.update(part)
     return whole.hexdigest()
 
 
@@ -38,6 +40,10 @@ def _source() -> bytes:
     return whole.digest()
 
 
-@cache
-def _content(file: Path) -> bytes:
-    return file.read_bytes()
+def _hash_file(file: Path) -> bytes:
+    return blake2b(file.read_bytes()).digest()
+
+
+# A process imports a module once, but reads a data file again whenever the file has changed.
+_code_hash: Final = cache(_hash_file)
+_data_hash: Final = cached_by_file(_hash_file)

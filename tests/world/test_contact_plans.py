@@ -17,6 +17,7 @@ from quorbit.network.table_files import TableError
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.scenario.contact_files import read_contacts
 from quorbit.scenario.load import stored_scenario
+from quorbit.study.run_key import run_key
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s
@@ -160,6 +161,12 @@ def test_a_stored_run_opens_without_its_contact_file(tmp_path):
         file.unlink()
     assert stored_scenario(tmp_path / "r" / "scenario.toml").network.model == "contacts"
     assert main(["report", str(tmp_path / "r")]) == 0
+
+
+def test_a_study_does_not_reuse_runs_after_their_contact_file_has_changed(tmp_path):
+    texts = TWO_WINDOWS, TWO_WINDOWS.replace("125000", "9600"), TWO_WINDOWS
+    first, changed, restored = (run_key(scenario_of(tmp_path, text)) for text in texts)
+    assert first == restored != changed
 
 
 def test_nodes_without_a_replica_relay_and_can_fail(tmp_path):
