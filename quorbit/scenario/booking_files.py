@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from quorbit.network.table_columns import DEGREES, Column, Header, name_key
 from quorbit.network.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.text_files import cached_by_file
-from quorbit.scenario.time_windows import END, START, WindowReader
+from quorbit.scenario.time_windows import END, START, WindowReader, check_time_zone
 
 BOOKED, AVAILABLE = "booked", "available"
 """The values of the column `status` that `quorbit sky --passes` writes."""
@@ -75,6 +75,7 @@ def read_bookings(path: Path) -> BookingRows:
     STK's access reports are read too: they name the station and the satellite in a title above each group of rows.
     """
     table = TableFile(path)
+    check_time_zone(table)
     header = table.header(_COLUMNS)
     windows, found = WindowReader(table, header), []
     for (line, cells), names in _named_rows(table, header):

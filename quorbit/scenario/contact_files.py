@@ -19,7 +19,7 @@ from quorbit.scenario.booking_files import PASS_DETAILS, SATELLITE, STATION, STA
 from quorbit.scenario.delay_rows import NS_PER_MS, parse_delay_ns
 from quorbit.scenario.ion_plans import LOWEST_BYTES_PER_S, ListedContact, parse_ion_plan
 from quorbit.scenario.place_names import first_spellings
-from quorbit.scenario.time_windows import END, START, WindowReader, check_overlaps, warning_on_lines
+from quorbit.scenario.time_windows import END, START, WindowReader, check_overlaps, check_time_zone, warning_on_lines
 
 MAX_NODES: Final = 5_000
 """Maximum number of nodes in a contact plan. At this size the matrix of waits between nodes takes 200 MB."""
@@ -102,6 +102,7 @@ def _find_header(table: TableFile) -> tuple[Header, int, int, bool]:
         if header := table.find([*(replace(end, needed=True) for end in ends), *others]):
             break
     else:
+        check_time_zone(table)
         ends, header = (SOURCE, TARGET), table.header([SOURCE, TARGET, *others])
     for preferred, other in ((_HDTN_RATE, _RATE), (_DELAY, _LIGHT_TIME)):
         if preferred.name in header.places:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
@@ -31,13 +31,20 @@ END: Final = _time_column("end_s", "end", "stop", "los", "set", "until")
 _UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 LAST_UNIX_S: Final = 4.5e9
 """The year 2112. Sums of later times would not fit into 64-bit nanoseconds."""
-_MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
-_ZONE: Final = r"(?P<zone>z|utcg?|gmt|[-+][\d:]+)?"
+_FIRST_UNIX_MS: Final = 1e12
+"""The year 2001 in milliseconds since 1970. Such a number is too large to be a Unix time in seconds."""
+_MONTHS: Final = (
+    *("january", "february", "march", "april", "may", "june", "july", "august", "september", "october", "november"),
+    "december",
+)
+_WEEKDAY: Final = r"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? )?"
+_ZONE: Final = r"(?:z|utcg?|gmt)?(?:(?P<zone_hours>[-+]\d\d?)(?::?(?P<zone_minutes>[0-5]\d))?)?"
 _CLOCK: Final = rf"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(?P<half>[ap]m)? ?{_ZONE}"
 _DATES: Final = tuple(
-    re.compile(rf"{date},?(?: +|[-t_:/]){_CLOCK}", re.IGNORECASE)
+    re.compile(rf"{_WEEKDAY}{date},?(?: +|[-t_:/]){_CLOCK}", re.IGNORECASE)
     for date in (
         r"(?P<day>\d\d?)[- ](?P<month>[a-z]{3,9})[- ](?P<year>\d{4})",
+        r"(?P<day>\d\d?)-(?P<month>[a-z]{3})-(?P<year>\d\d)",  # a spreadsheet's default
         r"(?P<year>\d{4})[-/.](?P<month>\d\d?|[a-z]{3})[-/.](?P<day>\d\d?)",
         r"(?P<month>[a-z]{3,9}) (?P<day>\d\d?),? (?P<year>\d{4})",
         r"(?P<day>\d\d?)\.(?P<month>\d\d?)\.(?P<year>\d{4})",
@@ -47,6 +54,15 @@ _DATES: Final = tuple(
 _SLASHED: Final = re.compile(r"(\d\d?)[-/](\d\d?)[-/](\d{4}|\d\d)(?=[ ,T])")
 """Matches a date that may have the day or the month first."""
 _ISO: Final = re.compile(r"\d{4}-?\d\d-?\d\d(?:[T ]\d|$)")
+_NAMED_ZONE: Final = re.compile(r".*:\d\d(?:[.,]\d+)? ?(?:[AP]M )?(?![AP]M$|UTCG?$|GMT$)([A-Z]{2,5}|\w+/[\w/]+)")
+"""Matches a time that ends with the name of a time zone other than UTC, such as CET or Europe/Berlin."""
+_COLUMN_WITH_ZONE: Final = re.compile(
+    r"(?:start|begin|aos|rise)(?:[ _]?(?:time|date))?[ _(\[]+"
+    r"(?:local|lclg?|taig?|gpsg?|[a-z]{2,3}t|(?:utc|gmt) ?[-+].+)\W*",
+    re.IGNORECASE,
+)
+"""Matches the name of a column of start times that are not in UTC, such as STK's "Start Time (LCLG)"."""
+_HEADER_ROWS: Final = 20
 _MOST_LINES: Final = 10
 """Number of further line numbers that a warning lists; the rest are counted."""
 _SPREADSHEET_DAYS: Final = (30_000, 80_000)
@@ -89,18 +105,40 @@ def parse_timestamp_ns(text: str) -> int:
         if day.year != int(parts["year"]):
             raise ValueError(text)
     else:
-        month = int(parts["month"]) if parts["month"].isdecimal() else _MONTHS.index(parts["month"][:3].lower()) + 1
-        day = datetime(int(parts["year"]), month, int(parts["day"]))
-    hour = int(parts["hour"]) % 12 + 12 * (parts["half"].lower() == "pm") if parts["half"] else int(parts["hour"])
-    offset = parts["zone"] if (parts["zone"] or "z")[0] in "+-" else ""
+        year = int(parts["year"]) + (2000 if len(parts["year"]) == 2 else 0)
+        day = datetime(year, _parse_month(parts["month"]), int(parts["day"]))
+    hour = int(parts["hour"])
+    if parts["half"]:
+        if hour > 12:
+            raise ValueError(text)
+        hour = hour % 12 + 12 * (parts["half"].lower() == "pm")
+    elif hour == 24 and not parts["rest"].strip(":.,0"):  # ISO 8601's end of the day
+        day, hour = day + timedelta(1), 0
+    zone = parts["zone_hours"] or "+0"
+    offset = f"{zone[0]}{zone[1:]:0>2}:{parts['zone_minutes'] or '00'}"
     return unix_ns(datetime.fromisoformat(f"{day.date()}T{hour:02d}{parts['rest']}{offset}"))
+
+
+def _parse_month(text: str) -> int:
+    """Parse a month's number, English name or abbreviated name into its number. Raises ValueError."""
+    return int(text) if text.isdecimal() else [name[: len(text)] for name in _MONTHS].index(text.lower()) + 1
+
+
+def check_time_zone(table: TableFile) -> None:
+    """Raise TableError if a table's only column of start times is named for a time zone other than UTC."""
+    # The usual message would ask to rename the column, after which its times would be read as UTC.
+    if table.find([START]) is None:
+        for line, cells in islice(table.rows(), _HEADER_ROWS):
+            if name := next(filter(_COLUMN_WITH_ZONE.fullmatch, cells), None):
+                remedy = 'export them in UTC, or call the columns "start" and "end" and add an offset such as +01:00'
+                raise TableError(table.file, line, f'has times that are not in UTC under "{name}"; {remedy}')
 
 
 class WindowReader:
     """Reads the start and the end of each row of a table, in nanoseconds.
 
     All times of a table are of one kind. If `absolute` is true they count from 1970, and otherwise from the start of
-    the run. A number of seconds that is too large for a run is a Unix time.
+    the run. A number of seconds that is too large for a run is a Unix time, in seconds or milliseconds.
     """
 
     def __init__(self, table: TableFile, header: Header) -> None:
@@ -139,6 +177,8 @@ class WindowReader:
             raise
         except (ValueError, OverflowError):
             wanted = "seconds from the start, 0 or more, or a date and time such as 2026-03-20T00:04:13Z"
+            if zone := _NAMED_ZONE.fullmatch(cell):  # such names are ambiguous: IST is in India, Ireland and Israel
+                wanted = f'in UTC, or have an offset such as +01:00 in place of "{zone[1]}"'
             raise self._table.refusal(line, name, cell, wanted) from None
         if self.absolute not in (None, absolute):
             kind = "a date and time" if self.absolute else "seconds from the start"
@@ -149,6 +189,7 @@ class WindowReader:
     def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
         if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
             time_s = self._table.quantity(cell, _TIME_UNITS)
+            time_s /= 1000 if cell.isdecimal() and time_s >= _FIRST_UNIX_MS else 1
             if not (math.isfinite(time_s) and 0 <= time_s < LAST_UNIX_S):
                 raise ValueError(cell)
             return round(time_s * 1e6) * 1000 if time_s >= MAX_TIME_S else round(time_s * 1e9), time_s >= MAX_TIME_S

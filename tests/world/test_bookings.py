@@ -14,10 +14,12 @@ from quorbit.network.routes.ground_schedule import GroundWindow, assign_antennas
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.passes import find_passes
+from quorbit.network.table_files import TableError
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.booking_files import read_bookings
-from quorbit.scenario.time_windows import unix_ns
+from quorbit.scenario.contact_files import read_contacts
+from quorbit.scenario.time_windows import parse_timestamp_ns, unix_ns
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s
@@ -126,6 +128,14 @@ def test_a_malformed_or_overlapping_booking_is_refused_with_its_line(text, messa
         "20/03/2026 13:04:05.5",
         "3/20/26 1:04:05.5 PM",
         "1774011845.5",
+        "1774011845500",
+        "2026-03-20 14:04:05.5 UTC+1",
+        "2026-03-20 18:34:05.5 GMT+0530",
+        "2026-03-20 08:04:05.5 -5",
+        "2026-03-20 12:34:05.5 -0:30",
+        '"Fri, 20 Mar 2026 13:04:05.5 GMT"',
+        "20-Mar-26 13:04:05.5",
+        "March 20 2026 1:04:05.5 pm",
     ],
 )
 def test_times_are_read_in_the_formats_of_planning_tools(written, tmp_path):
@@ -133,6 +143,34 @@ def test_times_are_read_in_the_formats_of_planning_tools(written, tmp_path):
     read = read_bookings(tmp_path / "b.csv")
     assert read.absolute
     assert read.rows[0].begin_ns == unix_ns(START + timedelta(hours=13, minutes=4, seconds=5.5))
+
+
+def test_a_day_may_end_at_24_hours():
+    assert parse_timestamp_ns("2026-03-19T24:00:00Z") == unix_ns(START)
+
+
+@pytest.mark.parametrize("reader", [read_bookings, read_contacts])
+@pytest.mark.parametrize(
+    ("columns", "written", "message"),
+    [
+        (
+            "Start Time (LCLG),Stop Time (LCLG)",
+            "20 Mar 2026 01:00:00",
+            ':1: has times that are not in UTC under "Start',
+        ),
+        ("AOS (UTC+1),LOS (UTC+1)", "2026-03-20 01:00", ":1: has times that are not in UTC"),
+        ("start_cest,end_cest", "2026-03-20 01:00", ":1: has times that are not in UTC"),
+        ("start,end", "2026-03-20 01:00:00 CET", 'have an offset such as +01:00 in place of "CET"'),
+        ("start,end", "2026-03-20 01:00 Europe/Berlin", 'in place of "Europe/Berlin"'),
+        ("start,end", "2026-03-20 13:00 AM", "must be seconds from the start"),
+        ("start,end", "2026-03-20 24:01", "must be seconds from the start"),
+        ("start,end", "20 Marzo 2026 01:00", "must be seconds from the start"),
+    ],
+)
+def test_local_and_impossible_times_are_refused(reader, columns, written, message, tmp_path):
+    (tmp_path / "b.csv").write_text(f"station,satellite,{columns}\na,1,{written},2027-01-01T00:00Z\n")
+    with pytest.raises(TableError, match=re.escape(message)):
+        reader(tmp_path / "b.csv")
 
 
 def test_an_access_report_of_stk_names_its_links_in_titles(tmp_path):
