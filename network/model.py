@@ -31,6 +31,7 @@ from quorbit.network.delivery.store_and_forward import IdleRoutes, StoreAndForwa
 from quorbit.network.delivery.traffic import window_ns
 from quorbit.network.routes.contact_graph import ContactDelays
 from quorbit.network.routes.contacts import ContactPlan, links_in_contact
+from quorbit.network.routes.listed_contacts import ListedContacts
 from quorbit.network.routes.mesh import LinkClass, MeshSource, PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.precomputed_delays import Timetable
@@ -166,7 +167,9 @@ class NetworkModel(ABC):
         """Return the object that provides the network's graph of nodes and links at any time."""
         if isinstance(self.delays, MatrixDelays):
             return PrivateLinks(self.delays)
-        assert self.orbits is not None, "a delay map has links if it comes from a matrix or from orbits"
+        if isinstance(self.delays, ListedContacts):
+            return self.delays
+        assert self.orbits is not None, "a delay map has links if it comes from a matrix, a contact plan or orbits"
         return self.orbits
 
     def connectivity(self, at_ns: int) -> IntArray:

@@ -14,6 +14,8 @@ from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot
 from quorbit.network.routes.contacts import Contact, ContactPlan
+from quorbit.network.routes.mesh import LinkClass, Mesh
+from quorbit.network.routes.routing import Graph, ShortestPaths
 
 NEGLIGIBLE_DELAY_NS: Final = 50_000_000
 """Link delay up to which waits are computed without delays. A route of 20 such links stays within the second of margin
@@ -38,7 +40,7 @@ class ListedContacts(DelayMap):
         If `receivers` is given, delays are computed only to the first `receivers` endpoints.
         """
         self.endpoints = tuple(endpoints)
-        self._names = tuple(node_names)
+        self.node_names = tuple(node_names)
         self.outages = tuple(outages)
         node_of = {name: node for node, name in enumerate(node_names)}
         self._members = tuple(node_of[name] for name in endpoints)
@@ -46,6 +48,8 @@ class ListedContacts(DelayMap):
         self._contacts = sorted(contacts)
         self._plans: dict[int, ContactPlan] = {}
         self._snapshots: Cache[int, Snapshot] = Cache(limit=_CACHED_STEPS)
+        self._meshes: Cache[int, Mesh] = Cache(limit=_CACHED_STEPS)
+        self.senders = self.receivers = np.array(self._members, dtype=np.int64)
 
     @property
     def constant(self) -> bool:
@@ -56,7 +60,7 @@ class ListedContacts(DelayMap):
         """Return the contacts up to `until_ns`, for store-and-forward routing. Outages are not considered."""
         if until_ns not in self._plans:
             self._plans[until_ns] = ContactPlan(
-                names=self._names,
+                names=self.node_names,
                 members=self._members,
                 contacts=tuple(
                     each if each.end_ns <= until_ns else each._replace(end_ns=until_ns)
@@ -95,6 +99,22 @@ class ListedContacts(DelayMap):
         step = bisect_right(self._changes_ns, now_ns)
         return self._snapshots.get(step) or self._snapshots.put(step, self._snapshot(now_ns))
 
+    def mesh(self, now_ns: int) -> Mesh:
+        """Return the graph of the links that are up at `now_ns`. A plan does not say of which kind its links are."""
+        step = bisect_right(self._changes_ns, now_ns)
+        return self._meshes.get(step) or self._meshes.put(step, self._mesh(now_ns))
+
+    def _mesh(self, now_ns: int) -> Mesh:
+        links, down = self._links_at(now_ns), self._down(now_ns)  # sorted, as the edges of a graph are
+        rows = np.array([(each.tail, each.head, each.delay_ns) for each in links], dtype=np.int64).reshape(-1, 3)
+        return Mesh(
+            ways=ShortestPaths(Graph(len(self.node_names), rows[:, 0], rows[:, 1]), rows[:, 2]),
+            delay_ns=rows[:, 2],
+            ns_per_byte=np.array([each.ns_per_byte for each in links]),
+            link_class=np.full(len(links), LinkClass.TERRESTRIAL, dtype=np.int64),
+            within_ns=np.array([UNREACHABLE if name in down else 0 for name in self.endpoints], dtype=np.int64),
+        )
+
     def _down(self, now_ns: int) -> frozenset[str]:
         return frozenset[str]().union(*(outage.endpoints for outage in self.outages if outage.active(now_ns)))
 
@@ -106,7 +126,8 @@ class ListedContacts(DelayMap):
         return [
             each
             for each in map(self._contacts.__getitem__, current.tolist())
-            if (ends := frozenset((self._names[each.tail], self._names[each.head]))) not in cut and not ends & down
+            if (ends := frozenset((self.node_names[each.tail], self.node_names[each.head]))) not in cut
+            and not ends & down
         ]
 
     def _snapshot(self, now_ns: int) -> Snapshot:

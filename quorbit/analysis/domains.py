@@ -21,6 +21,7 @@ from quorbit.consensus.types import Committee
 from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.model import NetworkModel
+from quorbit.network.routes.mesh import MeshSource
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
@@ -46,7 +47,7 @@ class Domains:
     """A division of a network into numbered failure domains, which are groups of nodes that fail together.
 
     - `targets`: for each domain, the names that select it as the target of a fault, such as plane/s1/4
-    - `satellites`: the domain number of each satellite, or `NOWHERE`
+    - `satellites`: the domain number of each satellite, or of each node of a contact plan; `NOWHERE` for none
     - `stations`: the domain number of each ground station, by name; a station without an entry is in no domain
     """
 
@@ -61,7 +62,7 @@ class Domains:
         """
         return [name for domain in domains for name in self.targets[domain]]
 
-    def of_nodes(self, plan: OrbitDelays) -> IntArray:
+    def of_nodes(self, plan: MeshSource) -> IntArray:
         """Return an array with the failure domain number of each satellite, followed by that of each station
         in `plan`."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
@@ -162,6 +163,23 @@ DOMAINS: Final[dict[str, Callable[[OrbitDelays, Scenario], Domains]]] = {
 """The functions that divide a network into failure domains, by kind of domain."""
 
 
+def _domains_by_kind(world: World) -> dict[str, Domains]:
+    """Divide a network into failure domains of each kind. Raises ValueError without orbits or a contact plan."""
+    orbits, replicas = world.network.orbits, set(world.plan.endpoints)
+    if replicas and orbits is not None:
+        return {name: divide(orbits, world.scenario) for name, divide in DOMAINS.items()}
+    if not replicas or not world.contact_nodes:
+        raise ValueError("needs a committee that connects through satellites or a contact plan")
+
+    def singly(chosen: Sequence[str]) -> Domains:
+        number = {name: index for index, name in enumerate(chosen)}
+        domain_of = np.array([number.get(name, NOWHERE) for name in world.contact_nodes], dtype=np.int64)
+        return Domains([(name,) for name in chosen], domain_of)
+
+    nodes = list(world.contact_nodes)
+    return {"nodes": singly(nodes), "relays": singly([name for name in nodes if name not in replicas])}
+
+
 def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatched) -> list[dict[str, object]]:
     """Return a JSON row for each kind of failure domain in the network, such as orbital planes or operators.
 
@@ -174,33 +192,34 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     - `cut`: the names of the domains in a cut of size `cut_at_most`, written as fault targets
     - `cut_until_s`: when a quorum is connected again, as satellites move or replicas restart; None if not during the
       run
-    - `data_survives`: how many domains can fail, in the worst case, without losing erasure-coded data
+    - `data_survives`: how many domains can fail, in the worst case, without losing erasure-coded data; None
+      without satellites
 
     Mining protocols have no quorum, so the values about quorums are None. With store-and-forward, all links of the
     following day count (see `NetworkModel.connectivity`). Raises ValueError if the replicas do not communicate through
-    satellites.
+    satellites or a contact plan.
     """
     # The world's own delay map includes clients, which have no votes.
     world = world.over(world.plan_between(world.plan.endpoints))
-    plan, scenario = world.network.orbits, world.scenario
-    if plan is None or not plan.endpoints:
-        raise ValueError("needs a committee that connects through satellites")
+    kinds, scenario = _domains_by_kind(world), world.scenario
     protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
     committee = committee_of(world, protocol)
     mined = isinstance(protocol.facts.shape, Lottery)
-    graph = voting_graph(world.network, _votes(world, committee, at_s), committee.quorum, at_s)
+    votes = _votes(world, committee, at_s)
+    graph = voting_graph(world.network, votes, committee.quorum, at_s)
+    # Links between satellites and stations always exist in both directions.
+    two_way = voting_graph(world.network, votes, committee.quorum, at_s, two_way=True) if world.contact_nodes else graph
     speaking = np.where(graph.relevant_nodes(), graph.votes, 0)
-    columns = columns_left(world, coding, at_s)
+    columns = None if world.network.orbits is None else columns_left(world, coding, at_s)
     rows: list[dict[str, object]] = []
-    for name in each(list(DOMAINS), "looking for cuts"):
-        domains = DOMAINS[name](plan, scenario)
-        count = len(domains.targets)
+    for name in each(list(kinds), "looking for cuts"):
+        domains, count = kinds[name], len(kinds[name].targets)
         if not count:
             continue
-        domain_of = domains.of_nodes(plan)
+        domain_of = domains.of_nodes(world.network.mesh())
         to_spare = int(speaking.sum()) - committee.quorum
         third = None if mined else fewest_with_votes(_sum_by_domain(domain_of, count, speaking), to_spare + 1)
-        cut = None if mined else smallest_cut(graph, domain_of, count)
+        cut = None if mined else _smallest_cut(graph, two_way, domain_of, count)
         until_s = None if cut is None else _halted_until_s(world, committee, np.isin(domain_of, cut.domains), at_s)
         if cut is not None and until_s == at_s:
             cut = None if third is None else Cut(third, cut.at_least)
@@ -214,12 +233,27 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
                 "cut_at_most": None if cut is None else len(cut.domains),
                 "cut": [] if cut is None else domains.named(cut.domains),
                 "cut_until_s": until_s,
-                "data_survives": coding.tolerated_failures(
-                    _sum_by_domain(domains.satellites[columns], count), len(columns)
-                ),
+                "data_survives": None if columns is None else _failures_tolerated(coding, domains, columns),
             }
         )
     return rows
+
+
+def _smallest_cut(graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
+    """Find the fewest of `count` failure domains that disconnect every quorum, allowing for one-way links.
+
+    `graph` has all links, and `two_way` those that exist in both directions. `domain_of` has each node's domain.
+    """
+    # The search ignores directions. A cut of all links is certain, and none is smaller than that of the two-way links.
+    cut = smallest_cut(graph, domain_of, count)
+    if cut is None or len(two_way.links) == len(graph.links):
+        return cut
+    return Cut(cut.domains, min(cut.at_least, (smallest_cut(two_way, domain_of, count) or cut).at_least))
+
+
+def _failures_tolerated(coding: Coding, domains: Domains, holders: IntArray) -> int:
+    """Return how many failure domains can fail without losing data whose columns the satellites `holders` store."""
+    return coding.tolerated_failures(_sum_by_domain(domains.satellites[holders], len(domains.targets)), len(holders))
 
 
 def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
@@ -286,10 +320,13 @@ def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) 
     return held[:count]
 
 
-def voting_graph(network: NetworkModel, votes: IntArray, quorum: int, at_s: float) -> VotingGraph:
+def voting_graph(
+    network: NetworkModel, votes: IntArray, quorum: int, at_s: float, *, two_way: bool = False
+) -> VotingGraph:
     """Build the graph of the links that are usable at `at_s`, with a voting weight on each node.
 
-    `votes` has each replica's weight. A node's weight is the sum over the replicas that the node hosts.
+    `votes` has each replica's weight. A node's weight is the sum over the replicas that the node hosts. With `two_way`,
+    links that exist in only one direction are left out.
     """
     mesh = network.mesh()
     held = np.zeros(len(mesh.node_names), dtype=np.int64)
@@ -299,5 +336,6 @@ def voting_graph(network: NetworkModel, votes: IntArray, quorum: int, at_s: floa
     # A non-relaying endpoint has a sending and a receiving node. Merge them into the sending one.
     place = np.arange(len(held))
     place[mesh.receivers] = mesh.senders
-    links = np.unique(np.sort(place[network.connectivity(round(at_s * SECOND_NS))], axis=1), axis=0)
-    return VotingGraph(links, relays, held, quorum)
+    directed = place[network.connectivity(round(at_s * SECOND_NS))]
+    links, directions = np.unique(np.sort(directed, axis=1), axis=0, return_counts=True)
+    return VotingGraph(links[directions > 1] if two_way else links, relays, held, quorum)

@@ -154,6 +154,8 @@ def _show_network(
         if found and world.plan.endpoints and world.network.contacts is not None:
             line.begin("finding contacts")
             found["contacts"] = _contacts(world)
+        if found and world.contact_nodes:
+            found["nodes"] = [{"endpoint": endpoint, "node": name} for endpoint, name in world.contact_nodes.items()]
         if between:
             found["between"] = _histories(plan, until_s, line)
             if world.over(plan).network.contacts is not None:

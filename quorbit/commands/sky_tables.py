@@ -23,6 +23,8 @@ _LABELS: Final = {
 _UNITS: Final = ("s", "ms", "km", "deg")
 MOST_STATIONS: Final = 20
 """Greatest number of stations that a table lists."""
+MOST_NODES: Final = 40
+"""Greatest number of a contact plan's nodes that a table lists."""
 _IN_VIEW: Final = """\
 A satellite is in view while a link to it is possible: above the station's elevation mask or, with gsl_max_range_km,
 within that range and above the horizon. A pass is the time for which one satellite is in view, and counts when it
@@ -43,6 +45,9 @@ def sky_tables(found: Mapping[str, Any]) -> Group:
             parts += ["", _stations_table(rows), Text(_IN_VIEW)]
         else:
             parts += ["", _values_table(key, rows[0]) if key == "handovers" else _rows_table(key, rows)]
+    if nodes := found.get("nodes"):
+        some = f"the first {MOST_NODES} of {len(nodes):,} nodes" if len(nodes) > MOST_NODES else "nodes"
+        parts += ["", _rows_table(some, nodes[:MOST_NODES])]
     if "contacts" in found:
         parts += ["", Text(_describe_contacts(found["contacts"]))]
     elif rows := found["routes"]:

@@ -144,7 +144,10 @@ class Places:
         return f"sat/{shell.name}/{self._catalogue[shell.name][0] if isinstance(shell, Elements) else '00/00'}"
 
     def suggest_endpoint(self, name: str) -> str | None:
-        """Return a hint such as `, did you mean "gs/Tokyo"?` if `name` is a station or a known city, else None."""
+        """Return a hint such as `, did you mean "gs/Tokyo"?` if `name` is a station, a known city or a node of
+        the contact plan, else None."""
+        if (endpoint := self.contact_endpoint(name)) is not None:
+            return f', did you mean "{endpoint}"?'
         station = PlaceNames(self.station_names).find(name)
         station = name if station is None and find_city(name) else station
         return None if station is None else f', did you mean "{"gs" if self.draft.shell else "net"}/{station}"?'
@@ -241,6 +244,11 @@ class Places:
         except TableError:
             raise UnreadableError("file") from None  # the file has its own check
 
+    def contact_endpoint(self, name: str) -> str | None:
+        """Return the endpoint, such as lab/4, of the contact plan's node called `name`; None if there is none."""
+        node = PlaceNames(self.contact_nodes).find(name)
+        return None if node is None else f"lab/{self.contact_nodes.index(node)}"
+
     def target_mistake(self, target: str) -> str | None:
         """Return an error message if a fault target matches nothing in the scenario, else None."""
         kind, _, rest = target.partition("/")
@@ -266,6 +274,8 @@ class Places:
         """Return an error message if the scenario has no endpoint with this name, else None."""
         kind, _, rest = endpoint.partition("/")
         match kind:
+            case "sat" | "gs" | "net" | "lab" if not rest.isdecimal() and self.contact_endpoint(rest):
+                return f'"{endpoint}" matches nothing{self.suggest_endpoint(rest)}'
             case "sat":
                 return self._satellite_mistake(*_split_at_slash(rest))
             case "gs" | "net" if rest in self.station_names:

@@ -136,6 +136,11 @@ class World:
         orbits = self.network.orbits
         return None if self.topology is None or orbits is None else orbits.handover.over(self.topology)
 
+    @cached_property
+    def contact_nodes(self) -> dict[str, str]:
+        """The name that each endpoint, such as lab/4, has in the scenario's contact plan; empty without such a plan."""
+        return {f"lab/{number}": name for number, name in enumerate(Places(self.scenario).contact_nodes)}
+
     def endpoint(self, name: str) -> str:
         """Resolve a full or short name to an endpoint: `tokyo` to gs/Tokyo, `07/12` to sat/s1/07/12.
 
@@ -148,6 +153,8 @@ class World:
         satellites: Sequence[str] = () if self.constellation is None else self.constellation.endpoints
         if name in known or name in satellites:
             return name
+        if (node := Places(self.scenario).contact_endpoint(name)) is not None:
+            return node
         # Search the satellites only for names that end in a digit, because there may be a million of them.
         alike = [
             place for place in chain(satellites if name[-1:].isdigit() else (), known) if place.endswith(f"/{name}")

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 _FIBRE_KM_PER_MS: Final = SPEED_OF_LIGHT_KM_S / 1000 / 1.468
 """Speed of light in a fibre's core, by the refractive index of Corning's SMF-28 at 1,550 nm."""
+_MOST_NAMED: Final = 6
+"""Number of nodes that a warning lists by name; the rest are counted."""
 _POSITION_TOLERANCE_KM: Final = 100.0
 """Tolerance on the distance between two stations, because a cloud region has the coordinates of its city."""
 
@@ -36,6 +38,7 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
         yield from network.matrix_reader(network.delay_file).warnings
     if network.contact_file is not None:
         yield from read_contacts(network.contact_file).warnings
+        yield from _placement_warning(scenario, network.contact_file)
     if isinstance(network.terrestrial, Path):
         yield from read_rtts(network.terrestrial).warnings
         if read_rtts(network.terrestrial).changes:
@@ -48,6 +51,17 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
     pairs = [network.rules(GossipRules).peers_file, *(shell.isl for shell in scenario.shell)]
     for file in dict.fromkeys(file for file in pairs if isinstance(file, Path)):
         yield from read_pair_rows(file).warnings
+
+
+def _placement_warning(scenario: Scenario, file: Path) -> Iterator[str]:
+    """Yield a warning if only the order of a contact plan's nodes decides which of them host the replicas."""
+    places = Places(scenario)
+    nodes, count = places.contact_nodes, places.laboratory_members
+    if len(scenario.network.nodes) < count < len(nodes):
+        more = f" and {count - _MOST_NAMED:,} more" if count > _MOST_NAMED else ""
+        hosts = ", ".join(nodes[: min(count, _MOST_NAMED)]) + more
+        first = f"the first {count:,} of {len(nodes):,} nodes"
+        yield f"{file}: the replicas are on {first} ({hosts}); network.nodes chooses others"
 
 
 def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:

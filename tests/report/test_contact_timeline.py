@@ -9,6 +9,7 @@ from quorbit.report.figures.registry import figures_of
 from quorbit.report.page.run_page import report_page
 from quorbit.virtual.simulation import simulate
 from tests.few_satellites import HOUR_NS, five_satellites
+from tests.world.test_contact_plans import TWO_WINDOWS, scenario_of
 
 
 @pytest.fixture(scope="module")
@@ -58,3 +59,9 @@ def test_the_report_opens_with_the_timeline_and_its_verdict_is_not_green(result)
 def test_a_run_without_blocks_has_a_timeline_of_its_passes():
     axes = simulate(five_satellites(duration_s=300)).plot.timeline(width_in=3.5).axes[0]
     assert [text.get_text() for text in axes.get_legend().get_texts()] == ["pass"]
+
+
+@pytest.mark.validate
+def test_the_rows_of_a_contact_plan_have_the_names_of_its_nodes(tmp_path):
+    axes = simulate(scenario_of(tmp_path, TWO_WINDOWS)).plot.timeline().axes[0]
+    assert [label.get_text() for label in axes.get_yticklabels()][1:3] == ["1 (lab/0)", "2 (lab/1)"]

@@ -9,6 +9,8 @@ from itertools import permutations
 import numpy as np
 import pytest
 
+from quorbit.analysis.data_availability import Coding
+from quorbit.analysis.domains import domain_rows
 from quorbit.cli import main
 from quorbit.network.routes.contact_graph import ContactDelays
 from quorbit.network.routes.contacts import Contact, ContactPlan
@@ -175,6 +177,62 @@ def test_nodes_without_a_replica_relay_and_can_fail(tmp_path):
     world = build_world(scenario_of(tmp_path, text, 2, **{"network.nodes": ["a", "b"], "fault": outage}))
     assert (world.plan.at(0).delay_ns[0, 1], world.plan.at(0).hops[0, 1]) == (12_000_000, 2)
     assert not world.plan.at(15 * S).reachable[0, 1]
+
+
+HUBS = "node_a,node_b,start,end\n" + "".join(
+    f"{hub},{name},{begin},{begin + 5}\n" for hub, begin in (("Troll", 0), ("Kiruna", 50)) for name in "abcdefg"
+)
+ON_SATELLITES = {"network.nodes": list("abcdefg")}
+
+
+def test_a_warning_names_the_replicas_nodes_unless_the_scenario_chooses_them(tmp_path):
+    (warning,) = build_world(scenario_of(tmp_path, HUBS)).warnings
+    assert warning.endswith("on the first 4 of 9 nodes (Troll, a, b, c); network.nodes chooses others")
+    assert not build_world(scenario_of(tmp_path, HUBS, 7, **ON_SATELLITES)).warnings
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"fault": [{"kind": "outage", "target": "kiruna"}]},
+        {"fault": [{"kind": "outage", "target": "gs/Kiruna"}]},
+        {"fault": [{"kind": "outage", "target": "link/lab/0~lab/Kiruna"}]},
+        {"client": [{"at": "Kiruna"}], "workload": {}},
+    ],
+)
+def test_a_node_that_is_called_by_its_name_in_the_plan_gets_its_endpoint_as_a_hint(settings, tmp_path):
+    with pytest.raises(ScenarioError, match='did you mean "lab/8"'):
+        scenario_of(tmp_path, HUBS, **settings)
+
+
+def test_sky_lists_the_nodes_and_accepts_their_names(tmp_path, capsys):
+    (tmp_path / "s.toml").write_text(scenario_of(tmp_path, TWO_WINDOWS).toml())
+    assert main(["sky", str(tmp_path / "s.toml"), "--between", "1", "4", "--json"]) == 0
+    found = json.loads(capsys.readouterr().out)
+    assert found["nodes"][0] == {"endpoint": "lab/0", "node": "1"}
+    assert [(each["source"], each["target"]) for each in found["between"]] == [("lab/0", "lab/3")]
+
+
+def cuts(scenario):
+    rows = domain_rows(build_world(scenario), Coding(), 0.0)
+    return {row["domains"]: (row["hold_a_third"], row["cut_at_least"], row["cut_at_most"], row["cut"]) for row in rows}
+
+
+def test_cuts_are_found_over_the_contacts_of_a_day_or_of_the_moment(tmp_path):
+    both = ["lab/7", "lab/8"]
+    assert cuts(scenario_of(tmp_path, HUBS, 7, **ON_SATELLITES)) == {
+        "nodes": (3, 2, 2, both),
+        "relays": (None, 2, 2, both),
+    }
+    at_once = scenario_of(tmp_path, HUBS, 7, **ON_SATELLITES, **{"network.store_and_forward": False})
+    assert cuts(at_once)["relays"] == (None, 1, 1, ["lab/7"])
+
+
+def test_a_one_way_contact_does_not_count_for_the_least_size_of_a_cut(tmp_path):
+    """Kiruna only receives, so the loss of Troll is enough."""
+    rows = [f"{name},Kiruna,0,5\n{name},Troll,0,5\nTroll,{name},0,5\n" for name in "abcdefg"]
+    scenario = scenario_of(tmp_path, "source,target,start,end\n" + "".join(rows), 7, **ON_SATELLITES)
+    assert cuts(scenario)["relays"][1:3] == (1, 2)
 
 
 def test_a_plan_with_dates_starts_at_its_first_contact_unless_the_scenario_has_a_start(tmp_path):

@@ -70,7 +70,7 @@ def timeline(result: Result, width_in: float = FULL_IN) -> Figure:
     plan, clock = contacts(result.sky.network.duration_ns), clock_unit(result.engine.virtual_s)
     nodes = _nodes_in_order(result, plan)
     rows, unit_ns = {node: row for row, node in enumerate(nodes[:MOST_ROWS])}, clock.s * SECOND_NS
-    names = [plan.names[node].removeprefix("sat/").removeprefix("gs/") for node in rows]
+    names = [_row_label(plan.names[node], result.sky.contact_nodes) for node in rows]
     labels, left_in = shorten_labels(["Blocks", *names], width_in / 2)
     figure, axes = new_figure(width_in, 0.72 + ROW_IN * (len(rows) + 2), left_in=left_in + 0.2)
     axes.set_yticks(range(BLOCKS_ROW, len(rows)), labels)
@@ -95,6 +95,13 @@ def timeline_summary(result: Result) -> str:
     final, pause_ms = int(result.blocks["final"].to_numpy().sum()), result.consensus.longest_pause_ms
     gap = f"; the longest gap between commits lasted {time_text(pause_ms)}" if final and pause_ms else ""
     return f"In {format_duration(result.engine.virtual_s)} the chain grew by {counted(final, 'block')}{gap}."
+
+
+def _row_label(endpoint: str, contact_nodes: Mapping[str, str]) -> str:
+    """Return the short name of a satellite or station, or a contact plan's name for a node, with its endpoint."""
+    if endpoint in contact_nodes:
+        return f"{contact_nodes[endpoint]} ({endpoint})"
+    return endpoint.removeprefix("sat/").removeprefix("gs/")
 
 
 def _nodes_in_order(result: Result, plan: ContactPlan) -> list[int]:
