@@ -10,6 +10,7 @@ Rules of this file:
 - Routing treats a failed link as failed until it recovers. All nodes learn of failures at once, as in the other models.
 - Messages between endpoints that a partition separates stay where they are until it ends.
 - Every other fault applies at most once to a message, when the message crosses a link inside the fault's window.
+  A fault that adds a delay applies once to each fragment.
 - A message for a replica that is down waits at the replica's node until the replica restarts.
 - Each node buffers up to `storage_bytes`. A message is lost if it finds no space, or is older than `lifetime_ns`.
 """
@@ -226,6 +227,8 @@ class _Journey:
         self._down = channel.rules.down[target] if target < len(channel.rules.down) else ()
         self._struck: set[int] = set()
         """Indices of the faults that have already been applied to this copy. Its fragments share the set."""
+        self._delayed: frozenset[int] = frozenset()
+        """Indices of the faults that have delayed this fragment."""
         self._used_up: set[Contact] = set()
         """The contacts that a fragment of this copy was cut to fill. Its fragments share the set."""
 
@@ -310,15 +313,18 @@ class _Journey:
     def _apply_faults(self, left_ns: int) -> Drop | None:
         """Apply the faults that were active at `left_ns`, when the message left its previous node.
 
-        Each fault is applied at most once per message. Returns the `Drop` reason if the message is lost, otherwise
-        None.
+        Each fault is applied at most once per message, or per fragment if it adds a delay. Returns the `Drop` reason if
+        the message is lost, otherwise None.
         """
         for place, fault in enumerate(self._channel.striking):
-            if place not in self._struck and fault.on(left_ns):
-                self._struck.add(place)
+            if place not in self._struck and place not in self._delayed and fault.on(left_ns):
                 due_ns = self._apply_fault(fault, left_ns)
                 if due_ns < 0:
                     return Drop(due_ns)
+                if due_ns > self._now_ns:
+                    self._delayed |= {place}
+                else:
+                    self._struck.add(place)
                 self._now_ns = due_ns
         return None
 

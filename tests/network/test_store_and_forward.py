@@ -22,6 +22,8 @@ from tests.network.test_contacts import SECOND_NS, both_ways, contact, plan_betw
 
 RELAYED = both_ways(contact(0, 1, 10, 20), contact(1, 2, 30, 40), contact(0, 1, 50, 60), contact(1, 2, 70, 80))
 """Satellite 0 meets 1, which meets 2 later, and the same again."""
+PASSES = [contact(0, 2, begin_s, begin_s + 10, ns_per_byte=1e6) for begin_s in (10, 40, 70)]
+"""Three contacts that carry 10,000 bytes each."""
 
 
 def stack(*contacts: Contact, faults: tuple[FaultSpec, ...] = (), loss: float = 0.0, **rules: Any) -> ChannelStack:
@@ -67,10 +69,8 @@ def test_a_link_sends_one_message_after_the_other() -> None:
 
 
 def test_a_message_larger_than_any_contact_crosses_in_fragments() -> None:
-    """Each contact carries 10,000 bytes."""
-    passes = [contact(0, 2, begin_s, begin_s + 10, ns_per_byte=1e6) for begin_s in (10, 40, 70)]
     sizes = (10_000, 10_001, 25_000, 30_001)
-    assert [due_s(stack(*passes), size_bytes=size) for size in sizes] == [20, 40.001, 75, FAR_NS]
+    assert [due_s(stack(*PASSES), size_bytes=size) for size in sizes] == [20, 40.001, 75, FAR_NS]
 
 
 def test_fragments_take_different_routes() -> None:
@@ -97,6 +97,21 @@ def test_a_contact_that_an_outage_prevents_splits_a_message_only_once() -> None:
     made = stack(*contacts, contact(1, 2, 70, 80), outages=(outage,))
     assert due_s(made, size_bytes=5000) == 70
     assert tuple(made.channel.loads().per_link()["sat/s/0", "sat/s/1"]) == (1, 1)
+
+
+def test_a_slow_link_delays_every_fragment() -> None:
+    assert due_s(stack(*PASSES, faults=(fault("slow", 0, None, (2,), delay_ms=2000),)), size_bytes=25_000) == 77
+
+
+def test_a_loss_during_a_later_pass_loses_the_fragmented_message() -> None:
+    made = stack(*PASSES, faults=(fault("loss", 35, 55, (2,), rate=1.0),))
+    assert due_s(made, size_bytes=25_000) == Drop.FAULT_LOSS
+
+
+def test_after_an_outage_in_mid_pass_a_fragment_fills_the_rest_of_that_pass() -> None:
+    """The 2,000 bytes from before the outage are sent again, so the first pass carries 7,000."""
+    outage = Outage(12 * SECOND_NS, 13 * SECOND_NS, frozenset({"sat/s/2"}))
+    assert due_s(stack(*PASSES, outages=(outage,)), size_bytes=25_000) == 78
 
 
 def test_a_message_is_lost_if_its_last_fragment_expires() -> None:
