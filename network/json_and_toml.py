@@ -14,6 +14,7 @@ MAX_DIGITS: Final = 308
 """Maximum number of digits in an integer, so that it can still be converted to a float."""
 
 _TOO_LARGE: Final = 10**MAX_DIGITS
+_SEQUENCES: Final = (list, tuple)
 _DOTTED_KEY: Final = re.compile(
     rf"""^[ \t\[]*+(?:(?:[\w-]++|"[^"\n]*+"|'[^'\n]*+')[ \t]*+\.[ \t]*+){{{MAX_DEPTH}}}""", re.MULTILINE
 )
@@ -51,12 +52,13 @@ def check_nesting(value: object) -> None:
     for _ in range(MAX_DEPTH):
         below: list[object] = []
         for item in level:
-            if isinstance(item, dict):
+            if isinstance(item, int):
+                if abs(item) >= _TOO_LARGE:
+                    raise NestingError(_TOO_LONG)
+            elif isinstance(item, dict):
                 below += item.values()
-            elif isinstance(item, list | tuple):
+            elif isinstance(item, _SEQUENCES):
                 below += item
-            elif isinstance(item, int) and abs(item) >= _TOO_LARGE:
-                raise NestingError(_TOO_LONG)
         if not below:
             return
         level = below

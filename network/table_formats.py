@@ -21,8 +21,7 @@ Row: TypeAlias = tuple[int, list[str]]
 FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
 
 _JSON: Final = re.compile(r'\s*+(//.*+\s*+)*+(\{\s*["}]|\[\s*[\[{\]])')
-_NEXT_BRACE: Final = re.compile(r'(?:[^"{}]++|"(?:[^"\\]++|\\.)*+")*+([{}]|\Z)')
-"""Matches JSON text up to and including the next brace that is not within a string."""
+_JSON_STRING: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"')
 _MARKUP: Final = re.compile(r"\s*<(\?xml|!--|!doctype|(\w+:)?(kml|gpx|html|table)\b)", re.IGNORECASE)
 ION_COMMAND: Final = re.compile(r"^[ \t]*a[ \t]+(contact|range)[ \t]+[-+\d]\S*[ \t]+[-+\d]", re.MULTILINE)
 """Matches the beginning of a line that adds a contact or a range to a contact plan of ION."""
@@ -120,18 +119,29 @@ def _json_table(text: str) -> ConvertedTable:
         table.rows = _record_rows(_features(records, table))
     elif all("region" in record and isinstance(record.get("averages"), list) for record in records):
         table.rows = _record_rows(_cloudping_averages(records))
+    elif (keys := _common_keys(records)) is not None:
+        table.rows = [(1, list(map(_cell, keys))), *((each.line, list(map(_cell, each.values()))) for each in records)]
     else:
         table.rows = _record_rows((record.line, _flatten(record)) for record in records)
     return table
 
 
+def _common_keys(records: Sequence[_Object]) -> tuple[str, ...] | None:
+    """Return the keys of JSON records if all have the same keys in the same order, and no nested location."""
+    keys, *others = set(map(tuple, records))
+    return None if others or set(keys).intersection(_NESTED_PLACES) else keys
+
+
 def _parse_with_lines(text: str) -> Any:
     """Parse JSON into `_Object`s. Raises FormatError, also for a key that has two different values."""
-    objects: list[tuple[_Object, list[tuple[str, Any]]]] = []
+    objects: list[_Object] = []
+    conflicts: list[tuple[_Object, str]] = []
 
     def make_object(pairs: list[tuple[str, Any]]) -> _Object:
-        objects.append((_Object(pairs), pairs))
-        return objects[-1][0]
+        objects.append(made := _Object(pairs))
+        if len(made) < len(pairs):
+            conflicts.extend((made, key) for key, value in pairs if value is not made[key] and value != made[key])
+        return made
 
     try:
         document = parse_json(text, object_pairs_hook=make_object)
@@ -139,27 +149,28 @@ def _parse_with_lines(text: str) -> Any:
         raise FormatError(1, str(error)) from None
     except json.JSONDecodeError as error:
         raise FormatError(error.lineno, f"is not JSON: {error.msg} (column {error.colno}); {FORMATS}") from None
-    for (made, pairs), line in zip(objects, _opening_lines(text), strict=True):
+    for made, line in zip(objects, _opening_lines(text, len(objects)), strict=True):
         made.line = line
-        if len(made) == len(pairs):
-            continue
-        if twice := [key for key, value in pairs if value is not made[key] and value != made[key]]:
-            raise FormatError(line, f'has the key "{twice[0]}" twice, with different values; keep one of them')
+    if conflicts:
+        made, key = conflicts[0]
+        raise FormatError(made.line, f'has the key "{key}" twice, with different values; keep one of them')
     return document
 
 
-def _opening_lines(text: str) -> Iterator[int]:
-    """Yield the line number on which each JSON object in `text` begins.
+def _opening_lines(text: str, count: int) -> Iterator[int]:
+    """Yield the line number on which each of the `count` JSON objects in `text` begins.
 
     Objects are ordered by their closing braces, which is the order in which the parser creates them.
     """
+    if text.count("{") + text.count("}") > 2 * count:  # some strings contain braces
+        text = _JSON_STRING.sub("", text)
     line, opened = 1, []
-    for found in _NEXT_BRACE.finditer(text):
-        line += found[0].count("\n")
-        if found[1] == "{":
+    for before_closing in text.split("}")[:-1]:
+        for part in before_closing.split("{"):
+            line += part.count("\n")
             opened.append(line)
-        elif found[1] == "}":
-            yield opened.pop()
+        opened.pop()  # the last part is followed by the closing brace, not by an opening one
+        yield opened.pop()
 
 
 def _unwrap(document: Any, table: ConvertedTable) -> Any:

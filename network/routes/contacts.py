@@ -292,9 +292,10 @@ def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | Non
             linked.add(ends.pop()[:2])
         while begins and begins[-1].begin_ns > begin_ns:
             linked.discard(begins.pop()[:2])
-        for together in _connected_components(linked):
-            arrives_ns[together] = arrives_ns[together].min(axis=0)
-            arrives_ns[np.ix_(together, together)] = begin_ns
+        for together in map(np.array, _connected_components(linked)):
+            earliest_ns = arrives_ns[together].min(axis=0)
+            earliest_ns[together] = begin_ns
+            arrives_ns[together] = earliest_ns
         np.fill_diagonal(arrives_ns, begin_ns)
         if begin_ns < until_ns:
             found_ns = arrives_ns[among]

@@ -6,6 +6,7 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from functools import cached_property
 from heapq import heappop, heappush
+from operator import itemgetter
 from typing import Final
 
 import numpy as np
@@ -13,7 +14,7 @@ import numpy as np
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot
-from quorbit.network.routes.contacts import Contact, ContactPlan
+from quorbit.network.routes.contacts import BEGIN, END, Contact, ContactPlan
 from quorbit.network.routes.mesh import LinkClass, Mesh
 from quorbit.network.routes.routing import Graph, ShortestPaths
 
@@ -83,12 +84,12 @@ class ListedContacts(DelayMap):
 
     @cached_property
     def _spans_ns(self) -> IntArray:
-        return np.array([(each.begin_ns, each.end_ns) for each in self._contacts], dtype=np.int64).reshape(-1, 2)
+        return np.array([list(map(itemgetter(field), self._contacts)) for field in (BEGIN, END)], dtype=np.int64).T
 
     @cached_property
     def _changes_ns(self) -> list[int]:
         outages_ns = [time_ns for outage in self.outages for time_ns in outage.boundaries_ns]
-        return sorted({*self._spans_ns.ravel().tolist(), *outages_ns})
+        return sorted({*np.unique(self._spans_ns).tolist(), *outages_ns})
 
     def changes_ns(self, until_ns: int) -> list[int]:
         """Return the times in (0, `until_ns`] at which a contact or an outage begins or ends, ascending."""

@@ -138,6 +138,7 @@ def test_empty_and_overlapping_contacts_of_hdtn_get_a_warning_as_hdtn_accepts_th
         ("source,target,start,end,one_way_ms\na,b,0,9,-1", ':2: delay "-1" must be'),
         ("source,target,start\na,b,0", ":1: needs a column end_s"),
         (hdtn((1, 2, 0, 9, 0, 0), (1, 2, "soon", 9, 0, 0)), ':3: startTime "soon" must be seconds'),
+        (hdtn(("}{", '"{', 0, 9, 0, 0), (1, 2, "soon", 9, 0, 0)), ':3: startTime "soon" must be seconds'),
     ],
 )
 def test_a_malformed_or_overlapping_contact_is_refused_with_its_line(read, text, message):
