@@ -2,8 +2,8 @@
 
 A replica shares new transactions with the voters of the epoch that the schedule has for that time. When it commits an
 epoch's last block, it hands over the transactions that still wait. Those of its own clients go to all new voters. Those
-of its peers go to the next holder of its seat. The other new voters get a list of them, and ask the old voters in turn
-for any that do not arrive.
+of its peers go to the next holder of its seat. Every voter of the next epoch also gets a list of them, and asks the old
+voters in turn for any that it lacks. The list is sent again, at doubling intervals, until that voter lacks none.
 """
 
 from __future__ import annotations
@@ -35,14 +35,15 @@ class Offer(NamedTuple):
 
     batches: tuple[Batch, ...]
     sender: int
+    receiver: int
     turn: int
 
 
 class Pull(NamedTuple):
-    """A request of the new voter `asker` for offered transactions."""
+    """The answer to an `offer`. It requests the transactions in `batches`; without any, it acknowledges the offer."""
 
     batches: tuple[Batch, ...]
-    asker: int
+    offer: Offer
 
 
 _PARCELS: Final = (Handover, Offer, Pull)
@@ -55,6 +56,7 @@ class CommitteeIntake(Intake):
         """Set up the delivery for the hosts of `membership`. The other arguments are those of `Intake`."""
         super().__init__(*arguments, **keywords)
         self._membership = membership
+        self._unacknowledged: set[Offer] = set()
         self._lanes.after_commit = self._on_commit
 
     def _on_commit(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
@@ -62,22 +64,29 @@ class CommitteeIntake(Intake):
             self._clock.at(now_ns, self._hand_over, (replica, epoch_of(block)))
 
     def _hand_over(self, voter: tuple[ReplicaId, int], now_ns: int) -> None:
-        """Send the waiting transactions of a voter, given with its epoch, to the new voters of the next epoch."""
+        """Send the waiting transactions of a voter, given with its epoch, to the voters of the next epoch."""
         (replica, epoch), membership = voter, self._membership
         seats, following = membership.seats[epoch], membership.committees[epoch + 1]
         waiting = tuple(Batch(*span) for span in self._lanes.waiting(replica, now_ns))
         own = tuple(batch for batch in waiting if batch.lane == replica)
         others = tuple(batch for batch in waiting if batch.lane != replica)
-        if not self._hosts[replica].up:
-            return
         for seat, host in enumerate(following):
-            if host in seats:
+            if host == replica or not waiting:
                 continue
-            turn = (seats[replica] - seat) % len(seats)
-            if batches := own if turn else (*own, *others):
+            batches = (*own, *others) if seat == seats[replica] else own
+            if batches and host not in seats and self._hosts[replica].up:
                 self._send_parcel(replica, host, Handover(batches), now_ns)
-            if waiting and turn:
-                self._send_parcel(replica, host, Offer(waiting, replica, turn), now_ns)
+            offer = Offer(waiting, replica, host, turn=(seats[replica] - seat) % len(seats) or len(seats))
+            self._unacknowledged.add(offer)
+            self._send_offer((offer, (offer.turn + 2) * self._retry_timeout_ns), now_ns)
+
+    def _send_offer(self, attempt: tuple[Offer, int], now_ns: int) -> None:
+        """Send an offer unless it has been acknowledged. `attempt` has the offer and the time until the next try."""
+        offer, wait_ns = attempt
+        if offer in self._unacknowledged:
+            if self._hosts[offer.sender].up:
+                self._send_parcel(offer.sender, offer.receiver, offer, now_ns)
+            self._clock.at(now_ns + wait_ns, self._send_offer, (offer, 2 * wait_ns))
 
     def _send_parcel(self, source: int, target: int, parcel: Handover | Offer | Pull, now_ns: int) -> None:
         self._transmit(source, target, HANDOVER, self._size_bytes(parcel), parcel, now_ns)
@@ -89,19 +98,21 @@ class CommitteeIntake(Intake):
         if now_ns is None:
             return None
         if isinstance(parcel, Offer):
-            self._clock.at(now_ns + parcel.turn * self._retry_timeout_ns, self._pull_missing, (replica, parcel))
+            self._clock.at(now_ns + parcel.turn * self._retry_timeout_ns, self._pull_missing, parcel)
+        elif isinstance(parcel, Pull) and parcel.batches:
+            self._send_parcel(replica, parcel.offer.receiver, Handover(parcel.batches), now_ns)
         elif isinstance(parcel, Pull):
-            self._send_parcel(replica, parcel.asker, Handover(parcel.batches), now_ns)
+            self._unacknowledged.discard(parcel.offer)
         else:
             for batch in self._lacking(replica, parcel.batches):
                 self._lanes.known(replica, batch.lane).add(0, batch.end)
         return now_ns
 
-    def _pull_missing(self, offered: tuple[int, Offer], now_ns: int) -> None:
-        """Request the transactions of an offer that the receiving replica still lacks."""
-        replica, offer = offered
-        if self._hosts[replica].up and (missing := self._lacking(replica, offer.batches)):
-            self._send_parcel(replica, offer.sender, Pull(missing, replica), now_ns)
+    def _pull_missing(self, offer: Offer, now_ns: int) -> None:
+        """Request the transactions of an offer that its receiver still lacks, or acknowledge that it has them all."""
+        if self._hosts[offer.receiver].up:
+            missing = self._lacking(offer.receiver, offer.batches)
+            self._send_parcel(offer.receiver, offer.sender, Pull(missing, offer), now_ns)
 
     def _lacking(self, replica: int, batches: Sequence[Batch]) -> tuple[Batch, ...]:
         """Return those of `batches` of which `replica` has not received or committed every transaction."""
@@ -112,7 +123,7 @@ class CommitteeIntake(Intake):
         if type(parcel) not in _PARCELS:
             return super()._size_bytes(parcel)
         if not isinstance(parcel, Handover):
-            return REQUEST_BYTES * len(parcel.batches)
+            return REQUEST_BYTES * max(1, len(parcel.batches))
         lanes = self._lanes.lanes
         return sum(BATCH_BYTES + lanes[lane].bytes_of(first, end) for lane, first, end in parcel.batches)
 

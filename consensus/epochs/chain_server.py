@@ -44,8 +44,8 @@ class ChainServer:
         self._proofs: dict[int, FinalityProof] = {}
         self._retry_ns = retry_ns
         self._state_bytes = state_bytes
-        self._served: dict[tuple[ReplicaId, str], tuple[int, int]] = {}
-        """For each peer and kind of request, the highest position that was sent, and when."""
+        self._served: dict[tuple[ReplicaId, str], tuple[FinalityProof, int]] = {}
+        """For each peer and kind of request, the proof in the latest answer, and the time of that answer."""
 
     @property
     def proven(self) -> int:
@@ -85,9 +85,11 @@ class ChainServer:
         elif request.wants == "nothing":
             self.subscribers.pop(peer, None)
             return
-        position, at_ns = self._served.get((peer, request.wants), (0, -self._retry_ns))
-        repeated = now_ns < at_ns + self._retry_ns and (request.position < position or request.wants == "state")
-        if self.newest is None or request.position >= self.proven or repeated:
+        if self.newest is None or request.position >= self.proven:
+            return
+        sent, at_ns = self._served.get((peer, request.wants), (self.newest, -self._retry_ns))
+        repeated = sent.epoch == self.newest.epoch if request.wants == "state" else request.position < sent.position
+        if repeated and now_ns < at_ns + self._retry_ns:
             return
         message: Proven | None = Proven(self.newest)
         if request.wants == "blocks":
@@ -96,7 +98,7 @@ class ChainServer:
             last = self.entries[self.proven]
             message = StateSnapshot(self.newest, last.before, (last.block,), state_bytes=self._state_bytes())
         if message is not None:
-            self._served[peer, request.wants] = message.proof.position, now_ns
+            self._served[peer, request.wants] = message.proof, now_ns
             yield Send(peer, message)
 
     def _blocks_after(self, after: int) -> FinalBlocks | None:

@@ -143,7 +143,12 @@ class Participant:
         """The host that last sent new blocks."""
         self._awaited_until_ns = 0
         """The time until which the host waits for the answer to its latest request."""
-        self._asked_for_state: set[ReplicaId] = set()
+        self._asked_for_state: list[ReplicaId] = []
+        """The receiver of each request for the state since the last snapshot arrived."""
+        self._polled: ReplicaId | None = None
+        """The host that the latest retry asked."""
+        self._shown = 0
+        """The highest position that any proof has shown."""
         self._attempts = 0
         self._grown_ns = 0
         """The time at which the chain last grew."""
@@ -437,18 +442,29 @@ class Participant:
 
     def _on_gap(self, sender: ReplicaId, proof: FinalityProof) -> None:
         """Ask `sender`, which has shown a proof beyond this host's chain, for what is missing."""
-        self._newest_epoch = max(self._newest_epoch, proof.epoch)
-        if self._now_ns < self._awaited_until_ns:
+        in_transit = self._expects_push
+        self._newest_epoch, self._shown = max(self._newest_epoch, proof.epoch), max(self._shown, proof.position)
+        if in_transit or self._now_ns < self._awaited_until_ns:
             return
+        term = self._next_term
         if not self._needs_state:
             self._request(sender if self._can_serve(sender) else self._next_peer(), "blocks")
-        elif self._next_term is not None and sender not in self._asked_for_state:
-            # A voter that fails to send the state is not asked again until more than a committee has been tried.
-            if len(self._asked_for_state) >= self._committee.n - 1:
-                self._asked_for_state.clear()
-            self._asked_for_state.add(sender)
+        elif term is None or proof.epoch < term - 1:
+            pass  # the state of an earlier epoch would have to be fetched again
+        elif sender not in self._asked_for_state or sender == self._polled:
+            # A host that failed to send the state gets another request only in its turn, however many proofs it sends.
+            self._asked_for_state.append(sender)
+            self._polled = None
             self._request(sender, "state")
             self._awaited_until_ns += self._rules.transfer_ns * len(self._asked_for_state)
+
+    @property
+    def _expects_push(self) -> bool:
+        """True if this host is an incoming voter that can wait for its source to send the blocks of a new proof."""
+        # A proof alone overtakes the blocks. The source therefore has until the next proof, or the epoch's end.
+        head = self._head
+        early = self._now_ns < (self._membership.end_ns(head.epoch) or 0)
+        return early and head.has_state and self._instance is None and head.position >= self._shown
 
     def _request(self, peer: ReplicaId, wants: str) -> None:
         # A host without the proof of its last block asks for that block again, which brings the proof.
@@ -465,7 +481,8 @@ class Participant:
         if self._closed and self._instance is not None:
             self._attest()
         if self._follows or self._head.has_state or self._next_term is not None or self._instance is not None:
-            self._request(self._next_peer(), "proof" if self._needs_state else "blocks")
+            self._polled = self._next_peer()
+            self._request(self._polled, "proof" if self._needs_state else "blocks")
         self._set_retry_timer()
 
     def _next_peer(self) -> ReplicaId:
@@ -491,8 +508,9 @@ class Participant:
         """Schedule the next check for progress, unless this host has nothing to wait for."""
         membership, term = self._membership, self._next_term
         due_ns: int | None = self._now_ns
-        if self._instance is not None:
-            due_ns = membership.end_ns(self._head.epoch)  # until then, the protocol itself catches up
+        if self._instance is not None or self._head.has_state:
+            # Until the end, a voter catches up through its protocol, and an incoming voter is sent proofs.
+            due_ns = membership.end_ns(self._head.epoch)
         elif self._needs_state:
             due_ns = None if term is None else membership.begin_ns(term)
         if due_ns is not None:

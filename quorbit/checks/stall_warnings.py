@@ -1,7 +1,7 @@
 """Warnings that explain why a run made little progress.
 
-The causes are short timeouts, blocks too large for a satellite pass, unreachable clients, and overload. A warning needs
-both a symptom in the run and a cause in the run's settings.
+The causes are short timeouts or epochs, blocks too large for a satellite pass, unreachable clients, and overload. A
+warning needs both a symptom in the run and a cause in the run's settings.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import numpy as np
 
 from quorbit.checks.client_warnings import backlog_cause, client_warnings
 from quorbit.checks.transport_warnings import missing_transport, slow_transport
-from quorbit.consensus.membership import epoch_of
+from quorbit.consensus.membership import epoch_of, timestamp_ns
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings
@@ -39,6 +39,8 @@ FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
 """Minimum number of view changes, in total and per proposed block, for a warning that the timeout is too short."""
 ENOUGH_VIEWS: Final = 10
 """Number of views after which any protocol should have a final block."""
+SINGLE_BLOCK_EPOCHS: Final = 3
+"""Number of consecutive epochs of one block, at the end of a run, for a warning that epochs are too short."""
 
 
 def cause_warnings(
@@ -55,6 +57,7 @@ def cause_warnings(
     timeouts = oversized or list(_slow_transport_warning(setup, metrics))
     yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
     yield from missing_transport(setup, metrics)
+    yield from _short_epoch_warning(setup, metrics)
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
     if workload.stable is False:
@@ -114,6 +117,23 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
     elif nothing_final and len(ledger.views) >= ENOUGH_VIEWS and timeout_ns < 2 * round_trip_ns:
         # Some protocols, such as Simplex, go on without a view change, and only withhold the last vote.
         yield f"{timeout} may be why no block became final in {len(ledger.views):,} views: {needs}"
+
+
+def _short_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+    """Yield a warning if the chain falls ever further behind the schedule of its epochs."""
+    membership, epochs = setup.config.membership, setup.scenario.consensus.epochs
+    if membership is None or epochs is None:
+        return
+    blocks = [metrics.ledger.blocks[row] for row in metrics.chain.rows[-SINGLE_BLOCK_EPOCHS:].tolist()]
+    if len(blocks) < SINGLE_BLOCK_EPOCHS or not all(map(membership.closes_epoch, blocks)):
+        return
+    first_ns, last_ns = (timestamp_ns(each) - membership.begin_ns(epoch_of(each)) for each in (blocks[0], blocks[-1]))
+    if last_ns > first_ns:
+        yield (
+            f"consensus.epochs.length_s = {epochs.length_s:g} is shorter than a handover: epochs have one block each,"
+            f" and the last one was {format_duration(round(last_ns / 1e9, 2))} late; no epoch is skipped, so the voters"
+            " are not those that were chosen for that time"
+        )
 
 
 def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:

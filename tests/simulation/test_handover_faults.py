@@ -1,0 +1,100 @@
+"""Handovers between epochs in which messages are lost, hosts are down, or the chain is behind its schedule."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorbit import make_scenario, simulate
+from quorbit.consensus.epochs.messages import StateSnapshot
+from quorbit.consensus.epochs.participant import Participant
+
+LABORATORY = {
+    "consensus": {"protocol": "pbft", "delta_ms": 40},
+    "committee": [{"on": "laboratory", "count": 16}],
+    "network": {"model": "fixed", "delay_ms": 20},
+    "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
+}
+OLD, NEW = range(4), range(4, 8)
+STATE_BYTES = 50_000
+PACED = {"consensus.parameters.block_interval_ms": 100}
+
+
+def run(tmp_path, committees, changes, **epochs):
+    """Run the given committees in turn. The last one stays until the run ends."""
+    file = tmp_path / "committees.csv"
+    rows = [*committees, *[committees[-1]] * 40]
+    file.write_text("".join(",".join(f"lab/{host}" for host in row) + "\n" for row in rows), encoding="utf-8")
+    table = {
+        "select": "file",
+        "file": str(file),
+        "count": 4,
+        "length_s": 0.8,
+        "lead_s": 0.3,
+        "state_bytes": STATE_BYTES,
+    }
+    result = simulate(make_scenario(LABORATORY, set={"consensus.epochs": table | epochs} | changes))
+    assert result.ok, result.safety.violations
+    return result
+
+
+def crash(hosts, *window_s):
+    return {"kind": "crash", "target": [f"replica/{host}" for host in hosts], "window_s": window_s}
+
+
+def test_a_new_voter_asks_again_after_as_many_lost_snapshots_as_there_are_old_voters(tmp_path, monkeypatch):
+    receive, lost = Participant.receive, []
+
+    def lose_three_snapshots(self, sender, message, now_ns):
+        if isinstance(message, StateSnapshot) and len(lost) < 3:
+            lost.append(message)
+            return []
+        return receive(self, sender, message, now_ns)
+
+    monkeypatch.setattr(Participant, "receive", lose_three_snapshots)
+    # Replica 1 is down, so the second committee has no quorum without its new voter.
+    result = run(tmp_path, [OLD, (0, 1, 2, 4)], {"fault": [crash([1], 0)], "duration_s": 7} | PACED, length_s=2)
+    assert len(lost) == 3
+    assert result.epochs.schedule[1].blocks > 0
+
+
+@pytest.mark.parametrize(
+    ("committee", "faults"),
+    [
+        (NEW, [crash(NEW, 0.8, 1.1)]),
+        (NEW, [{"kind": "partition", "target": [f"replica/{host}" for host in NEW], "window_s": [0.8, 1.1]}]),
+        ((0, 1, 2, 4), [crash([0], 0.65, 0.7)]),  # the leader stays, and misses the batch
+    ],
+)
+def test_waiting_transactions_reach_voters_that_missed_them(tmp_path, committee, faults):
+    trace = tmp_path / "burst.csv"
+    trace.write_text("at_s\n" + "0.6\n" * 40, encoding="utf-8")
+    changes = {"client": [{"at": "lab/3", "trace": str(trace)}], "workload.block_max_bytes": 1500}
+    result = run(tmp_path, [OLD, committee], changes | {"fault": faults, "duration_s": 2.6})
+    assert result.workload.final == 40
+
+
+def test_an_incoming_voter_gets_each_block_of_the_lead_time_once(tmp_path):
+    changes = {"duration_s": 3.5} | PACED
+    result = run(tmp_path, [OLD, NEW], changes, length_s=3, lead_s=2.5)
+    once_bytes = len(NEW) * 2.5 * 1000 * 250
+    assert result.epochs.schedule[1].handover.by_kind["final_blocks"] == pytest.approx(once_bytes, rel=0.15)
+
+
+def test_an_incoming_voter_whose_source_crashes_gets_the_blocks_from_another(tmp_path):
+    result = run(tmp_path, [OLD, NEW], {"duration_s": 1.3, "fault": [crash([3], 0.68)]})
+    assert result.epochs.schedule[1].handover.joined_ms < 400
+
+
+@pytest.mark.parametrize("protocol", ["pbft", "raft"])
+def test_epochs_that_are_shorter_than_a_timeout_follow_each_other_without_one(tmp_path, protocol):
+    result = run(tmp_path, [OLD, NEW] * 5, {"duration_s": 1.5, "consensus.protocol": protocol}, length_s=0.1)
+    assert result.epochs.handovers >= 8
+    assert result.epochs.pause_ms.max <= 7 * 20
+    assert any("consensus.epochs.length_s = 0.1" in each for each in result.warnings) == (protocol == "pbft")
+
+
+def test_the_voters_of_a_late_epoch_fetch_the_state_only_once(tmp_path):
+    committees = [OLD, NEW, range(8, 12), range(12, 16)]
+    result = run(tmp_path, committees, {"duration_s": 5, "fault": [crash(NEW, 1.5, 3.5)]} | PACED)
+    sent_bytes = sum(each.handover.by_kind.get("state_snapshot", 0) for each in result.epochs.schedule[1:4])
+    assert sent_bytes == pytest.approx(12 * STATE_BYTES, rel=0.02)
