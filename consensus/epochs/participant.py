@@ -493,12 +493,12 @@ class Participant:
         epochs |= set() if term is None or self._now_ns < membership.begin_ns(term) else {max(0, term - 1), term}
         if self._needs_state and term is not None:
             epochs |= set(range(max(0, term - 2), term))  # the chain may be late
-        while True:
-            self._attempts += 1
-            turn, index = divmod(self._attempts, len(epochs))
-            host = membership.committees[sorted(epochs)[index]][(self._me + turn) % self._committee.n]
-            if host != self._me and self._can_serve(host):
-                return host
+        n, committees = self._committee.n, [membership.committees[epoch] for epoch in sorted(epochs)]
+        # A host that votes in several of these epochs has only one turn, because it may be down.
+        hosts = dict.fromkeys(voters[(self._me + turn) % n] for turn in range(n) for voters in committees)
+        peers = [host for host in hosts if host != self._me and self._can_serve(host)]
+        self._attempts += 1
+        return peers[self._attempts % len(peers)]
 
     def _can_serve(self, peer: ReplicaId) -> bool:
         """Return False if this host needs every block, and `peer` need not have those of this host's epoch."""

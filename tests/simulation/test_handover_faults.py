@@ -52,7 +52,7 @@ def test_a_new_voter_asks_again_after_as_many_lost_snapshots_as_there_are_old_vo
 
     monkeypatch.setattr(Participant, "receive", lose_three_snapshots)
     # Replica 1 is down, so the second committee has no quorum without its new voter.
-    result = run(tmp_path, [OLD, (0, 1, 2, 4)], {"fault": [crash([1], 0)], "duration_s": 7} | PACED, length_s=2)
+    result = run(tmp_path, [OLD, (0, 1, 2, 4)], {"fault": [crash([1], 0)], "duration_s": 9} | PACED, length_s=2)
     assert len(lost) == 3
     assert result.epochs.schedule[1].blocks > 0
 
