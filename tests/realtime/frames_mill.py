@@ -494,7 +494,8 @@ class Mill:
 
     def _any_topic(self) -> str:
         control = [topics.node_config(self.run, self.live), topics.run_status(self.run), topics.last_will(self.run)]
-        return self._pick([*control, *topics.incoming(self.run, self.live, 4)])
+        from_members = [member.topic(to) for member in self.members.values() for to in (ALL, self.live)]
+        return self._pick([*control, *from_members])
 
     def _vote(self, member: Member) -> bytes:
         vote = Vote(phase="prepare", view=View(0), height=Height(1), block=BlockId(self._random.randbytes(32)))
