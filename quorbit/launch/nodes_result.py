@@ -326,5 +326,5 @@ def too_late(p99_ms: float, budget_ms: float, broker: str, scale: float) -> str:
     return (
         f"{found}; the limit on lateness is {budget_ms:g} ms (mqtt.lateness_budget_ms): "
         f"use fewer replicas,{other} a machine with more cores, or a larger mqtt.time_scale "
-        f"(--time-scale {scale:g} should do)"
+        f"(--set mqtt.time_scale={scale:g} should do)"
     )

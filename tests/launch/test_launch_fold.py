@@ -373,7 +373,7 @@ def test_the_same_hand_ins_make_the_same_digest_and_others_another(honest: Run) 
     ],
 )
 def test_why_a_run_says_nothing_is_one_sentence(p99_ms: float, budget_ms: float, broker: str, sentence: str) -> None:
-    assert too_late(p99_ms, budget_ms, broker, 2.5) == f"{sentence} (--time-scale 2.5 should do)"
+    assert too_late(p99_ms, budget_ms, broker, 2.5) == f"{sentence} (--set mqtt.time_scale=2.5 should do)"
 
 
 @pytest.mark.parametrize(
