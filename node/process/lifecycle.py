@@ -57,6 +57,16 @@ class NodeAssignment:
     """The folder with the user's protocol and application; None if it is the same as on the launcher's machine."""
 
 
+def shorten_collection_pauses(*, served: bool) -> None:
+    """Limit the work of Python's garbage collector in this process. `served` is True if the node answers RPC."""
+    # Everything loaded so far lives until the end, so the garbage collector need not scan it.
+    gc.freeze()
+    # A full collection scans all blocks so far, so its pause would grow. Young cycles are still freed. A served node
+    # has few blocks in memory and needs full collections, because each client's connection leaves an old cycle behind.
+    if not served:
+        gc.set_threshold(*gc.get_threshold()[:2], _NEVER)
+
+
 class Node:
     """The main object of a node process: it connects to the broker, runs its replicas, and reports their results."""
 
@@ -122,10 +132,7 @@ class Node:
 
                 for runner in self._runners.values():
                     await stack.enter_async_context(serve_rpc(runner))
-            # Everything loaded so far lives until the end, so the garbage collector need not scan it.
-            gc.freeze()
-            # A full collection scans all blocks so far, so its pause would grow. Young cycles are still freed.
-            gc.set_threshold(*gc.get_threshold()[:2], _NEVER)
+            shorten_collection_pauses(served=config.rpc is not None)
             heartbeats = group.create_task(self._send_heartbeats())
             await self._until_started()
             await self._run_replicas(shared, config.time_scale)

@@ -233,6 +233,8 @@ class _Run:
             process = LocalProcess(spec, cleanup) if cluster is None else cluster.place(spec)
             self._nodes.append(NodeSupervisor(spec.number, process, partial(self._have_reported, group)))
             self._supervisors |= dict.fromkeys(group, self._nodes[-1])
+            if self.served is not None:
+                self._nodes[-1].before_restart = partial(self.served.restart_applications, group)
 
     def explain(self, errors: BaseExceptionGroup[BaseException]) -> str:
         """Return the message of the first error that ended the run, with the log of an application that it names."""

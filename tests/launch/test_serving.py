@@ -1,7 +1,10 @@
 """The launcher's side of a served chain, without processes: renewed delays, the end, ports and mistakes."""
 
+import asyncio
+import gc
 import socket
 import time
+import weakref
 from functools import partial
 from types import SimpleNamespace
 
@@ -11,6 +14,7 @@ from quorbit.cli import main
 from quorbit.launch.launcher_channel import SERVED_RECORD_BYTES, SERVED_RECORDS, _latest_records
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.serving import ServedRun, Serving, claim_ports
+from quorbit.node.process.lifecycle import shorten_collection_pauses
 from quorbit.node.process.node_config import pack, unpack
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import load_scenario
@@ -57,6 +61,30 @@ def test_each_replica_gets_its_own_copy_of_the_command(tmp_path):
     assert len(set(addresses)) == 4
     assert commands[3] == ["true", addresses[3].rpartition(":")[2], "3", str(tmp_path / "application-3"), "${port}"]
     assert "log ends" in run.application_log(f"the ABCI application at {addresses[1]} failed")
+
+
+def test_a_command_is_restarted_with_its_node(tmp_path):
+    logs, restarted = [], []
+    cleanup = SimpleNamespace(folder=tmp_path, keep_running=lambda _, log: logs.append(log), restart=restarted.append)
+    served_run(cleanup, application={"command": ["true", "{port}"]}).restart_applications([1, 3])
+    assert restarted == [logs[1], logs[3]]
+
+
+def test_a_served_node_frees_old_reference_cycles():
+    thresholds = gc.get_threshold()
+    try:
+        gc.set_threshold(100, 10, 10)
+        shorten_collection_pauses(served=True)
+        gc.collect()
+        connection = asyncio.Event()
+        connection.cycle, reference = connection, weakref.ref(connection)
+        gc.collect(1)  # it has waited for a commit, and is in the oldest generation
+        del connection
+        kept = [[] for _ in range(50_000)]
+        assert reference() is None, len(kept)
+    finally:
+        gc.unfreeze()
+        gc.set_threshold(*thresholds)
 
 
 def test_the_launcher_keeps_only_the_latest_block_records():
