@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import dropwhile
 from pathlib import Path
 
 import numpy as np
@@ -197,7 +198,9 @@ def _read_committees(scenario: Scenario, file: Path, candidates: Sequence[str], 
     try:
         rows = list(_committee_rows(scenario, file, candidates, count))
         if not rows:
-            raise TableError(file, 1, "has no rows; list the endpoints of one epoch's voters in each row")
+            raise TableError(
+                file, 1, "has no rows with endpoints; list the endpoints of one epoch's voters in each row"
+            )
     except TableError as error:
         raise scenario.error([Mistake((*EPOCHS, "file"), str(error))]) from None
     return rows
@@ -206,10 +209,19 @@ def _read_committees(scenario: Scenario, file: Path, candidates: Sequence[str], 
 def _committee_rows(scenario: Scenario, file: Path, candidates: Sequence[str], count: int) -> Iterator[list[int]]:
     index = {endpoint: number for number, endpoint in enumerate(candidates)}
     spell = PlaceNames(station.name for station in scenario.ground_station).spell
-    for row, (line, cells) in enumerate(TableFile(file, trailing_comments=True).rows()):
-        names = [spell(cell) for cell in cells if cell]
-        if row == 0 and not any("/" in name for name in names):
-            continue  # a header
+    rows = (
+        (line, [spell(cell) for cell in cells if cell])
+        for line, cells in TableFile(file, trailing_comments=True).rows()
+    )
+    first_number: int | None = None
+    # Titles and headers name no endpoint.
+    for row, (line, names) in enumerate(dropwhile(lambda each: "/" not in "".join(each[1]), rows)):
+        if names[0].isdecimal() and (first_number is not None or (row == 0 and names[0] in ("0", "1"))):
+            number = names.pop(0)
+            first_number = int(number) if first_number is None else first_number
+            if number != str(first_number + row):
+                text = f"is numbered {number} instead of {first_number + row}; list every epoch once, in order"
+                raise TableError(file, line, text)
         if unknown := [name for name in names if name not in index]:
             text = f'"{unknown[0]}" is no candidate; use endpoints of the [[committee]] tables, such as {candidates[0]}'
             raise TableError(file, line, text)

@@ -1,12 +1,16 @@
-"""Handovers between epochs in which messages are lost, hosts are down, or the chain is behind its schedule."""
+"""Handovers between epochs in which messages are lost, hosts are down, or the chain is behind its schedule.
+
+Also the forms of a file of committees.
+"""
 
 from __future__ import annotations
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.consensus.epochs.participant import Participant
+from quorbit.world.build import build_world
 
 LABORATORY = {
     "consensus": {"protocol": "pbft", "delta_ms": 40},
@@ -98,3 +102,28 @@ def test_the_voters_of_a_late_epoch_fetch_the_state_only_once(tmp_path):
     result = run(tmp_path, committees, {"duration_s": 5, "fault": [crash(NEW, 1.5, 3.5)]} | PACED)
     sent_bytes = sum(each.handover.by_kind.get("state_snapshot", 0) for each in result.epochs.schedule[1:4])
     assert sent_bytes == pytest.approx(12 * STATE_BYTES, rel=0.02)
+
+
+def committees_in(tmp_path, text):
+    file = tmp_path / "committees.csv"
+    file.write_text(text, encoding="utf-8")
+    epochs = {"select": "file", "file": str(file), "count": 2, "length_s": 1}
+    world = build_world(make_scenario(LABORATORY, set={"consensus.epochs": epochs, "duration_s": 2}))
+    return [[world.hosts[host] for host in voters] for voters in world.membership.committees]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Our committees\n\nfirst,second\nlab/3,lab/1\nlab/5,lab/7\n",
+        "epoch,first,second\n1,lab/3,lab/1\n2,lab/5,lab/7\n",
+        ",0,1\n0,lab/3,lab/1\n1,lab/5,lab/7\n",  # as pandas writes it
+    ],
+)
+def test_a_file_of_committees_may_have_a_title_and_numbered_rows(tmp_path, text):
+    assert committees_in(tmp_path, text) == [["lab/3", "lab/1"], ["lab/5", "lab/7"]]
+
+
+def test_a_file_of_committees_that_skips_an_epoch_is_refused(tmp_path):
+    with pytest.raises(ScenarioError, match=r"committees.csv:2: is numbered 2 instead of 1"):
+        committees_in(tmp_path, "0,lab/3,lab/1\n2,lab/5,lab/7\n")
