@@ -96,7 +96,7 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     the run. A stall at the end of the run counts."""
     steady_latency_ms: Annotated[float | None, Unit("ms"), LESS] = None
     """Mean time from submission to finality of the transactions that became final after that warm-up."""
-    confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS] = None
+    confirmation_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS._replace(got="")] = None
     """Time from a transaction's submission until its client has replies from f + 1 replicas that committed it, over
     the transactions that were confirmed during the run. Replies wait for contacts and outages, but do not queue and
     meet no other fault. Only with a customer, or with clients under epochs or store and forward."""

@@ -7,6 +7,7 @@ from quorbit.network.delay_map import Outage
 from quorbit.network.model import WaitForContacts
 from quorbit.report.answer import answer, describe_long_stall, has_stalled
 from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.study.metric import Metric
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.few_satellites import HOUR_MS, HOUR_NS, five_satellites
@@ -99,3 +100,8 @@ def test_on_fibre_a_confirmation_takes_one_more_delay_than_the_commit():
     assert one_way_ms > 50
     latency_ms = result.consensus.transaction_latency_ms.p50
     assert result.workload.confirmation_ms.p50 == pytest.approx(latency_ms + one_way_ms, abs=6)
+
+
+def test_a_study_says_how_many_transactions_were_confirmed_and_not_how_many_became_final():
+    ((covered, among),) = Metric("workload.confirmation_ms.p50").among
+    assert (covered, among.key) == ("workload.confirmation_ms.count", "workload.submitted")
