@@ -22,6 +22,7 @@ PAGES: Final = tuple(
         "docs/studies.md",
         "docs/gallery.md",
         "docs/can-a-blockchain-live-in-orbit.md",
+        "docs/committees-that-follow-the-sky.md",
         "docs/few-satellites.md",
     )
 )

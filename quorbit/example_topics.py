@@ -47,6 +47,8 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         **dict.fromkeys(("claims/ground", "claims/propagation", "claims/ai_traffic", "claims/censorship"), 60),
         **dict.fromkeys(("claims/power", "claims/failures", "claims/radiation", "claims/radiation_pauses"), 120),
         "claims/starmind": 120,
+        **dict.fromkeys(("claims/europe", "claims/europe_risks", "claims/sunlit"), 60),
+        "claims/europe_epochs": 120,
     },
     "Published experiments": {
         "papers/block_size_ring": 5,
