@@ -191,6 +191,9 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         mean_delay_ms=None if mean_s is None else mean_s * 1e3,
         warnings=world.warnings,
     )
+    if scenario.consensus.epochs is not None:
+        text = "this bound is for the first epoch's voters; a run reports the bound of each block's own committee"
+        found = replace(found, warnings=(*found.warnings, text))
     if isinstance(facts.shape, Lottery):
         interval_s = parameters.block_interval_s
         found = replace(found, block_interval_s=interval_s)

@@ -8,8 +8,10 @@ from __future__ import annotations
 import pytest
 
 from quorbit import ScenarioError, make_scenario, simulate
+from quorbit.bounds.prediction import scenario_bound
 from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.consensus.epochs.participant import Participant
+from quorbit.fuzz.trial import attempt
 from quorbit.world.build import build_world
 
 LABORATORY = {
@@ -102,6 +104,22 @@ def test_the_voters_of_a_late_epoch_fetch_the_state_only_once(tmp_path):
     result = run(tmp_path, committees, {"duration_s": 5, "fault": [crash(NEW, 1.5, 3.5)]} | PACED)
     sent_bytes = sum(each.handover.by_kind.get("state_snapshot", 0) for each in result.epochs.schedule[1:4])
     assert sent_bytes == pytest.approx(12 * STATE_BYTES, rel=0.02)
+
+
+@pytest.mark.parametrize("epochs", [{}, {"epochs": {"length_s": 0.3, "count": 4}}])
+def test_the_fuzzer_reports_a_follower_that_never_catches_up(monkeypatch, epochs):
+    tables = LABORATORY | {"duration_s": 1, "fault": [], "expect": {"progress_after_s": 0.2}}
+    tables |= {"committee": [{"on": "laboratory", "count": 4}], "follower": [{"on": "laboratory", "count": 1}]}
+    tables["consensus"] = tables["consensus"] | epochs
+    assert not attempt(tables).failed
+    receive = Participant.receive
+    monkeypatch.setattr(Participant, "receive", lambda self, *event: [] if self._me == 4 else receive(self, *event))
+    assert attempt(tables).sentences == ("recovery: replica 4 has committed nothing after 0.2 s",)
+
+
+def test_the_bound_of_a_scenario_says_that_it_is_for_the_first_committee():
+    found = scenario_bound(make_scenario(LABORATORY, set={"consensus.epochs": {"count": 4}}))
+    assert "first epoch's voters" in found.warnings[-1]
 
 
 def committees_in(tmp_path, text):
