@@ -326,7 +326,7 @@ class Participant:
         self._effects.append(Committed(block))
 
     def _persist_head(self) -> None:
-        self._effects.append(Persist("head", self._head.__copy__()))
+        self._effects.append(Persist("head", msgspec.structs.replace(self._head)))
 
     def _on_proof(self, proof: FinalityProof) -> None:
         """Store and pass on a new proof for a block of this host's chain. The last block's proof ends the epoch."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import cached_property
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -173,7 +173,7 @@ class SourceRoutes:
 
     def _together(self, source: int) -> npt.NDArray[np.bool_]:
         """Return a mask of the receivers that share the endpoint of `source`, and so need no route."""
-        return np.equal(self._senders[: len(self._receivers)], self._senders[source])
+        return np.asarray(self._senders[: len(self._receivers)] == self._senders[source], dtype=np.bool_)
 
     def _along(self, source: int, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
         """Combine the values `per_edge` along the route from `source` to each receiver; 0 without a route."""
@@ -184,4 +184,5 @@ class SourceRoutes:
         return Jitter(draws, self._matrix(lambda source: self._along(source, jitter_ns) / np.maximum(draws[source], 1)))
 
     def _matrix(self, compute: Callable[[int], npt.NDArray[Any]]) -> Any:
-        return cast("Any", LazyMatrix((len(self._senders), len(self._receivers)), compute))
+        # numpy's stubs declare `__array_ufunc__` abstract; without it, ufuncs fall back to `__array__`.
+        return LazyMatrix((len(self._senders), len(self._receivers)), compute)  # type: ignore[abstract]

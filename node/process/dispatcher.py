@@ -102,7 +102,7 @@ class Dispatcher:
             return 0, self._open_batch(frame.sender, parcel, frame.to)
         if isinstance(parcel, LaneEntries):
             self._extend_lane(frame.sender, parcel)
-        elif (rumour := (self._shared.rumours or {}).get((parcel.origin, parcel.number))) is not None:
+        elif (rumours := self._shared.rumours) and (rumour := rumours.get((parcel.origin, parcel.number))) is not None:
             rumour.have[frame.sender] = True
         else:
             self._early_receipts.get_or_put((parcel.origin, parcel.number), set()).add(frame.sender)

@@ -16,10 +16,10 @@ from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from distributed import Client
-from distributed.comm import CommClosedError
+from distributed.comm.core import CommClosedError
 
 from quorbit.launch import LaunchError
 from quorbit.launch.brokers import LOOPBACK
@@ -131,7 +131,13 @@ class Cluster:
             await asyncio.gather(*tasks, return_exceptions=True)
             return [task.result() for task in tasks]
 
-        return asyncio.run_coroutine_threadsafe(run_all(), self._client.loop.asyncio_loop)
+        return asyncio.run_coroutine_threadsafe(run_all(), _event_loop(self._client))
+
+
+def _event_loop(client: Client) -> asyncio.AbstractEventLoop:
+    """Return the asyncio loop that a Dask client runs in its own thread."""
+    loop: asyncio.AbstractEventLoop = cast("Any", client.loop).asyncio_loop
+    return loop
 
 
 class _Worker:
@@ -155,7 +161,7 @@ class _Worker:
 
     def submit(self, coroutine: Coroutine[None, None, Answer]) -> Future[Answer]:
         """Run `coroutine` on the Dask client's event loop. This may be called from any thread."""
-        return asyncio.run_coroutine_threadsafe(coroutine, self._client.loop.asyncio_loop)
+        return asyncio.run_coroutine_threadsafe(coroutine, _event_loop(self._client))
 
     async def call(self, method: Callable[..., Any], *arguments: object, timeout_s: float | None = LEASE_S) -> Any:
         """Call a method of this run's `WorkerSession` on the worker. Raises `WorkerLostError` if that fails."""

@@ -80,7 +80,8 @@ class ReportAssembler:
         """
         if self.node_report is None:
             return []
-        records, latest_ns = [], 0
+        records: list[TraceRecord] = []
+        latest_ns = 0
         for record in map(decode, self.node_report.records):
             if isinstance(record, CarriedRecord | CopiesRecord | ReceivedRecord | TransactionRecord):
                 # Gossip and mempools work outside the replica, so a late node may record them ahead of its events.

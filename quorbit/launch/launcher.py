@@ -217,7 +217,8 @@ class _Run:
         configs = partial(
             node_configs, setup, self._members, self._time_scale, self._grouping.simulated, watched=options.watched
         )
-        self.served = options.serving and ServedRun(setup, options.serving, self._members, cleanup, configs)
+        serving = options.serving
+        self.served = None if serving is None else ServedRun(setup, serving, self._members, cleanup, configs)
         first_configs = list(configs()) if self.served is None else self.served.configs_at(0)
         self._channel = LauncherChannel(self._access.launcher, run, key, first_configs)
         self._by_hand: dict[int, list[str]] = {}

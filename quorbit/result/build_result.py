@@ -137,7 +137,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         workload=workload,
         application=None if watch.executions is None else watch.executions.metrics(),
         epochs=_epoch_metrics(setup, watch, metrics),
-        followers=watch.followers and watch.followers.metrics(metrics, setup.honest),
+        followers=None if watch.followers is None else watch.followers.metrics(metrics, setup.honest),
         bound=replace(
             bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None
         ),

@@ -82,7 +82,8 @@ def read_bookings(path: Path) -> BookingRows:
         if not all(names) or any(map(is_error, names)):
             raise TableError(path, line, f'needs a station and a satellite, and has "{names[0]}" and "{names[1]}"')
         if "status" not in header.places or is_booked(table, line, cells[header.places["status"]]):
-            found.append(BookingRow(line, *(plain_name(table, name) for name in names), *windows.read(line, cells)))
+            station, satellite = (plain_name(table, name) for name in names)
+            found.append(BookingRow(line, station, satellite, *windows.read(line, cells)))
     if not found:
         raise TableError(path, header.line, "has no booked passes under its header")
     windows.check_seconds(found)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.replica import Replica
+from quorbit.consensus.tally import Tally, brought_one_by_one
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
@@ -93,7 +94,8 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
                 ReplicaId(i),
                 mempool.payloads(ReplicaId(i)),
                 misbehaviours,
-                *(() if ballots is None else (ballots.tally(i), ballots.ballots(i))),
+                Tally if ballots is None else ballots.tally(i),
+                brought_one_by_one if ballots is None else ballots.ballots(i),
                 snapshot=None if executor is None else executor.snapshot,
             ),
             clock=clock,
@@ -109,8 +111,9 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     ]
     if ballots is not None:
         ballots.hosts = hosts
-    for host in () if config.membership is None else config.membership.follower_set - config.membership.terms.keys():
-        hosts[host].replace_processor(UncachedProcessor(config.cpu))
+    membership = config.membership
+    for follower in () if membership is None else membership.follower_set - membership.terms.keys():
+        hosts[follower].replace_processor(UncachedProcessor(config.cpu))
     intake = None if lanes is None else build_intake(setup, lanes, hosts, clock, trace)
     messaging = build_messaging(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:
@@ -119,7 +122,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
         if config.application is not None:
             max_bytes = config.block_max_bytes if submissions.batches is None else None
             intake.carry_content(TransactionGenerator(config.application, config.seed), max_bytes)
-        intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n, config.membership))
+        intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n, membership))
     for host in hosts:
         host.power_on()
     return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)
