@@ -81,8 +81,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     clock = VirtualClock()
     trace = Trace([*watch.observers(), *(() if lanes is None else (lanes,)), *observers])
     stack = channels(config.conditions, world.whole_plan, config.rng)
-    down = setup.down
-    restarts = any(end_ns is not None for windows in down for _, end_ns in windows)
+    restarts = any(end_ns is not None for windows in setup.down for _, end_ns in windows)
     store_class = MemoryStore if restarts else NoStore
     ballots = _ballots(setup, observers, clock)
     executors = _build_executors(config, trace)
@@ -104,7 +103,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
             trace=trace,
             cpu=config.cpu,
             contract=contract,
-            windows_down=down[i],
+            windows_down=setup.down[i],
             executor=executor,
         )
         for i, executor in enumerate(executors)
