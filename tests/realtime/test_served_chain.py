@@ -23,7 +23,7 @@ import pytest
 from benchmarks.serve import served
 from quorbit.application import account_key, address_of, sign_transfer
 from quorbit.cli import main
-from quorbit.node.process.paged_chain import RECENT_BLOCKS
+from quorbit.node.process.replica_runner import RESEND_WINDOW_NS
 from tests.realtime.nodes import descendants, processes, until
 
 pytestmark = [pytest.mark.realtime, pytest.mark.validate]
@@ -170,24 +170,23 @@ def resident_mb(pid):
 
 
 def test_memory_stays_flat_for_an_hour(tmp_path):
-    """An hour with a block every 5 s passes in under two minutes. Each transaction has 25 kB, so that a leak shows."""
-    settings = ["mqtt.time_scale=0.03", "consensus.delta_ms=60000", "consensus.parameters.block_interval_ms=5000"]
+    """An hour passes in 144 s, with a block and a transaction every 5 s. Each half brings 9 MB, so a leak shows."""
+    scale, half_blocks = 0.04, 360
+    # A node keeps what it has sent for a fixed wall time. With a steady load, that buffer is full at both measurements.
+    assert 1800 * scale > RESEND_WINDOW_NS / 1e9
+    settings = [f"mqtt.time_scale={scale}", "consensus.delta_ms=60000", "consensus.parameters.block_interval_ms=5000"]
     settings += ["network.update_interval_s=15", 'consensus.protocol="pbft"']
-    numbers, memo = count(), bytes(25_000)
     with served(tmp_path, "ledger", "--from", "berlin", "--set", *settings) as chain:
+        began_s = time.monotonic()
 
-        def memory_at(blocks):
-            """Pass 10 MB through the chain, wait for the given height, and return the memory of each process."""
-            for _ in range(25):
-                for url in chain.urls * 4:
-                    nonce = next(numbers)
-                    transaction = sign_transfer(account_key("alice"), address_of("dave"), 1, nonce, memo)
-                    assert get(url, f"/broadcast_tx_sync?tx=0x{transaction.hex()}")["code"] == 0
-                until(lambda paid=nonce + 1: query(chain.urls[0], "balance", "dave") == paid, "the commits")
-            # Nodes keep their latest blocks in memory, so both measurements follow that many empty ones.
-            least = max(blocks, height(chain.urls[0]) + RECENT_BLOCKS)
-            until(lambda: time.sleep(0.5) or height(chain.urls[0]) >= least, f"block {least}", 400)
+        def memory_after(nonces):
+            """Submit a transfer for each nonce on schedule, wait for the commits, and return each process's memory."""
+            for nonce in nonces:
+                time.sleep(max(0, began_s + nonce * 5 * scale - time.monotonic()))
+                transaction = sign_transfer(account_key("alice"), address_of("dave"), 1, nonce, bytes(25_000))
+                assert get(chain.urls[nonce % 4], f"/broadcast_tx_sync?tx=0x{transaction.hex()}")["code"] == 0
+            until(lambda: query(chain.urls[0], "balance", "dave") == nonces.stop, "the commits")
             return [resident_mb(pid) for pid in (chain.process.pid, *chain.pids)]
 
-        early_mb, late_mb = memory_at(360), memory_at(720)
+        early_mb, late_mb = memory_after(range(half_blocks)), memory_after(range(half_blocks, 2 * half_blocks))
     assert max(late - early for early, late in zip(early_mb, late_mb, strict=True)) < 4, (early_mb, late_mb)
