@@ -20,13 +20,13 @@ from quorbit.node.applications.interface import Reply, transaction_hash
 from quorbit.node.applications.protobuf import Fields
 from quorbit.node.client_intake import Admission
 from quorbit.node.rpc.json_rpc import BASE64, BOOLEAN, HEX, INTEGER, TEXT, Json, Method, RpcError
-from quorbit.node.rpc.settings import DUPLICATE, LOOPBACK, RpcSettings
+from quorbit.node.rpc.settings import LOOPBACK, RpcSettings
 
 _NO_PROOFS: Final = "proofs are not supported; leave out prove"
 _ABSENT_HASHES: Final = ("last_commit", "data", "consensus", "last_results", "evidence")
 """The hashes in a CometBFT header that have no counterpart in Quorbit. They are empty."""
 _REFUSALS: Final = {
-    "duplicate": DUPLICATE,
+    "duplicate": "tx already exists in cache",  # clients match this text
     "too_large": "Tx too large. Max size is {limit}, but got {size}",
     "mempool_full": "mempool is full: see workload.mempool_max_bytes",
     "receiver_down": "the replica is down",

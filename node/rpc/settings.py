@@ -12,8 +12,6 @@ from quorbit.node.applications.abci import Genesis
 LOOPBACK: Final = "127.0.0.1"
 FIRST_PORT, PORT_STEP = 26657, 10
 """Node 0 listens on CometBFT's RPC port. The step skips 26658, on which ABCI applications listen by default."""
-DUPLICATE: Final = "tx already exists in cache"
-"""CometBFT's error for a transaction that was submitted before. Clients match this text."""
 
 
 def url_of(port: int) -> str:
