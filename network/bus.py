@@ -16,13 +16,13 @@ Payload = TypeVar("Payload", contravariant=True)
 
 
 class Bus(Protocol[Payload]):
-    """Interface for sending messages between network members (replicas and clients), whatever the transport."""
+    """Interface for sending messages between replicas and clients, whatever the transport."""
 
     def broadcast(self, source: int, size_bytes: int, parcel: Payload, now_ns: int) -> IntArray:
-        """Send the message `parcel` from `source` to all other replicas.
+        """Send the message `parcel` from `source` to all other replicas, and return the arrival time at each.
 
-        Returns one arrival time per receiver, in order of their numbers. A negative entry means that the copy was
-        dropped or that its arrival time is not yet known.
+        The times are in order of replica index. A time is negative if that copy was dropped, or if the time is not yet
+        known.
         """
 
     def send(self, source: int, target: int, size_bytes: int, parcel: Payload, now_ns: int) -> IntArray:
@@ -48,8 +48,11 @@ class Directions:
         self._members = np.arange(count, dtype=np.int64)
 
     def targets(self, source: int, target: int | None) -> IntArray:
-        """Return an array of a message's recipients: `target` alone, or if that is None, all but `source`,
-        ascending."""
+        """Return the indices of a message's recipients.
+
+        If `target` is None, the message is a broadcast to everyone except `source`, in ascending order. Otherwise
+        `target` is the only recipient.
+        """
         if target is None:
             # Not cached: the arrays of all sources would be as large as the delay matrix.
             others = self._members[:-1].copy()

@@ -31,7 +31,7 @@ class Clock(Protocol):
 
     @property
     def now_ns(self) -> int:
-        """The due time of the current event, in nanoseconds since the start."""
+        """The current time in nanoseconds since the start: the time for which the running event was scheduled."""
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
         """Schedule the call `action(parcel, due_ns)` for the time `due_ns`. `parcel` is any value that the action
@@ -49,7 +49,10 @@ class TimeStandsStillError(RuntimeError):
 
 
 class Deliveries:
-    """One entry of the event heap that delivers a message to several receivers' callbacks, each at its own time."""
+    """The scheduled deliveries of one message to several receivers, stored as a single entry in the event queue.
+
+    Each receiver has its own arrival time and callback.
+    """
 
     __slots__ = ("actions", "count", "index", "parcel", "times_ns")
 
@@ -113,10 +116,10 @@ class VirtualClock:
         heappush(self._heap, (due_ns, -self._serial, action, None, 0))
 
     def reserve(self, count: int) -> int:
-        """Reserve `count` consecutive sequence numbers, and return the first.
+        """Reserve `count` consecutive sequence numbers for events that will be scheduled later, and return the first.
 
-        Sequence numbers order the events that are due at the same instant. `at_place` schedules an event with a
-        reserved one.
+        Events that are due at the same time run in order of their sequence numbers. To use a reserved number, pass it
+        to `at_place`.
         """
         first = self._serial + 1
         self._serial += count
@@ -125,19 +128,19 @@ class VirtualClock:
     def at_place(
         self, due_ns: int, place: int, action: Action[Cargo], parcel: Cargo, *, delivers: bool = False
     ) -> None:
-        """Schedule the call `action(parcel, due_ns)` at a chosen position among the events due at `due_ns`.
+        """Schedule the call `action(parcel, due_ns)` with the sequence number `place`, obtained earlier from `reserve`.
 
-        Events at the same instant run in order of their sequence numbers. `place` is this event's number, obtained
-        earlier from `reserve`. Set `delivers` to count the event as a message delivery.
+        Events that are due at the same time run in order of their sequence numbers. If `delivers` is true, the event
+        counts as a message delivery.
         """
         if (due_ns, place) < (self.now_ns, self.turn):
             raise ValueError(f"scheduled at {due_ns} ns, but it is already {self.now_ns} ns")
         heappush(self._heap, (due_ns, place, action, parcel, int(delivers)))
 
     def pending(self) -> Iterator[tuple[KeptAction, object]]:
-        """Yield (callback, argument) for every pending event, earliest first.
+        """Yield (callback, argument) for every event that has not run yet, earliest first.
 
-        The remaining deliveries of a broadcast are yielded together, at the position of the earliest.
+        As an exception, all remaining deliveries of a broadcast are yielded directly after the earliest one.
         """
         for _, _, action, parcel, _ in sorted(self._heap):
             if action is not None:

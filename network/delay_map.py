@@ -28,7 +28,7 @@ class Routes(Protocol):
 
     @property
     def names(self) -> Sequence[str]:
-        """The name of each node of the graph. They are fixed for a delay map, and two nodes may share a name."""
+        """The name of each node in the network graph. Names do not change over time, and need not be unique."""
 
     @property
     def links(self) -> IntArray:
@@ -62,21 +62,20 @@ class Jitter:
 class Snapshot:
     """The network's delays at one moment, as read-only matrices indexed [source, target].
 
-    Replicas have a row and a column. Clients only send, so they have rows (the last ones) but no columns.
-
-    - `delay_ns` is the least one-way delay over the route: propagation, processing at each hop, and the minimum access
-      delay of ground links (`access_delay_ms`). It is `UNREACHABLE` without a route and 0 on the diagonal.
-    - `hops` counts the route's links. It is 0 on the diagonal and without a route.
-    - `ns_per_byte` is the transmission time of one byte on the route's slowest link, 0 for infinite rates.
-    - `routes` is None for synthetic networks, which have delays but no links to report traffic on.
-    - `jitter` is None if every message takes exactly `delay_ns`.
+    Clients only send, so they are the last rows and have no columns.
     """
 
     delay_ns: IntArray
+    """The least one-way delay: propagation, processing at each hop, and the minimum access delay of ground links
+    (`access_delay_ms`). It is `UNREACHABLE` without a route, and 0 on the diagonal."""
     hops: IntArray
+    """The number of links on the route. It is 0 on the diagonal and without a route."""
     ns_per_byte: FloatArray
+    """The time to transmit one byte on the route's slowest link; 0 for infinite rates."""
     routes: Routes | None = None
+    """None for synthetic networks, which have delays but no links to report traffic on."""
     jitter: Jitter | None = None
+    """The random extra delay; None if every message takes exactly `delay_ns`."""
 
     def __post_init__(self) -> None:
         for array in (self.delay_ns, self.hops, self.ns_per_byte):
@@ -84,14 +83,14 @@ class Snapshot:
 
     @property
     def mean_delay_ns(self) -> FloatArray:
-        """The mean one-way delay, float64[source, target], `UNREACHABLE` without a route."""
+        """The matrix of mean one-way delays, including jitter. Pairs without a route have `UNREACHABLE`."""
         if self.jitter is None:
             return self.delay_ns.astype(np.float64)
         return self.delay_ns + self.jitter.draws * self.jitter.mean_ns
 
     @property
     def reachable(self) -> BoolArray:
-        """True where a route exists, bool[source, target]; true on the diagonal."""
+        """A boolean matrix that is True at [source, target] if a route exists. The diagonal is True."""
         return np.not_equal(self.delay_ns, UNREACHABLE)
 
     def among(self, count: int) -> Snapshot:
@@ -121,7 +120,7 @@ class OneHop(Snapshot):
 
     @cached_property
     def ns_per_byte(self) -> FloatArray:
-        """The transmission time per byte of each pair's link, float64[source, target]; 0 without a link."""
+        """The time in ns to transmit one byte, as a matrix indexed by [source, target]. Pairs without a link have 0."""
         rates: FloatArray = vars(self)["_rates"]
         return np.where(_linked(self.delay_ns), rates, 0.0)
 
@@ -164,9 +163,10 @@ class DelayMap(ABC):
         return self.changes_ns(until_ns)
 
     def choices_ns(self, until_ns: int) -> Collection[int]:
-        """Return the times in (0, `until_ns`] at which the network chooses anew which nodes to link.
+        """Return the times in (0, `until_ns`] at which the network is reconfigured, that is, chooses which nodes to
+        link.
 
-        Links that appear or vanish between these times are not covered. For those, use the slower `link_changes_ns`.
+        Links may also come up or go down between reconfigurations. The slower `link_changes_ns` includes those times.
         """
         return self.changes_ns(until_ns)
 
@@ -176,11 +176,12 @@ class DelayMap(ABC):
         return self.at(now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """For each receiver, count the senders whose route to that receiver is broken or changed by an outage.
+        """Count the routes that are broken or changed by the outage that starts at `begin_ns`, with one count per
+        receiver.
 
-        `begin_ns` is the start of the outage. Returns None if this delay map cannot count them; the caller must then
-        compare the delays with and without the outage.
+        Returns None if this delay map cannot count them.
         """
+        # After None, the caller must compare the delays with and without the outage.
         return None
 
     def detour_ns(self) -> int | None:
@@ -190,7 +191,7 @@ class DelayMap(ABC):
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
         """Save work by reusing the links already computed by `other`, a delay map of the same scenario.
 
-        If the two maps have different outages, `until_ns` must be the time up to which their outages agree.
+        If the two maps have different outages, pass the time of the first difference as `until_ns`.
         """
         return
 
@@ -236,7 +237,8 @@ class DirectRoutes:
 
     @cached_property
     def links(self) -> IntArray:
-        """The directed links, one row (source, target) each. Replicas or clients at the same endpoint have no link."""
+        """The directed links, as rows of (source, target) indices. Two replicas or clients at the same location have no
+        link."""
         _, place = np.unique(np.array(self.names), return_inverse=True)
         return np.argwhere(self.reachable & np.not_equal.outer(place, place[: self.reachable.shape[1]]))
 
@@ -257,7 +259,7 @@ _NONE: Final = frozenset[int]()
 
 
 class DelayStep(NamedTuple):
-    """The matrices of delays and of mean jitter, indexed [source, target], that apply from `at_ns` on."""
+    """A change of a network's delays: the matrices of delay and mean jitter that apply from the time `at_ns` on."""
 
     at_ns: int
     delay_ns: IntArray
@@ -282,15 +284,15 @@ class MatrixDelays(DelayMap):
         receivers: int | None = None,
         later: Sequence[DelayStep] = (),
     ) -> None:
-        """Build the delay map from a matrix of one-way delays.
+        """Build the delay map from `delay_ns`, a matrix of one-way delays that is `UNREACHABLE` where there is no link.
 
-        - `delay_ns[source, target]` is `UNREACHABLE` where there is no link. The diagonal is taken as 0. Pass a
-          function that builds the matrix if `forget` should be able to free the memory.
-        - `jitter_ns[source, target]` is the mean random delay added to each message.
-        - `accounted` turns on traffic statistics per link.
-        - `receivers` is the number of matrix columns, if only the first endpoints can receive.
-        - `later` has the matrices that replace `delay_ns` and `jitter_ns` at later times, in order of time.
+        - `jitter_ns`: a matrix of the mean random delay added to each message
+        - `accounted`: whether to keep traffic statistics per link
+        - `receivers`: if given, only this many endpoints, counted from the first, can receive
+        - `later`: changes of the delays and jitter during the run, in time order
         """
+        # Matrices are indexed by [source, target], and the diagonal of `delay_ns` is taken as 0. If `delay_ns` is a
+        # function that builds the matrix, `forget` can free the memory.
         self.endpoints = tuple(endpoints)
         count = len(self.endpoints)
         self._shape = count, count if receivers is None else receivers
@@ -306,7 +308,7 @@ class MatrixDelays(DelayMap):
 
     @property
     def constant(self) -> bool:
-        """True unless there are outages or later matrices."""
+        """True if the delays never change: there are no outages, and no scheduled changes of the delay matrix."""
         return not self._outages and not self._later
 
     def at(self, now_ns: int) -> Snapshot:
@@ -381,7 +383,10 @@ class Among(DelayMap):
 
 
 class Selected(DelayMap):
-    """A view of a delay map that keeps only the least delays between some of its members, renumbered from 0."""
+    """A view of a delay map that is restricted to some replicas or clients, which are renumbered from 0.
+
+    The view has only minimum delays: no routes, link rates or jitter.
+    """
 
     def __init__(self, plan: DelayMap, members: Sequence[int]) -> None:
         self.endpoints = tuple(plan.endpoints[member] for member in members)
@@ -394,7 +399,8 @@ class Selected(DelayMap):
         return self._plan.constant
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the least delays at `now_ns` between the selected members, without routes, rates and jitter."""
+        """Return the minimum delays at `now_ns` between the selected replicas or clients, without routes, link rates or
+        jitter."""
         delay_ns = self._plan.at(now_ns).delay_ns[self._members][:, self._members]
         return OneHop(delay_ns, np.zeros(delay_ns.shape), None, None)
 

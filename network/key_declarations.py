@@ -33,7 +33,10 @@ _NS_PER_MS = 1e6
 
 @dataclass(frozen=True)
 class Key:
-    """The declaration of a scenario key that belongs to one option, such as a fault or a broadcast method."""
+    """Declares one setting in a scenario file: its name, allowed values, default and description.
+
+    The setting belongs to one feature, such as a fault or a broadcast method.
+    """
 
     name: str
     """The key's name in a scenario file, ending in its unit."""
@@ -78,7 +81,10 @@ def optional(key: Key) -> Key:
 
 
 def rules_from(rules: type[_Rules], value: Callable[[str], object]) -> _Rules:
-    """Build the dataclass `rules` from a scenario. `value(name)` returns a key's value, or None if it is not set."""
+    """Create an instance of the settings dataclass `rules`, with its fields read from a scenario.
+
+    `value(name)` must return the scenario's value for the key `name`. If that is None, the field keeps its default.
+    """
     given = {each.name: value(_key_name(each.name)) for each in fields(rules)}  # type: ignore[arg-type]
     return rules(**{name: _field_value(name, found) for name, found in given.items() if found is not None})
 
@@ -92,9 +98,9 @@ def _field_value(name: str, value: object) -> object:
 
 
 def field_docstring(kind: type, name: str) -> str:
-    """Return the docstring of the field `name`, from `kind` or from the base class that declares it.
+    """Return the docstring of the field `name` in the class `kind`. The field may be inherited.
 
-    Raises KeyError if it has none, and OSError or TypeError if the source is unavailable.
+    Raises KeyError if the field has no docstring. Raises OSError or TypeError if the source code is unavailable.
     """
     owner = next(each for each in kind.__mro__ if name in inspect.get_annotations(each))
     return field_docstrings(owner)[name]

@@ -63,7 +63,8 @@ Windows = tuple[tuple[int, int | None], ...]
 
 @dataclass(frozen=True)
 class DeliveryParts:
-    """The components that an engine supplies to `NetworkModel.delivery` for one run."""
+    """The objects that a network model needs to deliver the messages of one run, such as the clock and random
+    source."""
 
     clock: VirtualClock
     channel: Channel
@@ -111,15 +112,16 @@ class NetworkModel(ABC):
 
     @abstractmethod
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
-        """Return a copy of the loss and fault settings `common`, with this model's delay settings added.
+        """Return the settings for simulating message delay and loss under this network model.
 
+        `common` has the loss and fault settings that all models share; the result is a copy with delay settings added.
         `down` lists the periods in which each replica is down.
         """
 
     def timetable(self, source: int | slice, period_ns: tuple[int, int] | None = None) -> Timetable:
-        """Precompute the delays from the sender `source` for the whole run, or for the (begin, end) in `period_ns`.
+        """Precompute the delays of messages from `source`, which is one sender's index or `EVERYBODY`.
 
-        Pass `EVERYBODY` for all senders.
+        `period_ns` is the (begin, end) of the time to cover. The default is the whole run.
         """
         since_ns, until_ns = period_ns or (0, self.duration_ns)
         return Timetable.of(self.delays, source, until_ns, since_ns)
@@ -141,7 +143,7 @@ class NetworkModel(ABC):
 
     @property
     def idle_below_bytes(self) -> float:
-        """Size in bytes below which a message never delays other messages."""
+        """The message size below which sending a message never makes other messages wait. It is infinite by default."""
         return inf
 
     @property
@@ -203,9 +205,10 @@ class NetworkModel(ABC):
         return replicas[int(np.where(delay_ns == UNREACHABLE, NEVER_NS, delay_ns).argmin())]
 
     def nearest_replica(self, client: int, n: int) -> Callable[[int], int]:
-        """Return a function that gives, for a send time, the replica that a message from `client` reaches first.
+        """Return a function that maps a time to the replica with the least delay from `client` at that time.
 
-        The first `n` members are replicas. Ties go to the lowest number, and so to replica 0 if none is reachable.
+        `n` is the number of replicas. Ties go to the lowest index. If no replica is reachable, the function gives
+        replica 0.
         """
         seen: Snapshot | None = None
         chosen = 0
@@ -230,10 +233,10 @@ class NetworkModel(ABC):
         return FAR_NS if delay_ns == UNREACHABLE else sent_ns + delay_ns
 
     def mean_delay_s(self, pairs: FloatArray, until_ns: int) -> float | None:
-        """Return the mean one-way delay on an idle network, from the start until `until_ns`.
+        """Return the weighted mean one-way delay between replicas on an idle network, from the start until `until_ns`.
 
-        `pairs[source, target]` is the weight of each pair of replicas. Returns None if some pair has no route, or if
-        the model has no fixed delay per pair.
+        `pairs[source, target]` is the weight of each pair. Returns None if some pair has no route. Models without a
+        fixed delay per pair also return None.
         """
         samples = 1 if self.delays.constant else min(SAMPLES, max(2, ROUTED_AT_MOST // len(pairs)))
         means = []

@@ -36,9 +36,9 @@ class PairRows:
 def read_pair_rows(file: Path) -> PairRows:
     """Read a table file with a pair of names in each row. Raises TableError if it cannot be read.
 
-    The columns `source` and `target` are used if they exist, and otherwise all cells. Text after a # is a comment. The
-    separator may differ from line to line.
+    If the table has columns named `source` and `target`, only those are read. Otherwise every cell counts as a name.
     """
+    # Text after a # is a comment. The separator may differ from line to line.
     table = TableFile(file, trailing_comments=True)
     header = table.find(_COLUMNS)
     rows = [(line, _names(table, cells)) for line, cells in (table.rows() if header is None else table.below(header))]
@@ -58,7 +58,10 @@ def _names(table: TableFile, cells: list[str]) -> list[str]:
 
 
 def _integer(table: TableFile, cell: str) -> str:
-    """Rewrite 12.0 or 1.2E+01 as 12, and leave any other cell as it is."""
+    """Return the text of `cell` as a plain integer if it holds a whole number: "12.0" becomes "12".
+
+    Any other cell is returned unchanged.
+    """
     if (cell.isascii() and cell.isdecimal()) or not table.is_number(cell):
         return cell
     number = table.number(cell)

@@ -67,11 +67,13 @@ def _words(name: str) -> list[str]:
 
 @dataclass(frozen=True)
 class Column:
-    """A column that is expected in a table file, with the header names and units under which it may appear.
+    """Describes a column that a table file is expected to have, with the names and units under which it may appear.
 
-    Header names match regardless of case, blanks, underscores and brackets. For example, the column `altitude_m`
-    matches "Altitude (km)" if km is one of its `units`. The suffix of `name` is the first of the `units`.
+    For example, the column `altitude_m` matches the header "Altitude (km)" if km is one of its `units`.
     """
+
+    # Header names match regardless of case, blanks, underscores and brackets. The suffix of `name` is the first of the
+    # `units`.
 
     name: str
     also: tuple[str, ...] = ()
@@ -104,18 +106,20 @@ class Column:
 
     @cached_property
     def _whole_names(self) -> dict[str, tuple[int, str]]:
-        """The header names that match this column exactly, in lower case and without punctuation.
+        """Maps each accepted spelling of this column's header to a (priority, unit) pair.
 
-        Each name maps to (priority, unit stated in the name). A lower priority number is a better match.
+        Spellings are in lower case, without punctuation. The lowest priority number is the best match. The unit is ""
+        if the spelling includes none.
         """
         bare = {name_key(name) for name in (*self.also, *self.fallbacks) if name not in self.perhaps}
         with_unit = {key + self.unit: (rank, self.unit) for key, rank in self._ranks.items()}
         return {name_key(self.name): (0, self.unit)} | with_unit | {key: (self._ranks[key], "") for key in bare}
 
     def match(self, words: Sequence[str]) -> tuple[int, str] | None:
-        """Match a header name, split into `words`, against this column. Returns (rank, stated unit), or None.
+        """Test whether a header name, split into `words`, refers to this column. Returns None if it does not.
 
-        A lower rank is a better match.
+        Otherwise returns (priority, unit). The lowest priority number is the best match. The unit is the one in the
+        header name, such as km in "Altitude (km)", or "".
         """
         whole = self._whole_names.get("".join(words))
         if whole is not None or not self.units:
@@ -138,7 +142,7 @@ class Layout:
 
 
 class Match(NamedTuple):
-    """The position of a known column in a header row, and the unit that its name states, if any."""
+    """Where an expected column was found in a header row, and the unit given there, such as km in "Altitude (km)"."""
 
     place: int
     unit: str
@@ -159,8 +163,10 @@ class Header:
 
     @classmethod
     def of(cls, line: int, names: Sequence[str], columns: Iterable[Column], rows_above: int = 0) -> Header:
-        """Build a header from the `names` in the row at `line`, by locating each of the expected `columns`
-        among them."""
+        """Build a `Header` by finding each of the expected `columns` among `names`, the cells of a header row.
+
+        `line` is that row's line number. `rows_above` is the number of rows that precede the data.
+        """
         known, words = {column.name: column for column in columns}, [_words(name) for name in names]
         matches = {}
         for column in known.values():
@@ -204,9 +210,10 @@ class Header:
         return replace(self, matches={name: found for name, found in self.matches.items() if name in names})
 
     def unread(self) -> Iterator[tuple[str, str]]:
-        """Yield (name, hint) for each column of the table that is not read.
+        """Yield (name, hint) for each column of the table that will be ignored.
 
-        The hint suggests a new name if the column resembles an expected one that is absent; otherwise it is empty.
+        If the name looks like a misspelling of a missing column, the hint suggests the correct name. Otherwise the hint
+        is empty.
         """
         read = {match.place for matches in self.matches.values() for match in matches}
         missing = [column for name, column in self.columns.items() if name not in self.matches]
@@ -228,8 +235,8 @@ class Header:
 
 
 def _hint(column: Column, unit: str) -> str:
-    """Return the words that tell a user what to name a column, such as "altitude_km, in km,".
+    """Return the name to suggest to a user for `column`, for use in a warning.
 
-    The words "in km" remind the user that the column's values must be in that unit too.
+    If the name includes a unit, the text also says that the values must be in that `unit`: "altitude_km, in km,".
     """
     return column.name if column.stem == column.name else f"{column.stem}_{unit}, in {unit},"

@@ -91,7 +91,7 @@ class TableFile:
         self.number = WrittenNumbers(self._text, self._separator).read
 
     def all_warnings(self) -> tuple[str, ...]:
-        """Return the warnings about the file, with one that lists all columns that were not read."""
+        """Return all warnings about the file. If any columns were ignored, a final warning lists them."""
         if not self.unread:
             return tuple(self.warnings)
         names = ", ".join(f'"{name}" ({hint})' if hint else f'"{name}"' for name, hint in self.unread.items())
@@ -105,7 +105,10 @@ class TableFile:
         return self._split(self._separator, comments=comments, check_quotes=True)
 
     def captions(self) -> list[Row]:
-        """Return text that may describe the table: the comments above it, or the JSON keys that hold it."""
+        """Return the comment rows above the table, which may describe its contents.
+
+        For a JSON file, return the keys under which the table is nested instead.
+        """
         if self._converted is not None:
             return [(1, [key]) for key in self._converted.outer_keys]
         return list(takewhile(lambda row: _is_comment(row[1]), self.rows(comments=True)))
@@ -137,10 +140,10 @@ class TableFile:
         return max(_SEPARATORS, key=alike.__getitem__) if divided else " " if alike[" "] else ","
 
     def find(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header | None:
-        """Find the table's header row, given the expected `columns`. Returns None if a required column is missing.
+        """Find the table's header: the first row that names all the required `columns`. Returns None if there is none.
 
-        The header is the first row that names the required columns. Failing that, comments above the table are tried.
-        Last come the `layouts`, which are known formats without a header row.
+        If no ordinary row qualifies, the comments above the table are tried. The last resort is `layouts`, a list of
+        known file formats that have no header row.
         """
         above = list(islice(self.rows(comments=True), _HEADER_SEARCH_ROWS))
         is_comment = _is_comment if self._converted is None else lambda _: False
@@ -159,9 +162,9 @@ class TableFile:
     def _layout_headers(
         self, rows: list[Row], columns: Sequence[Column], layouts: Sequence[Layout]
     ) -> Iterator[Header]:
-        """Yield a header for each of the `layouts` (known formats without a header row) that fits the first data row.
+        """Guess the column names of a table that has no header row, and yield a `Header` for each guess.
 
-        Title rows at the top are skipped.
+        `layouts` lists known file formats. A format is a guess if it fits the first of `rows` below any title.
         """
         titles = sum(1 for _ in takewhile(lambda row: sum(map(bool, row[1])) <= _TITLE_CELLS, rows))
         for line, cells in rows[titles : titles + 1]:
@@ -191,11 +194,10 @@ class TableFile:
     def below(self, header: Header) -> Iterator[Row]:
         """Yield (line number, cells) for each data row below `header`.
 
-        A number in a column with a non-default unit gets that unit appended. For example, if the default is metres,
-        "12" under `altitude_km` becomes "12 km". Ignored columns are recorded in `self.unread`.
-
-        Raises TableError if a row has more cells than the header, or if two columns with the same meaning disagree.
+        If a column is not in its default unit, that unit is appended to its numbers: "12" under `altitude_km` becomes
+        "12 km". Raises TableError for a row with too many cells, or with conflicting values in duplicate columns.
         """
+        # Ignored columns are recorded in `self.unread`.
         self.unread |= header.unread()
         width = len(header.names)
         # A first column without a name holds the row numbers of R or pandas.
@@ -217,11 +219,10 @@ class TableFile:
             yield line, cells
 
     def _one_cell(self, header: Header, column: Column, matches: Sequence[Match], row: Row) -> str:
-        """Return the cell of `row` that holds the value of `column`. A number in a non-default unit gets that unit
-        appended.
+        """Return the text that `row` has for `column`, which may appear several times in the header.
 
-        `matches` are the positions at which the header names this column. Raises TableError if the cells at those
-        positions disagree.
+        `matches` lists those appearances. Raises TableError if their cells disagree. A number that is not in the
+        column's default unit gets its unit appended, as in "12 km".
         """
         line, cells = row
         filled = [
@@ -254,9 +255,9 @@ class TableFile:
             return one.casefold() == other.casefold()
 
     def quantity(self, cell: str, units: Units) -> float:
-        """Parse a cell that holds a number and, optionally, one of the `units`. Raises ValueError for anything else.
+        """Parse a cell such as "12 km" or "12", and return the number converted to the first of `units`.
 
-        The result is in the first of the `units`; a bare number is returned as it is.
+        A number without a unit is not converted. Raises ValueError if the cell is not a number, or has an unknown unit.
         """
         try:
             return self.number(cell)

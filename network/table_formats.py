@@ -33,8 +33,10 @@ _NESTED_PLACES: Final = ("location", "position", "coordinates", "coords", "geo")
 
 
 class FormatError(ValueError):
-    """A file's text is not a table in a supported format. The error text, such as "is not JSON", follows the file's
-    name."""
+    """A file does not contain a table in a supported format.
+
+    The message, such as "is not JSON", is meant to be printed after the file's name.
+    """
 
     def __init__(self, line: int, text: str) -> None:
         super().__init__(text)
@@ -127,13 +129,19 @@ def _json_table(text: str) -> ConvertedTable:
 
 
 def _common_keys(records: Sequence[_Object]) -> tuple[str, ...] | None:
-    """Return the keys of JSON records if all have the same keys in the same order, and no nested location."""
+    """Return the keys that all JSON `records` share, or None if the records differ in their keys or key order.
+
+    Also returns None if a key is one that may hold nested coordinates.
+    """
     keys, *others = set(map(tuple, records))
     return None if others or set(keys).intersection(_NESTED_PLACES) else keys
 
 
 def _parse_with_lines(text: str) -> Any:
-    """Parse JSON into `_Object`s. Raises FormatError, also for a key that has two different values."""
+    """Parse JSON `text`, and record in each JSON object the line on which it begins.
+
+    Raises FormatError if the text is invalid, or if an object repeats a key with a different value.
+    """
     objects: list[_Object] = []
     conflicts: list[tuple[_Object, str]] = []
 
@@ -174,9 +182,9 @@ def _opening_lines(text: str, count: int) -> Iterator[int]:
 
 
 def _unwrap(document: Any, table: ConvertedTable) -> Any:
-    """Return the part of a JSON `document` that holds the table's rows, without any enclosing metadata objects.
+    """Return the part of a JSON `document` that holds the table's rows, such as the list in `{"data": [...]}`.
 
-    The enclosing and the ignored keys are recorded in `table`.
+    The keys that enclose the rows, and any keys that are ignored, are recorded in `table`.
     """
     if not isinstance(document, _Object):
         return document
@@ -246,7 +254,10 @@ def _features(features: Iterable[_Object], table: ConvertedTable) -> Iterator[tu
 
 
 def _cloudping_averages(regions: Iterable[_Object]) -> Iterator[tuple[int, _Fields]]:
-    """Yield the round-trip times of cloudping.co's older API, `/averages`."""
+    """Yield (line number, fields) for each round-trip time between two cloud regions in data from cloudping.co.
+
+    `regions` is the parsed response of that site's older API, `/averages`.
+    """
     names = {"regionTo": "target", "average": "rtt_ms"}
     for region in regions:
         for average in region["averages"]:

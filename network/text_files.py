@@ -58,11 +58,13 @@ class Text:
 
 
 def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
-    """Read a text file in UTF-8, UTF-16 or UTF-32, with or without a byte-order mark, or in Windows-1252.
+    """Read a text file, detecting its encoding: UTF-8, UTF-16, UTF-32 or Windows-1252.
 
-    `keep_blanks` preserves special spaces and combining accents, for formats with string literals. Raises OSError if
-    the file cannot be read. Raises ValueError if it is not text; the error text is worded to follow the file's name.
+    Special spaces and combining accents are normalised unless `keep_blanks` is set. Raises OSError if the file cannot
+    be read, and ValueError if it is not text.
     """
+    # A byte-order mark is optional. `keep_blanks` is for formats with string literals. The text of a ValueError is
+    # worded to follow the file's name.
     data = file.read_bytes()
     for start, why in _NO_TEXT.items():
         if data.startswith(start):

@@ -24,8 +24,10 @@ from quorbit.network.transport.over_links import LinkTransport
 
 @dataclass(frozen=True)
 class LinkUse:
-    """Traffic statistics of a directed link. Fields beyond `messages` and `bytes` are set only for links with
-    queues."""
+    """Traffic statistics of one directed link.
+
+    If the link is simulated without a queue, only `messages` and `bytes` are filled in.
+    """
 
     messages: int
     bytes: int
@@ -96,7 +98,7 @@ def with_endpoint_bytes(usage: NetworkUsage, meter: Meter, n: int) -> NetworkUsa
 
 
 class RouteCounter(Traffic):
-    """Counts traffic per link, by charging each message to the links of its route at the time of sending."""
+    """Counts the traffic on each link, by adding each message to all links of the route that it has when sent."""
 
     def replay(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
         """Add a message to the traffic counts after the fact, when a replica running as a real process reports it."""
@@ -121,9 +123,9 @@ class ContactCounter(RouteCounter):
         self._channel = channel
 
     def replay(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
-        """Count a message that a real process reported, and simulate its store-and-forward journey again.
+        """Add a message that a real node process sent to the traffic statistics of a store-and-forward network.
 
-        The report has only arrival times, so the simulation is needed to learn which links the message used.
+        The process reports only arrival times, so this method simulates the message again to learn which links it used.
         """
         self.count(source, targets, due_ns, size_bytes, now_ns)
         self._channel.carry(source, targets, size_bytes, now_ns)
@@ -164,9 +166,9 @@ def fabric_usage(fabric: Fabric, until_ns: int) -> NetworkUsage:
 
 
 def transport_usage(transport: LinkTransport, until_ns: int) -> NetworkUsage:
-    """Return the network statistics up to `until_ns` when transport connections run over links with queues.
+    """Return the network statistics up to `until_ns` for a run that simulates transport connections over queued links.
 
-    The per-link figures count bursts (groups of packets). The totals of copies and drops count whole messages.
+    The figures per link count groups of packets (bursts). The totals sent, delivered and dropped count whole messages.
     """
     copies = CopyCounts(transport.sent, transport.delivered, transport.drops.total(), transport.under_way())
     usage, bursts = fabric_usage(transport.fabric, until_ns), transport.fabric.account.delivered

@@ -70,7 +70,10 @@ def _has_commas(text: str, separator: str) -> bool:
 
 
 def _is_decimal(mark: str, text: str, separator: str) -> bool:
-    """Return whether some number in the table can only be read with `mark` as its decimal mark."""
+    """Return whether the table `text` has a number that proves `mark`, a comma or a point, to be the decimal mark.
+
+    For example, "56,4" proves it for the comma, but "1,234" does not. `separator` is the character between cells.
+    """
     return any(
         not _UNCLEAR.fullmatch(number) and (number.count(mark) == 1 or _GROUPED[mark].fullmatch(number))
         for number in _numbers(text, separator, mark)

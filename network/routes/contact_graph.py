@@ -99,15 +99,17 @@ class ContactGraph:
         booked: bool = True,
         used_up: Collection[Contact] = (),
     ) -> dict[int, Leg]:
-        """Find the earliest-arrival routes from node `start` for a message that is sent at `now_ns`.
+        """Find the fastest routes from node `start` for a message sent at `now_ns`, which may wait for links to come
+        up.
 
-        The result maps each node reached to the last hop of the route to that node.
+        Returns a mapping from each node reached to the last hop of its route.
 
-        - `goal`: if given, the search stops once it reaches this node
-        - `out`: failed links, which the routes avoid
-        - `booked`: if false, queues and transmission times are ignored, which gives lower bounds on the arrival times
-        - `used_up`: contacts that the routes use only if the complete message fits
+        - `goal`: if given, the search stops at this node
+        - `out`: failed links to avoid
+        - `booked`: if false, queueing and transmission take no time
+        - `used_up`: contacts (periods in which a link is up) that may carry the whole message, but not a fragment
         """
+        # With `booked` false, the arrival times are lower bounds.
         found: dict[int, Leg] = {}
         least_ns = self._least_ns(goal)
         schedules, size_bytes = (self._booked, size_bytes) if booked else (self._unbooked, 0)
@@ -146,7 +148,10 @@ class ContactGraph:
         return found
 
     def _neighbours(self, node: int, now_ns: int) -> tuple[tuple[int, ...], int]:
-        """Return the nodes to which `node` may have a contact at `now_ns`, and the start of its next contact."""
+        """Return the nodes to which `node` may have a link at `now_ns`, and the time at which its next link comes up.
+
+        That time is `FAR_NS` if no further link comes up.
+        """
         begins_ns = self._begins_ns[node]
         index = bisect_right(begins_ns, now_ns)
         if (node, index) not in self._known_neighbours:
@@ -164,16 +169,18 @@ class ContactGraph:
         out: Collection[Edge],
         used_up: Collection[Contact] = (),
     ) -> list[Leg]:
-        """Return the hops of the earliest-arrival route from node `start` to node `goal`, avoiding the links in `out`.
+        """Return the hops of the fastest route from node `start` to node `goal`, or an empty list if there is no route.
 
-        Returns an empty list if there is no route. Contacts in `used_up` are used only if the complete message fits.
+        `out` lists failed links to avoid. `used_up` lists contacts (periods in which a link is up) that may carry the
+        whole message, but not a fragment.
         """
         return route_to(goal, self.arrivals(start, now_ns, size_bytes, goal, out, used_up=used_up))
 
     def largest_fragment(self, route: Sequence[Leg], now_ns: int, size_bytes: int) -> tuple[int, list[Leg], Contact]:
-        """Find the largest fragment of a message of `size_bytes` that fits into every contact of its `route`.
+        """Find how many bytes of an oversized message can cross every link of `route` before that link goes down.
 
-        The complete message must not fit. Returns the fragment's size, its hops, and the contact that limits its size.
+        `size_bytes` is the full size, which must be too large for the route. Returns the number of bytes that fit,
+        their timed hops, and the bottleneck contact (a period in which a link is up).
         """
         fits_bytes, too_many_bytes = 1, size_bytes
         while too_many_bytes - fits_bytes > 1:
@@ -187,7 +194,11 @@ class ContactGraph:
         return fits_bytes, self._follow(route, now_ns, fits_bytes), limit
 
     def _follow(self, route: Sequence[Leg], now_ns: int, size_bytes: int) -> list[Leg]:
-        """Return the hops of a message over the contacts of `route`, up to the first contact that it does not fit."""
+        """Compute when a message of `size_bytes`, sent at `now_ns`, would cross each hop of `route`, and return the
+        timed hops.
+
+        The list stops early if a link goes down before the whole message has been transmitted.
+        """
         legs = []
         for leg in route:
             assert leg.contact is not None, "only the start of a search has none"
@@ -204,7 +215,10 @@ class ContactGraph:
 
 
 def route_to(goal: int, arrivals: dict[int, Leg]) -> list[Leg]:
-    """Extract the hops to node `goal` from the result of `ContactGraph.arrivals`; empty if it was not reached."""
+    """Return the hops of the route to node `goal` in order, or an empty list if there is no route.
+
+    `arrivals` is the result of a route search. It maps each node reached to the last hop into that node.
+    """
     legs: list[Leg] = []
     while goal in arrivals and arrivals[goal].hops:
         legs.append(arrivals[goal])

@@ -45,10 +45,9 @@ class Contact(NamedTuple):
 
 
 class _LinkSteps(NamedTuple):
-    """A table of inter-satellite or ground links over time, with a row for each link in each time step in which it
-    exists.
+    """A table of which links exist in each time step, the interval between two reconfigurations of the network.
 
-    A time step is the interval between two link reconfigurations.
+    A link that lasts three steps has three rows.
     """
 
     pairs: IntArray
@@ -61,7 +60,10 @@ class _LinkSteps(NamedTuple):
 
 
 class ContactFinder:
-    """Computes a network's contacts, the periods in which each link is up. Links chosen in earlier calls are reused."""
+    """Computes the periods in which each link of a satellite network is up, which are called contacts.
+
+    Intermediate results are cached between calls.
+    """
 
     def __init__(
         self,
@@ -72,7 +74,11 @@ class ContactFinder:
         acquisition_ns: int,
         bookings: Sequence[GroundWindow] | None = None,
     ) -> None:
-        """Prepare the search. If `bookings` is given, ground links exist only during those time windows."""
+        """Prepare to compute the periods in which each link of `topology` is up.
+
+        `choices` has the times at which links are reconfigured. `acquisition_ns` is the set-up time of a new
+        inter-satellite link. If `bookings` is given, ground links exist only during those time windows.
+        """
         self._stations, self._bookings = topology.stations, bookings
         self._scheduled = bookings is not None or any(each.antennas is not None for each in self._stations)
         if self._scheduled:  # antennas are assigned to whole passes, after those have been found
@@ -130,7 +136,11 @@ class ContactFinder:
         return self._periods[until_ns]
 
     def _tracks_km(self, times_ns: IntArray) -> FloatArray:
-        """Return the satellites' positions at `times_ns`, which are all reconfigurations and an end time."""
+        """Return the satellites' positions at `times_ns`, indexed by [satellite, time, axis].
+
+        Positions are cached between calls. For that to work, `times_ns` must list every link reconfiguration from time
+        0, followed by an end time.
+        """
         known = min(self._track_km.shape[1], len(times_ns) - 1)
         new_km = self._topology.constellation.tracks_itrs_km(times_ns[known:] / SECOND_NS)
         track_km = np.concatenate((self._track_km[:, :known], new_km), axis=1)
@@ -142,12 +152,15 @@ class ContactFinder:
 def _find_links_vectorised(
     topology: Topology, standing: IntArray, acquisition_ns: int, times_ns: IntArray, track_km: FloatArray
 ) -> tuple[_LinkSteps, _LinkSteps]:
-    """Return two tables of the links in each interval between consecutive `times_ns`: inter-satellite and ground links.
+    """Find which links exist in each interval between consecutive `times_ns`, from range and line of sight alone.
 
-    Use this fast method only if range and line of sight alone decide which links exist. `standing` lists the satellite
-    pairs that may be linked. `acquisition_ns` is the set-up time of a new inter-satellite link. `track_km` has the
-    satellites' positions at `times_ns`.
+    Returns one table of inter-satellite links and one of ground links.
+
+    - `standing`: the satellite pairs that may be linked
+    - `acquisition_ns`: the set-up time of a new inter-satellite link
+    - `track_km`: the satellites' positions at `times_ns`
     """
+    # This fast method is valid only if nothing but range and line of sight decides which links exist.
     lasers, ground = [_no_steps()], [_no_steps()]
     permanent = pairs_in(standing, topology.permanent)
     serving = np.flatnonzero(topology.ground.serving(len(track_km)))
@@ -172,10 +185,10 @@ def _linked_steps(
 ) -> _LinkSteps:
     """Build a table of which node `pairs` are linked in each interval between consecutive `times_ns`.
 
-    - `linked`, `length_km`: whether each pair is linked at each time, and its distance; both are [pair, time] matrices,
-      flattened
-    - `wait_ns`: each pair's set-up time before a new link is usable
+    `linked` says whether each pair is linked at each time, and `length_km` gives the distance. `wait_ns` is each pair's
+    set-up time for a new link.
     """
+    # `linked` and `length_km` are flattened [pair, time] matrices.
     # A pair counts as linked in an interval if it is linked at its start. Links at time 0 need no set-up.
     pair, step = np.nonzero(linked.reshape(len(pairs), -1)[:, :-1])
     place = pair * len(times_ns) + step
@@ -201,9 +214,10 @@ class _ChosenLinks:
         """The ISLs and ground links of each interval between two reconfigurations."""
 
     def seen(self, times_ns: IntArray) -> tuple[_LinkSteps, _LinkSteps]:
-        """Return two tables, of the inter-satellite links and of the ground links in each interval between `times_ns`.
+        """Find which links exist in each interval between consecutive `times_ns`.
 
-        `times_ns` must list all link reconfigurations from time 0, followed by an end time.
+        Returns one table of inter-satellite links and one of ground links. `times_ns` must list every link
+        reconfiguration from time 0, followed by an end time.
         """
         *whole, last = zip(times_ns[:-1].tolist(), times_ns[1:].tolist(), strict=True)
         for at_ns, next_ns in whole[len(self._steps) :]:
@@ -235,9 +249,10 @@ def _concatenate(found: Sequence[_LinkSteps]) -> _LinkSteps:
 
 
 def _merge_into_contacts(seen: _LinkSteps, times_ns: IntArray) -> _Periods:
-    """Merge the consecutive time steps in which a link exists into contacts, which are unbroken periods of that link.
+    """Merge the consecutive time steps in which a link exists into one unbroken period, called a contact.
 
-    Returns three arrays with a row per contact: the link's two ends, its greatest length, and the (begin, end) times.
+    `seen` lists the links of each step, and `times_ns` has the boundaries of the steps. Returns three arrays with a row
+    per contact: the two linked nodes, their greatest distance, and the (begin, end) times.
     """
     if not len(seen.step):
         return NO_PAIRS, np.empty(0), NO_PAIRS
@@ -274,10 +289,11 @@ class ContactPlan(NamedTuple):
 def longest_wait_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
     """Return the longest time that a message sent before `until_ns` can spend waiting for links to come up.
 
-    `plan` is the schedule of when each link is up. Only messages among the first `members` replicas or clients count.
-    Returns None if some message can never be delivered within the schedule. If the plan is complete, a message that
-    misses its last route does not count, unless it was sent at the start.
+    `plan` says when each link is up. Only messages among the first `members` replicas or clients count. Returns None if
+    some message cannot be delivered.
     """
+    # Exception: if `plan.complete` is set, a message that misses its last route is ignored, unless it was sent at the
+    # start.
     assert plan.instant_links, "this method ignores the delays and directions of links"
     # Work backwards from the last link change. A message reaches all currently connected nodes at once.
     there = np.unique(plan.members[:members])

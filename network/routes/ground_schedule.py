@@ -27,7 +27,10 @@ class GroundWindow(NamedTuple):
 
 
 class GroundSchedule(NamedTuple):
-    """The periods of all ground links, after each of three restrictions."""
+    """The periods in which ground stations can use satellites, as three successively narrower lists.
+
+    The lists have the periods that are in view, those that are also booked, and those that also get an antenna.
+    """
 
     in_view: list[GroundWindow]
     booked: list[GroundWindow]
@@ -39,9 +42,10 @@ class GroundSchedule(NamedTuple):
 def keep_booked(
     in_view: Iterable[GroundWindow], bookings: Iterable[GroundWindow], step_ns: int
 ) -> Iterator[GroundWindow]:
-    """Yield the parts of `bookings` during which the satellite is in view of the station.
+    """Yield the parts of the booked time windows `bookings` during which the satellite is in view of the station.
 
-    `in_view` lists the passes in order of time for each link. They were found by sampling every `step_ns`.
+    `in_view` lists the satellites' passes, in time order for each station-satellite pair. `step_ns` is the sampling
+    interval with which the passes were found.
     """
     passes: dict[tuple[int, int], list[GroundWindow]] = {}
     for each in in_view:
@@ -58,11 +62,11 @@ def keep_booked(
 
 
 def assign_antennas(windows: Iterable[GroundWindow], stations: Sequence[GroundStation]) -> Iterator[GroundWindow]:
-    """Yield the parts of `windows` for which the station has a free antenna, first come, first served.
+    """Assign the stations' antennas to the satellite passes in `windows`, and yield the parts that get an antenna.
 
-    An antenna follows one satellite to the end of its window, and then needs the station's set-up time. A satellite
-    that finds all antennas busy gets the rest of its window when one becomes free.
+    Passes are served first come, first served. If all antennas are busy, a pass starts late or is skipped.
     """
+    # An antenna follows one satellite to the end of its window, and then needs the station's set-up time.
     busy_until_ns: list[list[int]] = [[] for _ in stations]
     for window in sorted(windows):
         station, busy = stations[window.station], busy_until_ns[window.station]

@@ -36,10 +36,10 @@ def grid_ns(now_ns: int, interval_ns: int | None, offset_ns: int = 0) -> int:
 
 @dataclass(frozen=True)
 class ReconfigurationSchedule:
-    """The times at which a network's links are chosen anew.
+    """The times at which a network chooses its links anew.
 
-    These are time 0, the regular times `offset_ns` + k * `interval_ns` for k >= 0, and the extra times in `more_ns`,
-    which must ascend. If `interval_ns` is None, there are no regular times.
+    Links are chosen at time 0, at `offset_ns`, and every `interval_ns` after that. If `interval_ns` is None, only time
+    0 remains. `more_ns` lists additional times, in ascending order.
     """
 
     interval_ns: int | None
@@ -164,7 +164,10 @@ class Handover:
         return len(self.choices.until_ns(until_ns) - self._turns.keys())
 
     def turns(self, until_ns: int) -> list[ReconfigurationCounts]:
-        """Return the numbers of new and chosen links for each reconfiguration in (0, `until_ns`], in time order."""
+        """Return statistics for each link reconfiguration in (0, `until_ns`], in time order.
+
+        Each entry counts the new ground links, the new inter-satellite links, and all inter-satellite links.
+        """
         times_ns = sorted(self.choices.until_ns(until_ns))
         for at_ns in times_ns:
             if at_ns not in self._turns:
@@ -173,10 +176,13 @@ class Handover:
         return [self._turns[at_ns] for at_ns in times_ns]
 
     def vectorised_counts(self, times_ns: Sequence[int]) -> list[ReconfigurationCounts] | None:
-        """Return the counts of the reconfigurations at `times_ns`, which must be all after time 0, all at once.
+        """Count the handovers and links at each reconfiguration in `times_ns`, using a fast method for simple networks.
 
-        Returns None unless inter-satellite links never change and stations link to all satellites in view.
+        `times_ns` must list every reconfiguration after time 0, up to some end. Returns None if the network is not
+        simple enough.
         """
+        # Simple means: no outages, inter-satellite links that never change, and stations that link to all satellites in
+        # view.
         topology, ground = self._topology, self._topology.ground
         pairs = topology.constant_isls() if ground.all_in_sight and not self._outages else None
         if pairs is None:
@@ -247,10 +253,10 @@ class Handover:
         return carries_ns
 
     def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
-        """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable.
+        """Return when each inter-satellite link chosen at `chosen_ns` becomes usable, by updating an earlier result.
 
-        This is a shortcut that reuses the result for the previous reconfiguration, at `before_ns`. Returns None if the
-        shortcut does not apply.
+        `before_ns` is the time of the previous reconfiguration. Returns None if the result for that time cannot be
+        reused.
         """
         # It does not apply if that result is not cached, or if an interrupted permanent link has come back.
         if self._followed is not None and before_ns < self._followed[1]:
@@ -284,10 +290,8 @@ class Handover:
         return known
 
     def _known(self, at_ns: int) -> Lasers | None:
-        """Return the inter-satellite links chosen at `at_ns` from the cache, or None if they are not cached.
-
-        If this object was set to reuse the links of another `Handover` at that time, ask that one instead.
-        """
+        """Return the inter-satellite links chosen at `at_ns`, or None if this object would have to compute them."""
+        # After a call of `follow`, the other `Handover` supplies the links before the agreed time.
         if self._followed is not None and at_ns < self._followed[1]:
             return self._followed[0].lasers(at_ns)
         return self._lasers.find(at_ns)

@@ -23,12 +23,12 @@ CACHE_BYTES: Final = 64_000_000
 
 @dataclass(frozen=True, eq=False)
 class Lasers:
-    """The inter-satellite links of one reconfiguration, as arrays with a row of two satellite indices per link.
+    """The inter-satellite links chosen at one reconfiguration. Each link is a row of two satellite indices.
 
-    - `pairs`: the chosen links
-    - `held`: the links that would need no set-up time if the next reconfiguration chose them. These are the chosen
-      links and the permanent links, except any that an outage affects.
+    `pairs` has the chosen links. `held` has the links that the next reconfiguration can choose without a set-up time.
     """
+
+    # `held` consists of the chosen links and the permanent links, except any that an outage affects.
 
     pairs: IntArray
     held: IntArray
@@ -39,15 +39,15 @@ class Lasers:
         return self.pairs.nbytes + (0 if self.held is self.pairs else self.held.nbytes)
 
     def same_as(self, other: Lasers) -> bool:
-        """Return whether `other` has the same links in both `pairs` and `held`."""
+        """Return whether `other` describes exactly the same inter-satellite links as this object."""
         return np.array_equal(self.pairs, other.pairs) and np.array_equal(self.held, other.held)
 
 
 class IslCache:
-    """A cache of the inter-satellite links chosen at each reconfiguration, keyed by time, with a memory limit.
+    """A memory-limited cache of the inter-satellite links chosen at each reconfiguration, keyed by time.
 
-    Set `chain` if each choice of links depends on the previous one. The cache then keeps regular checkpoints even
-    beyond the limit, so that recomputing a choice need not start from time 0.
+    Set `chain` if each choice of links depends on the previous one. The cache then keeps periodic checkpoints, even
+    when full, so that evicted entries need not be recomputed from time 0.
     """
 
     # Entries are kept for good until the memory limit is reached. After that, new entries are kept only while they are
@@ -67,10 +67,10 @@ class IslCache:
         return self._latest.get(at_ns) or self._retained.get(at_ns)
 
     def keep(self, at_ns: int, lasers: Lasers, latest: int) -> Lasers:
-        """Cache the inter-satellite links `lasers`, chosen at `at_ns`, and return the cached object.
+        """Cache the inter-satellite links `lasers` under the time `at_ns`, and return the cached object.
 
-        To save memory, the result may be an earlier object that equals `lasers`; use it in place of `lasers`. `latest`
-        is the number of recent entries that stay cached even when memory is full.
+        Use the result in place of `lasers`, so that equal entries share memory. `latest` is the number of recent
+        entries to keep even when the cache is full.
         """
         if self._last is not None and lasers.same_as(self._last):
             lasers = self._last

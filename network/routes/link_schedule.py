@@ -18,7 +18,7 @@ Transmission = tuple[int, int, int, Contact, bool]
 
 
 class LinkSchedule:
-    """The idle intervals of one directed link: its contacts, less the transmissions that are booked on them."""
+    """Tracks when one directed link is free: the link is up, and no transmission has been booked on it."""
 
     __slots__ = ("_begins_ns", "_contacts", "_ends_ns")
 
@@ -34,9 +34,11 @@ class LinkSchedule:
         return index < len(self._ends_ns) and self._begins_ns[index] <= now_ns
 
     def earliest(self, ready_ns: int, size_bytes: int, used_up: Collection[Contact] = ()) -> Transmission | None:
-        """Return the transmission that arrives first for a message that is ready at `ready_ns`, or None without one.
+        """Find the transmission over this link that arrives soonest, for a message that is ready to leave at
+        `ready_ns`.
 
-        The transmission may carry only a fragment of the message, except in the contacts of `used_up`.
+        Returns None if there is none. If the link goes down too early, the transmission carries only a fragment.
+        `used_up` lists the contacts (periods in which the link is up) in which fragments are not allowed.
         """
         best: Transmission | None = None
         index = bisect_right(self._ends_ns, ready_ns)
@@ -65,7 +67,10 @@ class LinkSchedule:
         return found if found is not None and found[4] else None
 
     def _transmit(self, index: int, ready_ns: int, size_bytes: int) -> Transmission | None:
-        """Fit a message into one contact's idle intervals, from the interval `index` on. None if not one byte fits."""
+        """Plan the transmission of a message in the link's free time, starting with the free interval at `index`.
+
+        If the link goes down first, the result covers only a fragment. Returns None if not even one byte fits.
+        """
         contact, begins_ns, ends_ns = self._contacts[index], self._begins_ns, self._ends_ns
         leaves_ns = from_ns = max(ready_ns, begins_ns[index])
         left_ns = needed_ns = round(size_bytes * contact.ns_per_byte)
@@ -80,7 +85,10 @@ class LinkSchedule:
         return from_ns + left_ns + contact.delay_ns, leaves_ns, from_ns + left_ns, contact, True
 
     def book(self, leaves_ns: int, sent_ns: int) -> None:
-        """Mark the link as busy from `leaves_ns` to `sent_ns`, which must lie in idle intervals of one contact."""
+        """Mark the link as busy from `leaves_ns` to `sent_ns`.
+
+        The link must be free at both times, and must stay up in between.
+        """
         if sent_ns == leaves_ns:
             return
         first, last = bisect_right(self._ends_ns, leaves_ns), bisect_right(self._ends_ns, sent_ns - 1)

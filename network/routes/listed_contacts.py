@@ -25,7 +25,10 @@ _CACHED_STEPS: Final = 256
 
 
 class ListedContacts(DelayMap):
-    """The delays and routes between replicas and clients over a given list of contacts. Every node relays."""
+    """The delays and routes in a network whose links are up only during listed periods, called contacts.
+
+    Every node may relay messages.
+    """
 
     def __init__(
         self,
@@ -36,9 +39,10 @@ class ListedContacts(DelayMap):
         outages: Sequence[Outage] = (),
         receivers: int | None = None,
     ) -> None:
-        """Set up routing between `endpoints`, which must be among `node_names`. Contacts of one link must not overlap.
+        """Set up routing between `endpoints`, which must be among `node_names`.
 
-        If `receivers` is given, delays are computed only to the first `receivers` endpoints.
+        `contacts` lists the periods in which each link is up; those of one link must not overlap. If `receivers` is
+        given, only that many endpoints, counted from the first, can receive.
         """
         self.endpoints = tuple(endpoints)
         self.node_names = tuple(node_names)
@@ -54,7 +58,7 @@ class ListedContacts(DelayMap):
 
     @property
     def constant(self) -> bool:
-        """Always False, because every contact ends."""
+        """Always False: the delays change over time, because every listed link eventually goes down."""
         return False
 
     def contacts(self, until_ns: int) -> ContactPlan:
@@ -101,7 +105,8 @@ class ListedContacts(DelayMap):
         return self._snapshots.get(step) or self._snapshots.put(step, self._snapshot(now_ns))
 
     def mesh(self, now_ns: int) -> Mesh:
-        """Return the graph of the links that are up at `now_ns`. A plan does not say of which kind its links are."""
+        """Return the graph of the links that are up at `now_ns`."""
+        # A contact plan does not say of which kind its links are.
         step = bisect_right(self._changes_ns, now_ns)
         return self._meshes.get(step) or self._meshes.put(step, self._mesh(now_ns))
 
@@ -148,7 +153,10 @@ class ListedContacts(DelayMap):
 
 
 def _fastest_routes(start: int, leaving: dict[int, list[Contact]]) -> dict[int, tuple[int, int, float]]:
-    """Map each node that `start` reaches to its route's delay, hop count, and ns per byte on the slowest link."""
+    """Find the least-delay route from node `start` to every reachable node. `leaving` has each node's outgoing links.
+
+    Returns a mapping from node to (delay in ns, hop count, ns per byte on the route's slowest link).
+    """
     # `routing.find_routes` is exact only for delays up to 2,199 s, and links in deep space take longer.
     found: dict[int, tuple[int, int, float]] = {}
     queue = [(0, 0, 0.0, start)]

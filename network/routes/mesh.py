@@ -32,26 +32,24 @@ class LinkClass(IntEnum):
 class Mesh:
     """A read-only view of a network's links at one instant, as a directed graph with delays and rates.
 
-    - `ways`: the graph and its shortest paths; the same object until the usable links change
-    - `within_ns`: for each replica or client, the delay to others at the same endpoint; `UNREACHABLE` while that
-      endpoint is down
-
-    The other arrays have one entry per link, in the order of the graph's edges:
-
-    - `delay_ns`: the minimum delay, including processing
-    - `ns_per_byte`: the time to transmit one byte; 0 for an infinite rate
-    - `link_class`: the kind of link, as a `LinkClass`
-    - `jitter_ns`: the mean random delay added per message; None without jitter
-    - `waits_ns`: the part of the delay that background traffic causes; None without such traffic
+    All arrays except `within_ns` have one entry per link, in the order of the graph's edges.
     """
 
     ways: ShortestPaths
+    """The graph and its shortest paths. This is the same object until the usable links change."""
     delay_ns: IntArray
+    """The minimum delay, including processing."""
     ns_per_byte: FloatArray
+    """The time to transmit one byte; 0 for an infinite rate."""
     link_class: IntArray
+    """The kind of link, as a `LinkClass`."""
     within_ns: IntArray
+    """For each replica or client, the delay to others at the same endpoint; `UNREACHABLE` while that endpoint is
+    down."""
     jitter_ns: IntArray | None = None
+    """The mean random delay added per message; None without jitter."""
     waits_ns: IntArray | None = None
+    """The part of the delay that background traffic causes; None without such traffic."""
 
     @property
     def graph(self) -> Graph:
@@ -67,7 +65,10 @@ class MeshSource(Protocol):
 
     @property
     def node_names(self) -> Sequence[str]:
-        """The endpoint name of each node. An endpoint that does not relay has two nodes with the same name."""
+        """The name of the satellite or ground site that each graph node represents.
+
+        A site that does not relay messages appears twice: as a send-only node and as a receive-only node.
+        """
 
     @property
     def senders(self) -> IntArray:

@@ -67,12 +67,13 @@ class OrbitDelays(DelayMap):
     ) -> None:
         """Set up routing between `endpoints`, the locations of the replicas and clients, over the links of `topology`.
 
-        If `receivers` is given, routes are computed only to the first `receivers` endpoints. Raises ValueError for an
-        endpoint that is not in the network, and for an interval that is not positive.
+        - `receivers`: if given, only this many endpoints, counted from the first, can receive
+        - `bookings`: if given, ground links exist only during these time windows
+        - `by_passes`: if true, a ground antenna stays with one satellite for its whole pass
 
-        If `bookings` is given, ground links exist only during those time windows. With `by_passes`, antennas
-        serve whole passes, as in the contact plan, instead of being reassigned at each reconfiguration.
+        Raises ValueError for an unknown endpoint, or for an update or reconfiguration interval that is not positive.
         """
+        # `by_passes` assigns antennas as the contact plan does. Otherwise they are reassigned at each reconfiguration.
         if any(each is not None and each <= 0 for each in (update_interval_ns, reconfiguration_interval_ns)):
             raise ValueError("the update and reconfiguration intervals must be more than 0 ns")
         self.endpoints = tuple(endpoints)
@@ -245,8 +246,7 @@ class OrbitDelays(DelayMap):
             self._contacts = other._contacts  # they do not depend on outages
 
     def _step(self, now_ns: int) -> tuple[int, int]:
-        """Return two times at or before `now_ns`: the latest change of the usable links, and the latest update of
-        delays."""
+        """Return when the usable links last changed and when their delays were last updated, as of `now_ns`."""
         # Called for every message, and nearly always for the same step as last time.
         begin_ns, instant_ns, until_ns = self._now
         if not instant_ns <= now_ns < until_ns:
@@ -266,9 +266,9 @@ class OrbitDelays(DelayMap):
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
-        """Return the delay at `instant_ns` of each usable link in `interval`.
+        """Return the delay of each usable link at the time `instant_ns`.
 
-        `interval` holds the links that have been in use since `begin_ns`.
+        `interval` holds the usable links, and `begin_ns` is the time since which they have been in use.
         """
         if instant_ns == begin_ns:
             return interval.delay_ns
@@ -354,7 +354,10 @@ class OrbitDelays(DelayMap):
         return np.unique(rows[(rows[:, 0] <= now_ns) & (now_ns < rows[:, 3]), 1:3], axis=0)
 
     def _classes(self, links: Links) -> IntArray:
-        """Return the kind (`LinkClass`) of each directed link, in the order of `RoutingNodes.edges`."""
+        """Return the kind of each directed link, such as uplink, downlink or fibre, as a `LinkClass` value.
+
+        The links are in the same order as in the result of `RoutingNodes.edges`.
+        """
         shell_of = self.topology.constellation.shell_of
         isl = np.where(
             shell_of[links.isl[:, 0]] != shell_of[links.isl[:, 1]],
@@ -371,6 +374,9 @@ class OrbitDelays(DelayMap):
 
 
 class OrbitDelaysBySender(OrbitDelays):
-    """A delay map that computes the routes from each endpoint on first use, which is faster if few of many send."""
+    """A variant of `OrbitDelays` that computes a sender's routes only when they are first needed.
+
+    This is faster when there are many endpoints but only a few of them send.
+    """
 
     _routes_class = SourceRoutes

@@ -45,10 +45,8 @@ class OrbitRoutes:
 
     @property
     def links(self) -> IntArray:
-        """The directed links, as rows of (from, to) indices into `names`.
-
-        A station that connects to both fibre and satellites is named gs/NAME.
-        """
+        """The directed links, with one row (from node, to node) per link. The nodes are indices into `names`."""
+        # A station that connects to both fibre and satellites is named gs/NAME.
         graph = self.find().graph
         return np.stack([graph.tail, graph.head], axis=1)
 
@@ -63,26 +61,26 @@ class OrbitInterval:
     """The links and routes of a satellite network during one period in which the usable links do not change.
 
     Arrays with an entry per link are in the order of the edges of `graph`.
-
-    - `links`: the links that were chosen, including those that are not usable
-    - `used`: for each edge of `graph`, its index in the result of `RoutingNodes.edges`
-    - `delay_ns`: each link's delay at the start of the period
-    - `within_ns`: for each replica or client, the delay to others at the same endpoint; `UNREACHABLE` while that
-      endpoint is down
-    - `senders`, `receivers`: the graph nodes at which each replica or client sends and receives
     """
 
     links: Links
+    """The links that were chosen, including those that are not usable."""
     used: IntArray
+    """For each edge of `graph`, its index in the result of `RoutingNodes.edges`."""
     graph: Graph
     delay_ns: IntArray
+    """Each link's delay at the start of the period."""
     ns_per_byte: FloatArray
     link_class: IntArray
     jitter_ns: IntArray | None
     waits_ns: IntArray | None
     within_ns: IntArray
+    """For each replica or client, the delay to others at the same endpoint; `UNREACHABLE` while that endpoint is
+    down."""
     senders: IntArray
+    """The graph node from which each replica or client sends."""
     receivers: IntArray
+    """The graph node at which each replica or client receives."""
 
     @cached_property
     def ways(self) -> ShortestPaths:

@@ -59,17 +59,19 @@ class Timetable(DelayMap):
         )
 
     def with_returns(self, plan: DelayMap, source: int) -> Timetable:
-        """Return a copy of this timetable that also has the mean delay from every endpoint back to `source`.
+        """Return a copy of this table of delays from `source`, extended with the mean delays back to `source`.
 
-        `source` must be the sender that this timetable was built for. `plan` supplies the added delays.
+        The added delays are read from the delay map `plan`. The table must have been built for the same `source`.
         """
         back_ns = [plan.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
         return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)))
 
     @classmethod
     def without_routes(cls, plan: DelayMap) -> Timetable:
-        """Return a timetable with the endpoints of `plan` and zero delays, for models that do not use end-to-end
-        routes."""
+        """Return a placeholder timetable in which all delays are 0. Only the endpoint names are taken from `plan`.
+
+        This is for network models that do not use end-to-end routes.
+        """
         none = np.zeros((1, len(plan.endpoints)), dtype=np.int64)
         return cls(plan.endpoints, np.zeros(1, dtype=np.int64), none, none, none.astype(np.float64))
 
@@ -128,9 +130,9 @@ class RollingTimetable(DelayMap):
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:
-    """Combine `jitters`, the parameters of the random extra delay at successive times, into arrays indexed by time.
+    """Combine the jitter (random extra delay) of successive times into one `Jitter` whose first axis is time.
 
-    `source` selects the senders to keep. Returns None if all entries of `jitters` are None.
+    Only the senders selected by `source` are kept. Returns None if there is no jitter at any time.
     """
     known = [jitter for jitter in jitters if jitter is not None]
     if not known:

@@ -40,7 +40,8 @@ _looked_at = 0
 def _compiled_search_pays(pairs: int) -> bool:
     """Return True once this process has done enough route searches to justify importing scipy's faster search.
 
-    `pairs` is the size of the next search, as targets times edges. Each call adds it to a running total.
+    `pairs` is the size of the next search: the number of targets times the number of edges. Each call adds it to a
+    running total.
     """
     global _looked_at
     _looked_at += pairs
@@ -64,27 +65,18 @@ class Graph:
 
     @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
-        """The graph with its edges reversed, in compressed sparse row form, for searching backwards from a target.
-
-        The three arrays are:
-
-        - the edge indices, sorted by end node
-        - the start node of each of those edges
-        - for each end node, the position of its first edge in those two arrays
-
-        An edge is left out if no edge leads to its start node.
-        """
+        """The incoming edges of each node, as three arrays for searching backwards from a target."""
+        # The format is compressed sparse row: the edge indices sorted by end node, the start node of each of those
+        # edges, and the position of each end node's first edge. An edge is left out if no edge leads to its start node.
         inner = np.flatnonzero(self._entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
         return edge, self.tail[edge], _csr_offsets(self.head[edge], self.nodes)
 
     @cached_property
     def ranks(self) -> list[IntArray]:
-        """The edge indices, split into groups in which each node has at most one outgoing edge.
-
-        Group 0 has every node's last edge, group 1 every node's second-to-last edge, and so on. Each group is sorted by
-        start node.
-        """
+        """The edge indices, split into groups so that no two edges in a group start at the same node."""
+        # Group 0 has every node's last edge, group 1 every node's second-to-last edge, and so on. Each group is sorted
+        # by start node.
         from_end = self.first_edge[self.tail + 1] - np.arange(len(self.tail))
         order = np.argsort(from_end, kind="stable")
         return np.split(order, np.flatnonzero(np.diff(from_end[order])) + 1)
@@ -148,10 +140,10 @@ def bellman_ford(nodes: int, begin: IntArray, end: IntArray, cost: FloatArray, s
 
 
 def _csr_offsets(ascending: IntArray, nodes: int) -> IntArray:
-    """Return the index at which each node's entries begin in the sorted array `ascending`, followed by the array's
-    length.
+    """Return the index at which each node's entries begin in `ascending`, a sorted array of node numbers.
 
-    These are the row offsets of the compressed sparse row (CSR) format.
+    The array's length is appended, as in the compressed sparse row (CSR) format. For example, [0, 0, 2] with 3 `nodes`
+    gives [0, 2, 2, 3].
     """
     return np.concatenate(([0], np.cumsum(np.bincount(ascending, minlength=nodes))))
 
@@ -160,25 +152,25 @@ def _csr_offsets(ascending: IntArray, nodes: int) -> IntArray:
 class RouteTrees:
     """The routes between all replicas and clients, stored as one shortest-path tree per target.
 
-    The trees are stored as a numbered list of *states*. A state means "at this node, heading for that target", and
-    exists only if some route passes through it. To follow a route, start at `state[source, target]` and step through
-    `following`.
-
-    - `state`: the first state of each route; `NOWHERE` if there is no route
-    - `edge`: for each state, the edge to take next; `NOWHERE` at the target itself
-    - `following`: for each state, the state that this edge leads to
-    - `level`: states are sorted by the number of hops left; those with h hops left run from `level[h]` up to `level[h +
-      1]`
+    The trees consist of numbered *states*, each meaning "at this node, heading for that target". A route is a chain of
+    states.
     """
+
+    # A state exists only if some route passes through it. To follow a route, start at `state[source, target]` and step
+    # through `following`.
 
     graph: Graph
     edge: IntArray
+    """For each state, the edge to take next; `NOWHERE` at the target itself."""
     following: IntArray
+    """For each state, the state that its edge leads to."""
     level: IntArray
+    """States are sorted by the number of hops left. Those with h hops left run from `level[h]` up to `level[h + 1]`."""
     state: IntArray
+    """The first state of each route; `NOWHERE` if there is no route."""
 
     def hops(self) -> IntArray:
-        """Return the number of hops of each route, int64[source, target]; 0 without a route."""
+        """Return each route's number of hops, as a matrix indexed by [source, target]. Pairs without a route get 0."""
         return np.where(self.state == NOWHERE, 0, np.searchsorted(self.level, self.state, side="right") - 1)
 
     def delays_ns(self, delay_ns: IntArray, unreachable: int) -> IntArray:
@@ -223,10 +215,12 @@ class RouteTrees:
         return loads.astype(np.float64)
 
     def _levels(self) -> list[tuple[int, int]]:
-        """Return (begin, end) index ranges that split the arrays `edge` and `following` by distance to the target.
+        """Group the stored route steps by their distance to the target, and return each group's (begin, end) index
+        range.
 
-        The first range covers the nodes 1 hop from their target, the second those 2 hops away, and so on.
+        The first group is 1 hop from the target, the second 2 hops, and so on.
         """
+        # The ranges index the arrays `edge` and `following`.
         bounds: list[int] = self.level.tolist()
         return list(pairwise(bounds))[1:]
 
@@ -300,8 +294,8 @@ class ShortestPaths:
     def cut_off(self, source: int, senders: Sequence[int], receivers: Sequence[int]) -> list[int]:
         """Return the indices of the replicas and clients that cannot be reached from the graph node `source`.
 
-        `senders` and `receivers` give the sending and the receiving node of each replica or client. Those located at
-        `source` count as reachable.
+        Replica or client i sends from the node `senders[i]` and receives at the node `receivers[i]`. It counts as
+        reachable if either node is `source`.
         """
         entered_by = self.tree(source)
         return [
@@ -348,11 +342,10 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
 
 @dataclass(frozen=True, eq=False)
 class _Block:
-    """The shortest-path trees for one batch of targets, before they are merged into `RouteTrees`.
+    """The shortest-path trees for one batch of targets, before they are merged into `RouteTrees`."""
 
-    A state is a pair (current node, target). For each state, `edge` is the next edge, `following` the next state, and
-    `hops` the number of hops left. `state` has the first state of each route, indexed by [target, source].
-    """
+    # A state is a pair (current node, target). For each state, `edge` is the next edge, `following` the next state, and
+    # `hops` the number of hops left. `state` has the first state of each route, indexed by [target, source].
 
     edge: IntArray
     following: IntArray
@@ -394,12 +387,12 @@ def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArr
 
 
 def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray:
-    """Assign consecutive numbers, starting at `count`, to the `codes` that have no number yet. Return those codes, once
-    each.
+    """Give consecutive numbers, starting at `count`, to the (node, target) pairs that do not have a number yet.
 
-    A code is an integer that identifies a (node, target) pair. `state` maps each code to its number, or to `NOWHERE` if
-    it has none, and is updated in place.
+    `codes` has the pairs, each encoded as an integer. `state` maps a code to its number and is updated in place.
+    Returns the newly numbered codes, without duplicates.
     """
+    # A code without a number has `NOWHERE` in `state`.
     new: IntArray = codes[state[codes] == NOWHERE]
     number = np.arange(count, count + len(new))
     state[new] = number  # where a code repeats, one of its numbers stays
@@ -409,11 +402,12 @@ def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray
 
 
 def _next_edges(graph: Graph, cost: FloatArray, best: FloatArray) -> IntArray:
-    """Return the next edge on a least-cost path from each node to each target, as a matrix indexed by [node, target].
+    """Return the next edge on the cheapest path from each node to each target, as a matrix indexed by [node, target].
 
-    `best` has the least total costs, indexed in the same way. Ties go to the lowest-numbered neighbour. The entry is
-    `NOWHERE` at the target itself, and undefined if there is no route.
+    `cost` has each edge's cost, and `best[node, target]` is the total cost of the cheapest path.
     """
+    # Ties go to the lowest-numbered neighbour. The entry is `NOWHERE` at the target itself, and undefined if there is
+    # no route.
     # This loop is memory-bound, so use int32 and reuse buffers.
     rank = np.zeros(best.shape, dtype=np.int32)
     one, other = np.empty_like(best), np.empty_like(best)

@@ -25,10 +25,12 @@ NS_PER_BYTE_AT_1_MBPS: Final = 8000.0
 class Fibre:
     """The fibre connections between the sites of the ground stations.
 
-    `delay_ns` is the matrix of one-way delays between sites, with `UNREACHABLE` where there is no fibre. Normally a
-    fibre site net/NAME is a separate node from the ground station gs/NAME. If `hybrid` is true, both names mean the
-    same node, and traffic can pass between fibre and satellites there.
+    `delay_ns` is the matrix of one-way delays, with `UNREACHABLE` where there is no fibre. If `hybrid` is true, traffic
+    can pass between fibre and satellites at each site.
     """
+
+    # Normally a fibre site net/NAME is a separate node from the ground station gs/NAME. With `hybrid`, both names mean
+    # the same node.
 
     delay_ns: IntArray
     hybrid: bool = False
@@ -111,8 +113,10 @@ class RoutingNodes:
         return self.names.find(endpoint)
 
     def receivers(self, senders: IntArray) -> IntArray:
-        """Return the receiving graph node for each sending node in `senders`. The two differ only for endpoints that do
-        not relay."""
+        """Return the graph node at which each endpoint receives, given the nodes `senders` from which they send.
+
+        The two nodes are the same, except at ground sites that do not relay messages.
+        """
         place = np.maximum(senders - self._satellites, 0)
         on_ground = senders >= self._satellites
         return np.where(on_ground, self._receive[place], senders) if len(self._receive) else senders
@@ -167,7 +171,10 @@ class RoutingNodes:
         return np.concatenate((isl, isl, up, down, fibre))
 
     def within_ns(self, endpoint: str) -> int:
-        """Return the delay between two replicas at the same endpoint: the fibre delay within a site, otherwise 0."""
+        """Return the delay between two replicas that are both located at `endpoint`.
+
+        This is the local fibre delay if `endpoint` is a fibre site (net/NAME), and 0 otherwise.
+        """
         return self._within_site_ns.get(endpoint, 0)
 
     def down(self, endpoints: Iterable[str]) -> BoolArray:

@@ -10,12 +10,13 @@ from quorbit.network.routes.contacts import ContactPlan, longest_wait_ns
 
 
 def longest_delivery_ns(plan: ContactPlan, members: int, until_ns: int) -> int | None:
-    """Return the longest delivery time of a message that is sent before `until_ns` on an idle network.
+    """Return the longest time that a message sent before `until_ns` can take to arrive on an idle network.
 
-    Only messages among the first `members` replicas or clients count. Link delays are left out if the plan has
-    `instant_links`. Returns None if some message can never be delivered. If the plan is complete, a message that misses
-    its last route does not count, unless it was sent at the start.
+    `plan` says when each link is up. Only messages among the first `members` replicas or clients count. Returns None if
+    some message cannot be delivered.
     """
+    # Exception: if `plan.complete` is set, a message that misses its last route is ignored, unless it was sent at the
+    # start. Link delays are left out if the plan has `instant_links`.
     if plan.instant_links:
         return longest_wait_ns(plan, members, until_ns)
     graph, nodes, longest_ns = ContactGraph(plan.contacts, len(plan.names)), sorted(set(plan.members[:members])), 0
@@ -43,9 +44,10 @@ def longest_delivery_ns(plan: ContactPlan, members: int, until_ns: int) -> int |
 
 
 def _search(graph: ContactGraph, source: int, targets: Sequence[int], sent_ns: int) -> tuple[list[int], int]:
-    """Return the earliest arrival time at each of `targets`, and the last send time at which all these routes exist.
+    """Return the earliest arrival time at each of `targets` for a message that `source` sends at `sent_ns`.
 
-    The arrival time is `FAR_NS` for a target that the message never reaches.
+    The time is `FAR_NS` for an unreachable target. The second return value is the latest send time at which the same
+    routes still work.
     """
     found, valid_ns = graph.arrivals(source, sent_ns, booked=False), FAR_NS
     for target in targets:

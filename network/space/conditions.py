@@ -43,14 +43,17 @@ class Condition(ABC):
 
     @abstractmethod
     def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
-        """Return a signed measure of how far each Earth-fixed position is inside the condition, `at_s` after `epoch`.
+        """Measure how strongly this condition, such as eclipse, holds at each Earth-fixed position.
 
-        The value is positive where the condition holds, and changes continuously with time. For an array of times, the
-        positions are indexed by [satellite, time, axis].
+        The value is positive where the condition holds, and changes continuously with time. `at_s` is in seconds after
+        `epoch`. If it is an array, `position_km` is indexed by [satellite, time, axis].
         """
 
     def excess(self, constellation: Propagator, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return how far each of `satellites` is inside the condition at `at_s`; NaN where SGP4 fails."""
+        """Measure how strongly this condition, such as eclipse, holds for each of `satellites` at `at_s`.
+
+        The value is positive where the condition holds, and NaN where the orbit cannot be propagated.
+        """
         return self.excess_at(constellation.positions_itrs_km(at_s)[satellites], constellation.epoch, at_s)
 
     def holds(self, constellation: Propagator, satellites: IntArray, at_s: float) -> BoolArray:
@@ -106,10 +109,10 @@ def windows(
 ) -> list[list[tuple[int, int]]]:
     """Return, for each satellite, the time windows [begin, end) in ns in which `condition`, such as eclipse, holds.
 
-    Only windows that overlap [`begin_ns`, `end_ns`) are returned, and they are cut off at `end_ns`. A window that is
-    already open at `begin_ns` is traced back to its start, by up to `looked_back_s` seconds. Times are accurate to 5 ms
-    for eclipses, and to 1 s for radiation.
+    The search covers `begin_ns` to `end_ns`, and windows are cut off at `end_ns`. A window that is already open at
+    `begin_ns` keeps its true start, up to `looked_back_s` seconds earlier.
     """
+    # Times are accurate to 5 ms for eclipses, and to 1 s for radiation.
     # Times are rounded to milliseconds, so that floating-point differences do not move them.
     flying, indices = constellation.subset(satellites), np.arange(len(satellites))
     first, last = begin_ns // (SAMPLE_S * SECOND_NS) - 1, -(-end_ns // (SAMPLE_S * SECOND_NS)) + 1
@@ -134,10 +137,10 @@ def windows(
 
 
 def _find_sign_changes(excess: FloatArray) -> tuple[IntArray, FloatArray]:
-    """Find where each column of `excess` changes sign. Rows are samples over time, and columns are satellites.
+    """Find where sampled values cross zero. `excess` has a row per sample time and a column per satellite.
 
-    Returns two arrays with an entry per change, sorted by satellite: the satellite's index, and the change's position
-    as a fractional row number.
+    Returns two arrays with an entry per crossing, sorted by satellite: the column, and the interpolated row. For
+    example, row 2.5 is halfway between samples 2 and 3.
     """
     # A positive first or last sample also counts as a change, so every positive stretch has a start and an end.
     held = excess > 0

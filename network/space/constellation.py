@@ -42,10 +42,9 @@ BATCH_SIZE: Final = 20_000
 
 @dataclass(frozen=True, eq=False)
 class _Fleet:
-    """The satellites of one shell: their names, SGP4 models, orbital planes and indices within the plane.
+    """The satellites of one shell: their names, SGP4 orbit models, orbital planes and positions within the plane."""
 
-    `Constellation` concatenates these records for all shells, and documents the fields.
-    """
+    # `Constellation` concatenates these records for all shells, and documents the fields.
 
     names: WalkerNames | tuple[str, ...]
     models: Iterable[SatrecArray]
@@ -107,11 +106,10 @@ class Propagator:
         return position_km
 
     def positions_itrs_km(self, at_s: float, axes_s: float | None = None) -> FloatArray:
-        """Return the satellites' Earth-fixed positions `at_s` seconds after the start, as a read-only array of (x, y,
-        z) rows.
+        """Return the satellites' Earth-fixed positions `at_s` seconds after the start, as read-only (x, y, z) rows.
 
-        A row is NaN where SGP4 fails. If `axes_s` is given, the axes are those of the Earth at that time. Positions at
-        different times can then be compared in one non-rotating frame.
+        A row is NaN where SGP4 fails. To compare positions at different times without the Earth's rotation, pass the
+        same `axes_s` in each call. The axes are then frozen at that time.
         """
         times_s = at_s, at_s if axes_s is None else axes_s
         # Cached, because ISLs and GSLs need the same positions in succession.
@@ -151,21 +149,20 @@ class Propagator:
 class Constellation(Propagator):
     """All satellites of a scenario, numbered shell by shell, and plane by plane within a Walker shell.
 
-    Satellites are not objects. These sequences have one entry per satellite:
-
-    - `endpoints`: the name, either sat/SHELL/PLANE/INDEX with at least two digits per number, or sat/SHELL/NORAD
-    - `shell_of`: the index of the satellite's shell in `shells`
-    - `plane_of`: the orbital plane; for element sets (TLE or OMM), the recognised plane or `NO_PLANE`
-    - `index_in_plane`: the position in the plane; for element sets, the position in the file, counting dropped
-      satellites
-
-    These have one entry per shell:
-
-    - `planes`: the planes recognised in element sets, or None for a Walker shell
-    - `left_out`: the names and file positions of satellites that were dropped as unusable
-
-    `warnings` holds messages about dropped satellites and outdated element sets.
+    A satellite is just an index. For example, `endpoints[i]` is the name of satellite i, and `plane_of[i]` is its
+    orbital plane.
     """
+
+    # These sequences have one entry per satellite:
+    # - `endpoints`: the name, either sat/SHELL/PLANE/INDEX with at least two digits per number, or sat/SHELL/NORAD
+    # - `shell_of`: the index of the satellite's shell in `shells`
+    # - `plane_of`: the orbital plane; for a TLE or OMM file, the plane detected from the orbits, or `NO_PLANE`
+    # - `index_in_plane`: the position in the plane; for a TLE or OMM file, the position in the file, counting dropped
+    #   satellites
+    # These have one entry per shell:
+    # - `planes`: the planes detected in a TLE or OMM file, or None for a Walker shell
+    # - `left_out`: the names and file positions of satellites that were dropped as unusable
+    # `warnings` holds messages about dropped satellites and outdated element sets.
 
     def __init__(self, shells: Sequence[Shell], start: datetime | None = None) -> None:
         """Build the satellites of all `shells`. `start` defaults to the median epoch of the element sets.
@@ -239,9 +236,9 @@ def _batch_models(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
 
 
 def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
-    """Return a copy of the Walker `shell`, completed with the values that depend on the run's `start` time.
+    """Return a copy of the Walker `shell` with its time-dependent fields filled in for a run that begins at `start`.
 
-    The copy has `epoch`, the time at which the shell's angles apply, and `age_s`, the seconds from then to `start`.
+    The shell's `epoch` defaults to `start`. Its `age_s` becomes the time from that epoch to `start`.
     """
     # An ascending node that is given as a mean local time or a longitude is also converted to a right ascension.
     epoch = start if shell.epoch is None else Epoch(shell.epoch)

@@ -74,11 +74,9 @@ def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
 
 
 def _orbits(models: Sequence[Satrec]) -> FloatArray:
-    """Return a row of six orbital values for each element set in `models`, with angles in radians.
-
-    The columns are: epoch in days, inclination, right ascension of the ascending node (RAAN), argument of latitude,
-    change of RAAN per day, and change of the argument of latitude per day.
-    """
+    """Return a row for each element set in `models`, with the six numbers needed to extrapolate its orbit."""
+    # The columns are: epoch in days, inclination, right ascension of the ascending node (RAAN), argument of latitude,
+    # change of RAAN per day, and change of the argument of latitude per day. Angles are in radians.
     return np.array([
         (
             model.jdsatepoch + model.jdsatepochF,
@@ -93,10 +91,11 @@ def _orbits(models: Sequence[Satrec]) -> FloatArray:
 
 
 def _prediction_error(before: FloatArray, after: FloatArray) -> FloatArray:
-    """Return how badly each of the earlier orbits in `before` predicts the later orbit `after`.
+    """Measure how badly each of the earlier orbits in `before` predicts the later orbit `after`.
 
-    Orbits are rows as built by `_orbits`. The error is scaled so that a value above 1 means a different satellite.
+    A result above 1 means that the two orbits belong to different satellites.
     """
+    # Each orbit is a row as built by `_orbits`.
     days = after[0] - before[:, 0]
     node_rad, phase_rad = (before[:, 2:4] + before[:, 4:] * days[:, None]).T
     here, pole = _directions(before[:, 1], node_rad, phase_rad)

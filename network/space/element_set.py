@@ -57,7 +57,10 @@ def orbit_mistake(satellite: Satrec) -> str:
 
 
 def theory_mistake(ephemeris_type: int) -> str:
-    """Return an error message if the ephemeris type is not for SGP4, else ""."""
+    """Return an error message if an element set was made for an orbit model other than SGP4, and "" otherwise.
+
+    `ephemeris_type` is the TLE or OMM field that identifies the model.
+    """
     if ephemeris_type < OTHER_THEORIES:
         return ""
     which = "SGP4-XP" if ephemeris_type == OTHER_THEORIES else "another theory"

@@ -41,10 +41,12 @@ _TABLE: Final = re.compile(r"^(?=.*\bMEAN.?MOTION\b)(?=.*\bINCLINATION\b)", re.M
 class ElementSets:
     """The orbital element sets of one TLE or OMM file, in file order.
 
-    `names` has the catalogue number of each set's satellite. Uncatalogued satellites often share the number 0 or 99999.
-    The second such satellite is then called 99999-2, and the third 99999-3. `titles` has the names that the file gives
-    to the satellites, such as "IRIDIUM 137", or "" where it gives none.
+    For each set, `names` has the satellite's catalogue number. `titles` has its name in the file, such as "IRIDIUM
+    137", or "" if the file gives none.
     """
+
+    # Uncatalogued satellites often share the number 0 or 99999. The second such satellite is then called 99999-2, and
+    # the third 99999-3.
 
     models: tuple[Satrec, ...]
     names: tuple[str, ...]
@@ -76,9 +78,9 @@ def read_elements(file: Path) -> ElementSets:
 
 
 def median_epoch(files: Iterable[Path]) -> datetime:
-    """Return the default start time of a run that uses the element sets in `files`.
+    """Return the median epoch of the satellites in the TLE or OMM `files`, rounded to seconds.
 
-    It is the median of the satellites' epochs, taking each satellite's newest set, rounded to seconds.
+    Only each satellite's newest element set counts. The result is the default start time of a run.
     """
     epochs: list[float] = []
     for file in files:
@@ -116,7 +118,10 @@ def _parse_file(file: Path) -> tuple[ParsedElements, Sequence[str]]:
 
 
 def _warnings(file: Path, found: ParsedElements, names: Iterable[str]) -> Iterator[str]:
-    """Yield warnings about incomplete records and about catalogue numbers that several satellites share."""
+    """Yield the warnings about a TLE or OMM `file`: incomplete records, and satellites that share a catalogue number.
+
+    `found` is the result of parsing the file. `names` has the satellite name given to each element set.
+    """
     yield from (f"{file}:{place}: {what}" for place, what in found.warnings[:MISTAKES_SHOWN])
     if len(found.warnings) > MISTAKES_SHOWN:
         yield f"{file}: {len(found.warnings) - MISTAKES_SHOWN} more warnings like these"

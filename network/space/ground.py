@@ -22,13 +22,9 @@ LONGEST_ACCESS_MS: Final = 10_000.0
 
 @dataclass(frozen=True)
 class GroundStation:
-    """A ground station: its WGS84 location, its elevation mask and the access delay of its satellite links.
+    """A ground station: its WGS84 location, and the limits and delays of its links to satellites.
 
-    Each uplink or downlink adds `access_delay_ms` to the propagation delay, plus random jitter with mean
-    `access_jitter_ms`. Raises ValueError for a value out of range.
-
-    `antennas` limits the number of simultaneous links, and an antenna needs `setup_s` between two passes. `horizon_deg`
-    lists (azimuth, elevation) points of the skyline; a satellite must be above both the skyline and the mask.
+    Raises ValueError for a value out of range.
     """
 
     name: str
@@ -37,12 +33,18 @@ class GroundStation:
     altitude_m: float = 0.0
     elevation_mask_deg: float = 25.0
     access_delay_ms: float = 0.0
+    """The delay that each uplink or downlink adds to the propagation delay."""
     access_jitter_ms: float = 0.0
+    """The mean of a further, random delay on each uplink or downlink."""
     customer: bool = False
     """True if the site has no antenna, and so never links to a satellite."""
     antennas: int | None = None
+    """The maximum number of simultaneous links, if there is a limit."""
     setup_s: float = 0.0
+    """The time that an antenna needs between two passes."""
     horizon_deg: tuple[tuple[float, float], ...] = ()
+    """The skyline, as (azimuth, elevation) points. A satellite must be above both the skyline and the elevation
+    mask."""
 
     def __post_init__(self) -> None:
         limits = {
@@ -90,10 +92,11 @@ def range_and_sine(
 
 
 def skyline_sine(station: GroundStation, line_km: FloatArray) -> FloatArray:
-    """Return the sine of the skyline's elevation in the direction of each Earth-fixed vector from `station`.
+    """Return how high the skyline around `station` is in each given direction, as the sine of its elevation.
 
-    The skyline is interpolated linearly between the points of `horizon_deg`. Azimuths count clockwise from north.
+    `line_km` has the directions, as Earth-fixed vectors from the station.
     """
+    # The skyline is interpolated linearly between the points of `horizon_deg`. Azimuths count clockwise from north.
     latitude, longitude = np.radians([station.latitude_deg, station.longitude_deg])
     east = np.array([-np.sin(longitude), np.cos(longitude), 0.0])
     north = np.array([-np.sin(latitude) * np.cos(longitude), -np.sin(latitude) * np.sin(longitude), np.cos(latitude)])

@@ -38,21 +38,21 @@ LONGEST_PASS_S: Final = 1200.0
 class GslPolicy:
     """The rule by which a ground station chooses which of the visible satellites to link to.
 
-    - `kind`: a key of `GSL_RULES`. A station links either to all visible satellites, or to those that rank best by some
-      cost. Ties go to the nearer satellite, then to the lower index.
-    - `best`: the number of satellites that a station links to, if it ranks them.
-    - `max_range_km`: if set, a satellite is visible when it is within this distance and above the horizon. Otherwise it
-      must be above the station's elevation mask.
-    - `terminals`: the maximum number of stations per satellite. Links are granted in order of cost (for `all`, of
-      length), and a refused station tries its next choice.
-    - `shells`: the names of the shells that link to the ground; None means all.
+    A station links either to all of them, or to the few that rank best by some cost, such as distance.
     """
 
     kind: str = "all"
+    """A key of `GSL_RULES`. Ties in cost go to the nearer satellite, then to the lower index."""
     best: int = 1
+    """The number of satellites that a station links to, if it ranks them."""
     max_range_km: float | None = None
+    """If set, a satellite is visible when it is within this distance and above the horizon. Otherwise it must be above
+    the station's elevation mask."""
     terminals: int | None = None
+    """The maximum number of stations per satellite. Links are granted in order of cost (for `all`, of length), and a
+    refused station tries its next choice."""
     shells: tuple[str, ...] | None = None
+    """The names of the shells that link to the ground; None means all."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -97,10 +97,10 @@ class GroundSegment:
         return self._rule.everything and self._policy.terminals is None and not self._limited
 
     def in_sight(self, station: int, track_km: FloatArray) -> tuple[BoolArray, FloatArray]:
-        """Return two arrays with an entry per position in `track_km`: whether `station` sees a satellite there, and the
-        distance.
+        """Test which of the satellite positions in `track_km` are visible from `station`.
 
-        `track_km` has Earth-fixed (x, y, z) rows.
+        The positions are Earth-fixed (x, y, z) rows. Returns a mask of the visible ones, and the distance to each in
+        km.
         """
         range_km, sine = range_and_sine(self.position_km[station], self.up[station], track_km)
         seen: BoolArray = self._margin(track_km, range_km, sine, np.array(station)) >= 0.0
@@ -157,10 +157,10 @@ class GroundSegment:
         return found
 
     def least_height_km(self, station: int, radius_km: FloatArray) -> FloatArray:
-        """Return, for each satellite, a height below which `station` cannot see that satellite.
+        """Return how high each satellite must at least be above the horizon plane of `station` to be visible from
+        there.
 
-        Heights are measured above the station's horizon plane. `radius_km` is each satellite's distance from the
-        Earth's centre.
+        `radius_km` is each satellite's distance from the Earth's centre.
         """
         # These are lower bounds: a satellite that is high enough may still be out of view.
         if self._policy.max_range_km is not None:
@@ -188,10 +188,9 @@ class GroundSegment:
     def _margin(
         self, satellite_km: FloatArray, range_km: FloatArray, sine: FloatArray, station: IntArray
     ) -> FloatArray:
-        """Return, for each station-satellite pair, a signed measure of how far the satellite is inside the station's
-        view.
+        """Measure how well each station sees its satellite. A negative value means that the satellite is out of view.
 
-        `sine` is the sine of the satellite's elevation. A negative result means that the satellite is out of view.
+        The arguments have an entry per station-satellite pair. `sine` is the sine of the satellite's elevation.
         """
         sine = np.where(self._customer[station], -1.0, sine)
         if self._policy.max_range_km is None:
@@ -199,7 +198,10 @@ class GroundSegment:
         return np.minimum(1.0 - range_km / self._policy.max_range_km, sine)
 
     def _lowest_sines(self, satellite_km: FloatArray, station: IntArray) -> FloatArray:
-        """Return, for each station-satellite pair, the sine of the lowest usable elevation towards the satellite."""
+        """Return the sine of the minimum elevation at which each station can see its satellite.
+
+        That minimum is the station's elevation mask, or the skyline in the satellite's direction if that is higher.
+        """
         if not self._with_skyline:
             return self._lowest_sine[station]
         station = np.broadcast_to(station, len(satellite_km))
@@ -245,7 +247,7 @@ class GroundSegment:
 
 @dataclass(frozen=True)
 class GslRule:
-    """A named cost function by which stations choose satellites (see `network.key_declarations`)."""
+    """A named rule by which a ground station ranks the visible satellites when it chooses which to link to."""
 
     name: str
     does: str

@@ -34,31 +34,28 @@ NO_PAIRS: Final[IntArray] = np.empty((0, 2), dtype=np.int64)
 class IslPolicy:
     """The rule by which the satellites of a shell are linked with each other, and with other shells.
 
-    - `kind`: a name from `ISL_RULES`, or `pairs` to read the links from `pairs_file`. The kind `planes` is for element
-      sets, and is described in the module `plane_links`.
-    - `cross_plane_shift`: for the kind `plus_grid`, how many positions ahead a satellite's partner in the next plane
-      is. From the last plane of a Walker delta to the first, the shell's `phasing` is added, which continues the
-      pattern.
-    - `seam`: "open" means that the last and the first plane are not linked. In a Walker star, they fly in opposite
-      directions.
-    - `isl_per_satellite`: for the kind `nearest`, how many neighbours each satellite picks. A link exists if either end
-      picked it, so a satellite may have more links.
-    - `in_plane_stride`, `cross_plane_strides`, `altitude_strides`: for the kind `strides`, the offsets to a satellite's
-      partners (see `Strides`).
-    - `polar_cutoff_deg`: links between planes are off while either end is beyond this geocentric latitude, north or
-      south.
-    - `links_to`: the names of other shells. Each satellite is linked to the nearest reachable satellite in each.
+    `kind` names the link pattern, such as `plus_grid` or `nearest`. The other fields are its settings.
     """
 
     kind: str = "plus_grid"
+    """A name from `ISL_RULES`, or `pairs` to read the links from `pairs_file`. The kind `planes` is for element sets,
+    and is described in the module `plane_links`."""
     in_plane_stride: int = 1
+    """For the kind `strides`, this field and the next two are the offsets to a satellite's partners (see `Strides`)."""
     cross_plane_strides: tuple[int, ...] = (1,)
     altitude_strides: tuple[int, ...] = ()
     cross_plane_shift: int = 0
+    """For the kind `plus_grid`, how many positions ahead a satellite's partner in the next plane is. From the last
+    plane of a Walker delta to the first, the shell's `phasing` is added, which continues the pattern."""
     seam: Literal["closed", "open"] = "closed"
+    """If "open", the last and the first plane are not linked. In a Walker star, they fly in opposite directions."""
     isl_per_satellite: int = 4
+    """For the kind `nearest`, how many neighbours each satellite picks. A link exists if either end picked it, so a
+    satellite may have more links."""
     polar_cutoff_deg: float | None = None
+    """Links between planes are off while either end is beyond this geocentric latitude, north or south."""
     links_to: tuple[str, ...] = ()
+    """The names of other shells. Each satellite is linked to the nearest reachable satellite in each."""
     pairs_file: Path | None = None
 
     def __post_init__(self) -> None:
@@ -69,8 +66,8 @@ class IslPolicy:
 
     @property
     def strides(self) -> bool:
-        """True for the link policy `strides`, in which each satellite's partners are at fixed offsets in plane and
-        position."""
+        """True if the link pattern is `strides`: each satellite links to partners a fixed number of positions or planes
+        away."""
         return self.kind == STRIDES
 
     @property
@@ -243,7 +240,7 @@ ISL_RULES: dict[str, IslRule] = {
 
 
 def crosses_planes(constellation: Constellation, pairs: IntArray) -> BoolArray:
-    """Return a mask of the pairs that join two different planes of one shell, bool[k]."""
+    """Return a mask of the satellite `pairs` whose two satellites are in different orbital planes of the same shell."""
     one, other = pairs[:, 0], pairs[:, 1]
     return np.asarray(
         (constellation.shell_of[one] == constellation.shell_of[other])
@@ -252,7 +249,7 @@ def crosses_planes(constellation: Constellation, pairs: IntArray) -> BoolArray:
 
 
 def within_plane(constellation: Constellation, pairs: IntArray) -> BoolArray:
-    """Return a mask of the pairs whose satellites are in the same plane, bool[k]."""
+    """Return a mask of the satellite `pairs` whose two satellites are in the same orbital plane."""
     one, other = pairs[:, 0], pairs[:, 1]
     same_shell = constellation.shell_of[one] == constellation.shell_of[other]
     plane = constellation.plane_of[one]
@@ -260,7 +257,10 @@ def within_plane(constellation: Constellation, pairs: IntArray) -> BoolArray:
 
 
 def pairs_in(pairs: IntArray, others: IntArray) -> BoolArray:
-    """Return a mask of the `pairs` that occur in `others`, bool[k]. Both must be normalised by `unique_pairs`."""
+    """Return a mask of the satellite `pairs` that also occur in `others`.
+
+    Both arrays must be sorted, with the smaller index first in each row, as `unique_pairs` returns them.
+    """
     if not len(others):
         return np.zeros(len(pairs), dtype=np.bool_)
     count = 1 + max(int(pairs.max(initial=0)), int(others.max()))
@@ -295,14 +295,14 @@ def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, coun
 def _candidates(
     tree: cKDTree, position_km: FloatArray, here: IntArray, there: IntArray, asked: int, limits: IslLimits
 ) -> tuple[IntArray, IntArray, BoolArray]:
-    """Find possible link partners for each satellite in `here`, among its nearest neighbours in `there`.
+    """Find possible link partners for each satellite in `here`, among its `asked` nearest neighbours in `there`.
 
-    `tree` is a k-d tree of the satellites in `there`, and `asked` is the number of neighbours to look up. Pairs that
-    violate the range or line-of-sight `limits` are left out. Returns three arrays:
+    `tree` is a k-d tree of the satellites in `there`. Partners must be within the range and line-of-sight `limits`.
+    Returns:
 
-    - for each pair found, the position in `here` of its first satellite
-    - the pairs of satellite indices, with each satellite's nearest neighbour first
-    - a mask of the satellites in `here` for which a larger `asked` would find nothing more
+    - for each pair found, the index into `here` of the satellite that searched
+    - the pairs of satellite indices, with each satellite's nearest partner first
+    - a mask of the satellites in `here` that have no further neighbours in range
     """
     reach_km = limits.max_range_km * (1 + 1e-9)  # the tree's bound is exclusive
     answer = tree.query(position_km[here], k=np.arange(1, asked + 1), distance_upper_bound=reach_km)
@@ -317,12 +317,13 @@ def _candidates(
 
 
 def read_pairs(file: Path, constellation: Constellation, shell: int) -> IntArray:
-    """Read a shell's inter-satellite links from a file in which each line has two satellite names or two indices.
+    """Read the inter-satellite links of `shell` from a file that names two satellites per line.
 
-    Indices count plane by plane in a Walker shell, and in file order for element sets. Links of satellites that were
-    dropped as unusable are skipped. Raises ValueError with the first few errors, each naming the file and line.
-    `read_pair_rows` documents the syntax.
+    A satellite is given by its name or by its index in the shell. Raises ValueError for an invalid file, listing the
+    first few errors with their lines.
     """
+    # Indices count plane by plane in a Walker shell, and in file order for element sets. Links of satellites that were
+    # dropped as unusable are skipped. `read_pair_rows` documents the syntax.
     own = constellation.satellites_of(constellation.shells[shell].name)
     walker = isinstance(constellation.shells[shell], WalkerShell)
     # For element sets, an index is the position in the element file, counting dropped satellites.

@@ -43,8 +43,10 @@ class LinkRules:
     """The rules that decide a network's inter-satellite links (ISLs) and ground links.
 
     `isl` maps a shell's name to its link policy; a shell without an entry has no ISLs. `isl_terminals` is the maximum
-    number of ISLs per satellite. None means no limit, except that the policy `planes` then uses `LASERS`.
+    number of ISLs per satellite.
     """
+
+    # If `isl_terminals` is None, there is no limit, except that the policy `planes` then uses `LASERS`.
 
     isl: Mapping[str, IslPolicy] = field(default_factory=dict)
     isl_limits: IslLimits = field(default_factory=IslLimits)
@@ -145,9 +147,10 @@ class Topology:
         return self._isl(at_s, self._positions_km(at_s, without), existing)
 
     def lasers_within_limits(self) -> IntArray | None:
-        """Return the sorted pairs of satellites that are linked whenever range and line of sight allow it.
+        """Return all satellite pairs that may be linked, sorted, if only range and line of sight decide when each link
+        is up.
 
-        Returns None if anything else decides the links, for example if satellites choose new partners over time.
+        Returns None for other networks, such as those in which satellites choose new partners over time.
         """
         chosen = self.keeps_lasers or self._strides or self._gateway_links
         if chosen or any(policy.polar_cutoff_deg is not None for policy in self.rules.isl.values()):
@@ -231,9 +234,10 @@ class Topology:
         )
 
     def _add_policy(self, name: str, policy: IslPolicy) -> IntArray:
-        """Set up the link `policy` of the shell `name`, and return the satellite pairs that it fixes for the whole run.
+        """Set up the link `policy` for the shell called `name`, and return the satellite pairs that are partners for
+        the whole run.
 
-        The parts of the policy that choose partners over time are stored for later queries.
+        If the policy also chooses partners over time, this method stores what is needed to choose them later.
         """
         own, shell = self.constellation.satellites_of(name), self.constellation.number_of(name)
         planes = self.constellation.planes[shell]
@@ -255,9 +259,10 @@ class Topology:
         return permanent_pairs(self.constellation, shell, policy)
 
     def _add_strides(self, own: IntArray, name: str, policy: IslPolicy) -> None:
-        """Set up the links from the shell `name` to other altitudes and other shells, under the link policy `strides`.
+        """Prepare the changing links from the shell called `name` to other altitudes and other shells.
 
-        The partners of these links change over time. `own` has the indices of the shell's satellites.
+        `policy` must be of the kind `strides`, which links satellites at fixed offsets. `own` has the indices of the
+        shell's satellites.
         """
         shell = self.constellation.shells[self.constellation.number_of(name)]
         if not isinstance(shell, WalkerShell):
@@ -268,10 +273,11 @@ class Topology:
                 self._gateway_links.append((np.array([there, first]), GatewayLinks(known, strides)))
 
     def _drifting_links(self, at_s: float) -> Iterator[IntArray]:
-        """Yield arrays of the satellite pairs that the link policy `strides` joins across altitudes and shells at
-        `at_s`.
+        """Yield the links at `at_s` between satellites at different altitudes or in different shells, as arrays of
+        pairs.
 
-        Such satellites drift past each other, so the pairs change over time.
+        These links change over time, because their satellites drift past each other. Only shells with the link policy
+        `strides` are covered.
         """
         for first, strides in self._strides.values():
             yield from (first + pairs for pairs in strides.between_altitudes(at_s))
@@ -289,7 +295,11 @@ class Topology:
         return self._allocate_terminals(pairs[allowed], position_km, existing)
 
     def _in_planes(self, at_s: float, position_km: FloatArray, existing: IntArray) -> Iterator[IntArray]:
-        """Yield an array of linked satellite pairs at `at_s` for each shell that uses the link policy `planes`."""
+        """Choose the inter-satellite links at `at_s` for each shell whose link policy is `planes`, and yield them as
+        pairs.
+
+        That policy links satellites that stay close to each other. The `existing` links are kept where possible.
+        """
         if self._planes:
             soon_km = self.constellation.positions_itrs_km(at_s + SOON_S, axes_s=at_s)
         for own, links in self._planes:

@@ -66,7 +66,10 @@ _YEARS: Final = range(1001, 9999)
 
 
 class OmmSatellite(Satrec):  # type: ignore[misc]
-    """An SGP4 model that accepts catalogue numbers of up to nine digits. `Satrec`, like TLE, stops at 339,999."""
+    """An SGP4 orbit model that accepts catalogue numbers of up to nine digits.
+
+    Its base class `Satrec` accepts only numbers up to 339,999, the limit of the TLE format.
+    """
 
     __slots__ = ("satnum",)
     satnum: int
@@ -153,8 +156,7 @@ def _parse_integer(key: str, value: object) -> int:
 
 
 def _normalise_epoch(text: str, microseconds: object) -> str:
-    """Convert the epoch `text` to the only format that sgp4 reads: UTC, with a fraction of a second, and without a
-    zone.
+    """Convert the timestamp `text` to the UTC format that the sgp4 library reads, such as 2022-09-14T13:35:34.200383.
 
     If `text` has no fraction of a second, `microseconds` supplies it.
     """

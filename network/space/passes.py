@@ -39,12 +39,14 @@ _MAX_ACCELERATION_KM_S2: Final = 0.012
 
 @dataclass(frozen=True)
 class Coverage:
-    """Visibility statistics of one ground station, from the start until `until_s`.
+    """Statistics on how often a ground station has a satellite in view, from the start until `until_s`.
 
-    A satellite is in view while it is above the station's elevation mask or, if links have a maximum range, within that
-    range and above the horizon. A *pass* is counted when a satellite comes into view, so one that is in view at the
-    start adds none. A *gap* is a time with no satellite in view. Gaps are clipped to the time span.
+    `passes` counts the times that a satellite comes into view. Satellites that are already in view at the start are not
+    counted.
     """
+
+    # A satellite is in view while it is above the station's elevation mask or, if links have a maximum range, within
+    # that range and above the horizon. Gaps in coverage are clipped to the time span.
 
     until_s: float
     passes: int
@@ -107,7 +109,10 @@ def find_passes(constellation: Constellation, ground: GroundSegment, until_s: fl
 def _max_elevations_deg(
     satellite: Propagator, ground: GroundSegment, spans: list[tuple[float, int, float]]
 ) -> list[float]:
-    """Return the greatest elevation of one satellite in each of `spans`, which are (rise, station, set)."""
+    """Return the highest elevation that `satellite` reaches during each of its passes over ground stations.
+
+    `spans` lists the passes as (rise time in seconds, station index, set time in seconds).
+    """
     low_s, station, high_s = (np.array(column) for column in zip(*spans, strict=True))
     rows, each = np.arange(len(spans)), np.repeat(station, _PEAK_SAMPLES)
     for _ in range(_PEAK_ROUNDS):
@@ -199,11 +204,10 @@ def _interpolate(
     end_km: FloatArray,
     arrive: FloatArray,
 ) -> FloatArray:
-    """Interpolate positions between `begin_km` and `end_km`, which are `step_s` seconds apart, with a cubic Hermite
-    spline.
+    """Interpolate a satellite's position between the samples `begin_km` and `end_km`, with a cubic Hermite spline.
 
-    `share` is the elapsed fraction of that time. `leave` and `arrive` are the velocities in km/s at the beginning and
-    at the end.
+    The samples are `step_s` seconds apart, and `share` is the elapsed fraction of that time. `leave` and `arrive` are
+    the velocities at the two samples, in km/s.
     """
     back = 1 - share
     return (

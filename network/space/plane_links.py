@@ -51,33 +51,34 @@ APART: Final = 100.0
 
 @dataclass(frozen=True, eq=False)
 class LinkGeometry:
-    """The satellite geometry from which inter-satellite links are chosen at one instant.
-
-    - `now_km`, `soon_km`: each satellite's position now and `SOON_S` seconds later, in one non-rotating frame; NaN for
-      an unavailable satellite
-    - `limits`: the maximum range and the minimum altitude of a link
-    - `course`: six numbers per satellite, the unit vectors of its position and of its heading
-    """
+    """The satellites' positions and headings at one instant, from which inter-satellite links are chosen."""
 
     now_km: FloatArray
+    """Each satellite's current position; NaN for an unavailable satellite."""
     soon_km: FloatArray
+    """Each satellite's position `SOON_S` seconds later, in the same non-rotating frame as `now_km`."""
     limits: IslLimits
+    """The maximum range and the minimum altitude of a link."""
     course: FloatArray
+    """Six numbers per satellite: the unit vectors of its position and of its heading."""
 
     @classmethod
     def of(cls, now_km: FloatArray, soon_km: FloatArray, limits: IslLimits) -> LinkGeometry:
-        """Build the geometry from two sets of positions. The heading is the horizontal direction from `now_km` to
-        `soon_km`."""
+        """Build the geometry from the satellites' positions now (`now_km`) and a short time later (`soon_km`).
+
+        Each satellite's heading is the horizontal direction from the first position to the second.
+        """
         up, next_up = (km / np.sqrt(dots(km, km))[:, None] for km in (now_km, soon_km))
         along = next_up - dots(up, next_up)[:, None] * up
         return cls(now_km, soon_km, limits, np.hstack((up, along / np.sqrt(dots(along, along))[:, None])))
 
     def sees(self, pairs: IntArray) -> BoolArray:
-        """Return a mask of the satellite pairs that can be linked now, bool[k]."""
+        """Return a mask of the satellite `pairs` that are now within range and in sight of each other."""
         return self.limits.allow(self.now_km[pairs[:, 0]], self.now_km[pairs[:, 1]])
 
     def keeps(self, pairs: IntArray) -> BoolArray:
-        """Return a mask of the satellite pairs that can be linked both now and `SOON_S` later, bool[k]."""
+        """Return a mask of the satellite `pairs` that are within range and in sight, both now and `SOON_S` seconds
+        later."""
         return self.sees(pairs) & self.limits.allow(self.soon_km[pairs[:, 0]], self.soon_km[pairs[:, 1]])
 
     def angles_rad(self, pairs: IntArray) -> tuple[FloatArray, FloatArray]:
@@ -142,10 +143,9 @@ class PlaneLinks:
         return unique_pairs(pairs[grant_terminals(pairs, np.full(len(self._plane), self._lasers))])
 
     def _link_to_shells(self, selection: _Selection) -> IntArray:
-        """Return new links for the orbital planes that have too few links to other shells.
+        """Return new links for the orbital planes that have fewer than `LASERS_TO_SHELLS` links to other shells.
 
-        Each plane should have `LASERS_TO_SHELLS` such links. To reach that number, even short-lived links are accepted.
-        `selection` has the links chosen so far.
+        `selection` has the links chosen so far. The new links may be short-lived.
         """
         lasting = selection.lasting
         ends = lasting[(self._shell[lasting[:, 0]] != self._shell[lasting[:, 1]]) & self._flying[lasting].all(axis=1)]
@@ -210,17 +210,17 @@ class PlaneLinks:
         return self._lasers - np.bincount(lasers.ravel(), minlength=len(self._plane))
 
     def free_sides(self, lasers: IntArray) -> IntArray:
-        """Return each satellite's number of terminals that are free for links to other planes, given the linked pairs
-        `lasers`.
-
-        Two terminals are reserved for links within the satellite's own plane. A satellite that is in no plane gets 0.
-        """
+        """Return how many more links to other orbital planes each satellite can take, given the existing links
+        `lasers`."""
+        # Two terminals are reserved for links within the satellite's own plane. A satellite that is in no plane gets 0.
         sideways = lasers[self._plane[lasers[:, 0]] != self._plane[lasers[:, 1]]]
         return np.where(self._flying, np.minimum(self.free(lasers), self.free(sideways) - IN_PLANE), 0)
 
     def _eastward(self, pairs: IntArray) -> tuple[IntArray, IntArray]:
-        """Select the satellite `pairs` that join adjacent planes, and return two arrays: their western and their
-        eastern satellites."""
+        """Find the satellite `pairs` that join adjacent orbital planes, and order each from west to east.
+
+        Returns two arrays: the western satellite of each such pair, and the eastern one.
+        """
         one, other = pairs[:, 0], pairs[:, 1]
         onward, back = self._plane[other] == self._east[one], self._plane[one] == self._east[other]
         joins = onward | back
@@ -238,11 +238,13 @@ class PlaneLinks:
         return np.concatenate(found)
 
     def _rank_candidates(self, selection: _Selection, pairs: IntArray, *, lasting: bool = False) -> IntArray:
-        """Return the satellite `pairs` that could be linked but are not linked yet, best first.
+        """Return the satellite `pairs` that could get a new link, with those that will stay closest together first.
 
-        A pair ranks higher if its greatest predicted separation is smaller. With `lasting`, keep only pairs that stay
-        in sight for `LASTING_S` seconds and never come closer than `CLOSEST_KM`.
+        `selection` has the links chosen so far, which are left out. If `lasting` is true, only long-lived links are
+        returned.
         """
+        # Long-lived means that the satellites stay in sight for `LASTING_S` seconds and never come closer than
+        # `CLOSEST_KM`.
         if not len(pairs):
             return NO_PAIRS
         sight, pairs = selection.sight, unique_pairs(pairs)
@@ -260,8 +262,10 @@ class PlaneLinks:
 
 
 class _Selection:
-    """The links chosen so far at one instant, with cached values derived from them. Rebuilt whenever links
-    are added."""
+    """The inter-satellite links chosen so far at one instant, with cached values such as the free terminals.
+
+    A new object is built whenever links are added.
+    """
 
     def __init__(self, links: PlaneLinks, sight: LinkGeometry, lasers: IntArray) -> None:
         self.sight = sight
@@ -285,7 +289,8 @@ class _Selection:
 
     @cached_property
     def between_shells(self) -> IntArray:
-        """Candidate links between shells, among satellites with a free cross-plane terminal."""
+        """Possible new links between shells, among the satellites that still have a terminal free for another orbital
+        plane."""
         return self._links.between_shells(self.sight, self.free_sides > 0)
 
 
@@ -314,8 +319,8 @@ def _connected_components(pairs: IntArray, count: int) -> IntArray:
 def _nearest(asked: FloatArray, here: IntArray, points: FloatArray, there: IntArray, reach: float = inf) -> IntArray:
     """Pair each satellite in `here` with its nearest satellites in `there`, and return rows of two satellite indices.
 
-    `here` indexes the coordinate array `asked`, and `there` indexes the coordinate array `points`. Each satellite gets
-    at most `CANDIDATES` partners, all within the distance `reach`.
+    Distances are measured from `asked[i]` for a satellite i in `here` to `points[j]` for a satellite j in `there`. Each
+    satellite gets at most `CANDIDATES` partners, all within the distance `reach`.
     """
     # Skip unavailable satellites, whose rows are NaN. Usually there are none.
     here, there = (

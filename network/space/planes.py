@@ -107,9 +107,10 @@ def _deviation_from_mean_rad(group: IntArray, angle_rad: FloatArray) -> FloatArr
 def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
     """Return, for each orbital plane, the index of the next plane to the east in the same shell.
 
-    `node_rad` has each plane's ascending node. The entry is `NO_PLANE` if the next plane is 180 degrees or more away.
-    Such a gap is the seam of a Walker star, where satellites fly in opposite directions.
+    `shell_of` has each plane's shell, and `node_rad` the angle of its ascending node. The result is `NO_PLANE` where
+    the next plane is 180 degrees or more away.
     """
+    # Such a gap is the seam of a Walker star, where satellites fly in opposite directions.
     order, following, step_rad = _cyclic_order(shell_of, node_rad)
     east_of = np.full(len(order), NO_PLANE)
     east_of[order] = np.where(step_rad < pi, following, NO_PLANE)
@@ -117,10 +118,10 @@ def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
 
 
 def _cyclic_order(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, FloatArray]:
-    """Sort items by `group` and then by angle, and find each item's successor around the circle within its group.
+    """Arrange the items of each group around a circle by angle, and find the next item after each.
 
-    Returns three arrays in the sorted order: the items' indices, their successors' indices, and the angles to the
-    successors.
+    `group` and `angle_rad` have one entry per item. Returns three arrays: the item indices sorted by group and angle,
+    the next item after each, and the angle between the two.
     """
     order = np.lexsort((angle_rad, group))
     size = np.bincount(group)

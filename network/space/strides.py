@@ -53,11 +53,14 @@ class Strides:
 
     @cached_property
     def role_count(self) -> int:
-        """The number of different roles that the shell's satellites have in linking to other orbital planes.
+        """The number of different jobs, called roles, that satellites have in linking to other planes, altitudes or
+        shells.
 
-        There is one role per entry of `cross_plane_strides`, one per entry of `altitude_strides`, and one per two
-        shells in `links_to`.
+        For example, with `cross_plane_strides` = (1, 3), one role links to the adjacent planes and another to those
+        three planes away.
         """
+        # There is one role per entry of `cross_plane_strides`, one per entry of `altitude_strides`, and one per two
+        # shells in `links_to`.
         # Each satellite has one role. Consecutive satellites of a plane take the roles in turn.
         return len(self.cross_plane_strides) + len(self.altitude_strides) + (len(self.links_to) + 1) // 2
 
@@ -69,8 +72,10 @@ class Strides:
 
     @cached_property
     def _rates_rad_s(self) -> FloatArray:
-        """The angular rates at each altitude of the shell: row 0 for the ascending node, row 1 for the position along
-        the orbit."""
+        """How fast the shell's orbits advance, in radians per second, with a column per altitude.
+
+        Row 0 is the drift of the orbital plane (its ascending node). Row 1 is the satellites' motion along the orbit.
+        """
         shell = self.shell
         orbits = [
             mean_orbit(altitude_km, inclination_at(shell.inclination_deg, altitude_km))
@@ -102,8 +107,10 @@ class Strides:
         return np.asarray((first[:, None, None] + layer).reshape(-1, 2))
 
     def between_altitudes(self, at_s: float) -> Iterator[IntArray]:
-        """Yield the satellite pairs linked across altitudes at `at_s`, as one array per offset in
-        `altitude_strides`."""
+        """Yield the links at `at_s` between satellites at different altitudes of the shell, as arrays of index pairs.
+
+        Each array joins the altitudes that are a given number of levels apart. `altitude_strides` lists those numbers.
+        """
         shell, levels = self.shell, len(self.shell.altitudes_km)
         node_rad, phase_rad = self._turned_rad(at_s)
         lead = phase_rad / tau * shell.satellites_per_plane + np.arange(levels) / levels
@@ -117,11 +124,12 @@ class Strides:
             yield self._link_planes(role, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
 
     def _link_planes(self, role: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
-        """Return the satellite pairs that link each orbital plane in `one` to the corresponding plane in `other`.
+        """Return the satellite pairs that link the orbital plane `one[i]` to the plane `other[i]`, for every i.
 
-        `role` selects the satellites that take part: those at positions `role`, `role + role_count`, and so on in a
-        plane. `lag` says by how many positions each plane in `other` trails its partner plane.
+        The satellites of a plane take turns at different linking jobs, and only those with the job number `role` are
+        paired. `lag[i]` is the number of positions by which the second plane trails the first.
         """
+        # The satellites with that role are at the positions `role`, `role + role_count`, and so on in a plane.
         # Each satellite is paired with the one in the other plane that flies most nearly alongside.
         places = self.shell.satellites_per_plane
         index = np.arange(role, self.slots_with_role, self.role_count)
@@ -130,10 +138,9 @@ class Strides:
         return np.column_stack(((one[:, None] * places + index).ravel(), (other[:, None] * places + there).ravel()))
 
     def gateways(self, shell: str, half: int) -> IntArray:
-        """Return the indices of satellites that are set aside for links to the shell named `shell` (gateways).
+        """Return the indices of half of the satellites that are reserved for links to the shell named `shell`.
 
-        The gateways are split into two halves that change partners at different times. `half`, 0 or 1, selects the half
-        to return.
+        `half` is 0 or 1, and selects which half. The two halves change their link partners at different times.
         """
         # A gateway's two out-of-plane terminals serve two consecutive shells of `links_to`.
         before = len(self.cross_plane_strides) + len(self.altitude_strides)
@@ -192,10 +199,10 @@ class GatewayLinks:
         return found
 
     def _match_gateways(self, half: int, middle_s: float) -> IntArray:
-        """Choose links between the two shells from the positions at `middle_s`, and return the linked satellite pairs.
+        """Pair satellites of the two shells that are each other's nearest at the time `middle_s`, and return the pairs.
 
-        Only satellites set aside for such links (gateways) take part. They form two groups, and `half` (0 or 1) selects
-        one. Two gateways are linked if each is the other's nearest, within `GATEWAY_RANGE_KM`.
+        Only satellites reserved for links between shells take part. These are split into two halves, and `half` (0 or
+        1) selects one. Partners must be within `GATEWAY_RANGE_KM`.
         """
         from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 

@@ -18,12 +18,13 @@ _J2000_TT: Final = 2_451_545.0
 
 
 def sun_itrs_km(epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
-    """Return the Earth-fixed (x, y, z) position of the Sun, accurate to 0.01 degrees between 1950 and 2050.
+    """Return the Earth-fixed (x, y, z) position of the Sun, `at_s` seconds after `epoch`.
 
-    Uses the short series of the Astronomical Almanac (section C, "low precision formulas for the Sun"). That series
-    refers to the equinox of date, which differs from SGP4's frame TEME by at most 0.005 degrees. For an array of
-    times, the result has a row for each.
+    For an array of times, the result has a row for each. The direction is accurate to 0.01 degrees between 1950 and
+    2050.
     """
+    # Source: Astronomical Almanac, section C, "low precision formulas for the Sun". That series refers to the equinox
+    # of date, which differs from SGP4's frame TEME by at most 0.005 degrees.
     days = epoch.skyfield_time(at_s).tt - _J2000_TT
     anomaly = np.radians(357.528 + 0.9856003 * days)
     longitude = np.radians(280.460 + 0.9856474 * days + 1.915 * np.sin(anomaly) + 0.020 * np.sin(2 * anomaly))
@@ -37,10 +38,11 @@ def sun_itrs_km(epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
 def shadow_depth_rad(position_itrs_km: FloatArray, sun_km: FloatArray) -> FloatArray:
     """Return the angle by which the Sun's centre is behind the Earth's edge, as seen from each satellite position.
 
-    At 0, half of the Sun is hidden. Above `SUN_RADIUS_RAD` a satellite is in full shadow, and below `-SUN_RADIUS_RAD`
-    in full light. The Earth is treated as a sphere without an atmosphere, as in Skyfield's `is_sunlit`.
-    For several times, pass positions indexed by [satellite, time, axis] and one row of `sun_km` per time.
+    The angle is positive if more than half of the Sun is hidden. For several times, pass positions indexed by
+    [satellite, time, axis] and one row of `sun_km` per time.
     """
+    # Above `SUN_RADIUS_RAD` a satellite is in full shadow, and below `-SUN_RADIUS_RAD` in full light. The Earth is
+    # treated as a sphere without an atmosphere, as in Skyfield's `is_sunlit`.
     x, y, z = np.moveaxis(position_itrs_km, -1, 0)
     sun_x, sun_y, sun_z = sun_km.T
     radius_km = np.sqrt(x * x + y * y + z * z)

@@ -31,22 +31,20 @@ MAX_NAMES_SHOWN: Final = 3
 
 @dataclass(frozen=True, eq=False)
 class ElementFleet:
-    """The satellites of one TLE or OMM file that are usable at the start of the run, in file order.
-
-    - `names`: each satellite's catalogue number, which is the last part of its endpoint name
-    - `models`: each satellite's element set whose epoch is nearest to the start
-    - `place`: the position of each of those element sets in the file
-    - `planes`: the orbital planes that were recognised
-    - `left_out`: the names of the satellites that were dropped as unusable
-    - `unused`: the positions in the file of the element sets that are not used
-    """
+    """The satellites of one TLE or OMM file that are usable at the start of the run, in file order."""
 
     names: tuple[str, ...]
+    """Each satellite's catalogue number, which is the last part of its endpoint name."""
     models: tuple[Satrec, ...]
+    """Each satellite's element set whose epoch is nearest to the start."""
     place: tuple[int, ...]
+    """The position of each of those element sets in the file."""
     planes: OrbitalPlanes
+    """The orbital planes that were detected from the orbits."""
     left_out: frozenset[str]
+    """The names of the satellites that were dropped as unusable."""
     unused: frozenset[int]
+    """The positions in the file of the element sets that are not used."""
     warnings: tuple[str, ...]
 
 
@@ -94,7 +92,7 @@ def _nearest_epoch_sets(names: tuple[str, ...], models: tuple[Satrec, ...], star
 
 
 def _reason_unusable(model: Satrec, day: float, fraction: float) -> str:
-    """Return the reason why an element set is unusable at the given Julian date, or "" if it is usable."""
+    """Return why the orbit `model` cannot be used at the Julian date `day` + `fraction`, or "" if it can."""
     refused = "refused by SGP4"
     if model.sgp4(model.jdsatepoch, model.jdsatepochF)[0]:
         return refused

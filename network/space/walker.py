@@ -39,19 +39,8 @@ NODE_RAD_MIN: Final = tau / (365.2422 * 1440)
 
 @dataclass(frozen=True)
 class WalkerShell:
-    """A Walker delta or star shell of circular orbits, optionally repeated at several altitudes.
-
-    - `altitude_km`: the mean semi-major axis (Brouwer's, as SGP4 computes it) minus the Earth's equatorial radius. With
-      several altitudes, each has `planes` planes, numbered consecutively. Each altitude's satellites lead those of the
-      previous altitude by a fraction of their spacing.
-    - `inclination_deg`: a number, or `SUN_SYNCHRONOUS`.
-    - `plane_spacing_deg`: the angle between the ascending nodes of neighbouring planes, if the planes do not span the
-      full circle.
-    - `node_local_time_h`: the mean local time at which plane 0 crosses the equator northwards. It replaces
-      `first_raan_deg`.
-    - `first_longitude_deg`: the longitude of plane 0's ascending node at the epoch. It replaces `first_raan_deg`.
-    - `epoch`: the time at which the planes and satellites have the given angles; by default the start of the run.
-    - `age_s`: the time from `epoch` to the start of the run. `Constellation` fills in this field and a missing `epoch`.
+    """A regular pattern of satellites on circular orbits (Walker delta or star), optionally repeated at several
+    altitudes.
 
     Raises ValueError for a shell that cannot exist.
     """
@@ -62,13 +51,22 @@ class WalkerShell:
     satellites_per_plane: int
     phasing: int
     altitude_km: float | tuple[float, ...]
+    """The mean semi-major axis (Brouwer's, as SGP4 computes it) minus the Earth's equatorial radius. With several
+    altitudes, each has `planes` planes, numbered consecutively. Each altitude's satellites lead those of the previous
+    altitude by a fraction of their spacing."""
     inclination_deg: float | str
+    """A number, or `SUN_SYNCHRONOUS`."""
     first_raan_deg: float = 0.0
     plane_spacing_deg: float | None = None
+    """The angle between the ascending nodes of neighbouring planes, if the planes do not span the full circle."""
     node_local_time_h: float | None = None
+    """The mean local time at which plane 0 crosses the equator northwards. It replaces `first_raan_deg`."""
     epoch: datetime | None = None
+    """The time at which the planes and satellites have the given angles; by default the start of the run."""
     age_s: float = 0.0
+    """The time from `epoch` to the start of the run. `Constellation` fills in this field and a missing `epoch`."""
     first_longitude_deg: float | None = None
+    """The longitude of plane 0's ascending node at the epoch. It replaces `first_raan_deg`."""
 
     def __post_init__(self) -> None:
         if self.planes < 1 or self.satellites_per_plane < 1:
@@ -107,15 +105,18 @@ class WalkerShell:
 
     @property
     def goes_round(self) -> bool:
-        """True if the planes span the full circle, so that the last and the first are neighbours flying in one
-        direction."""
+        """True if the orbital planes are spread over all 360 degrees.
+
+        The last plane is then an ordinary neighbour of the first, with satellites that fly in the same direction.
+        """
         return self.pattern == "walker_delta" and self.plane_spacing_deg is None
 
 
 def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | None = None) -> Iterator[Satrec]:
-    """Yield the SGP4 models of a shell's satellites in plane-major order, or only those with the indices `some`.
+    """Yield an SGP4 orbit model for each satellite of `shell`, plane by plane.
 
-    The epoch of the elements is the shell's own or, if it has none, `start` (UTC).
+    If `some` is given, only the satellites with those indices are yielded. `start` (UTC) is used as the epoch if the
+    shell has none.
     """
     epoch = shell.epoch or start
     epoch_days = (epoch.replace(tzinfo=None) - SGP4_DAY_ZERO).total_seconds() / DAY_S
@@ -124,10 +125,12 @@ def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | Non
 
     @cache
     def orbit(level: int) -> tuple[float, float, float]:
-        """Return the inclination, mean motion and phase lead of the satellites at the shell's altitude number `level`.
+        """Return the inclination, mean motion and phase offset of the satellites at one altitude of the shell.
 
-        The phase lead is in units of 360/T degrees, where T is the number of satellites per altitude.
+        `level` is the index of that altitude.
         """
+        # The offset is a lead along the orbit in units of 360/T degrees, where T is the number of satellites per
+        # altitude.
         altitude_km = shell.altitudes_km[level]
         inclination_deg = inclination_at(shell.inclination_deg, altitude_km)
         ahead = level * shell.planes / len(shell.altitudes_km)

@@ -11,9 +11,9 @@ DISSEMINATIONS: dict[str, type[Dissemination]] = {way.name: way for way in (Unic
 
 
 def delays_needed(dissemination: str, lacking: bool) -> int:
-    """Return how many consecutive one-way delays a broadcast may take with the method `dissemination`.
+    """Return how many consecutive one-way delays a broadcast may take with the method named `dissemination`.
 
-    A protocol's bound Δ on message delay must allow for all of them. `lacking` adds a round trip, in which the receiver
-    of a compact block requests the transactions that it lacks.
+    Set `lacking` if receivers of a block may have to request missing transactions, which adds a round trip.
     """
+    # A protocol's bound Δ on message delay must allow for all of these delays.
     return DISSEMINATIONS[dissemination].delays + (MORE_DELAYS if lacking else 0)

@@ -43,7 +43,10 @@ class CompactRules:
 
 
 class Compact(Forwarding):
-    """A `Forwarding` wrapper that sends blocks in compact form, and handles requests for missing transactions."""
+    """A transport wrapper that sends compact blocks, which have references in place of their transactions.
+
+    A receiver that lacks some of the transactions requests them from the sender.
+    """
 
     def __init__(
         self,
@@ -55,9 +58,9 @@ class Compact(Forwarding):
     ) -> None:
         """Wrap `transport` so that blocks are sent in compact form, with references in place of their transactions.
 
-        - `sizes` gives a message's compact size and the number of bytes omitted.
-        - `rules` holds each replica's settings. None means that the replica sends and receives only full blocks.
-        - `up(replica)` says whether a replica is running.
+        - `sizes`: a function that gives a message's compact size and the number of bytes omitted
+        - `rules`: each replica's settings, or None for a replica that uses only full blocks
+        - `up`: a function that says whether a replica is running
         """
         self.spared_bytes = 0
         """Total bytes omitted from compact copies. Later requests and replies are not subtracted."""
@@ -75,9 +78,10 @@ class Compact(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Send the message `parcel` to each target, as a compact block where possible, and return the arrival times.
+        """Send the message `parcel` to each target, and return the arrival times.
 
-        For a compact block, the entry is `UNDER_WAY` (time not yet known) or a `Drop` code (lost).
+        Where possible, a block is sent in compact form, with references in place of its transactions. Its arrival time
+        is then reported as `UNDER_WAY` (not yet known), or as a `Drop` code if it is lost.
         """
         some = targets.tolist()
         return np.array(self.carry_few(source, some, size_bytes, parcel, actions, now_ns), dtype=np.int64)
@@ -130,20 +134,24 @@ class Compact(Forwarding):
     # Vectorised versions for batched mining
 
     def lack(self, source: IntArray, target: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> BoolArray:
-        """Decide at random, for each of many delivered compact blocks, whether the receiver lacks any of its
-        transactions.
+        """Decide at random whether the receiver of a compact block lacks any of the transactions that the block refers
+        to.
 
-        All arguments and the result are arrays with one entry per delivery. Deciding the deliveries one by one gives
-        the same outcomes.
+        This handles many deliveries at once: all arguments and the result have one entry per delivery. `left_out_bytes`
+        is the size of the omitted transactions.
         """
+        # Deciding the deliveries one by one gives the same outcomes.
         lacking: BoolArray = self._message_rng.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
         return lacking
 
     def lacked_bytes(self, asker: IntArray, asked: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """For many requests for missing transactions at once, return the size of each reply.
+        """Draw at random how many bytes of transactions the replica `asker` must fetch from `asked` to complete a
+        block.
 
-        The random outcomes equal those of handling the requests one by one.
+        `left_out_bytes` is the size of all transactions omitted from the block. All arguments and the result have one
+        entry per request.
         """
+        # Handling the requests one by one gives the same outcomes.
         uniforms = self._message_rng.draw_many(asker, asked, left_out_bytes, now_ns)
         first, count = self._shares_of[asker].T
         shares = self._shares[first + (uniforms * count).astype(np.int64)]
@@ -157,15 +165,17 @@ class Compact(Forwarding):
 
     @cached_property
     def _shares(self) -> FloatArray:
-        """The fractions of a block's transaction bytes that a receiver may lack, as one array for fast sampling.
-
-        The array concatenates the distinct `CompactRules.missing` lists of all replicas.
-        """
+        """The possible fractions of a block's transaction bytes that a receiver lacks, for all replicas in one flat
+        array."""
+        # The array concatenates the distinct `CompactRules.missing` lists, for fast sampling.
         return np.concatenate([np.asarray(missing, np.float64) for missing in self._kinds])
 
     @cached_property
     def _shares_of(self) -> IntArray:
-        """For each replica, the (offset, length) of its `CompactRules.missing` list within the flat array `_shares`."""
+        """Where each replica's entries are in the array `_shares`, as one (offset, length) row per replica.
+
+        The entries are the possible fractions of a block's transaction bytes that the replica lacks.
+        """
         counts = [len(missing) for missing in self._kinds]
         begins = np.cumsum([0, *counts]).tolist()
         place = {id(missing): (begins[kind], counts[kind]) for kind, missing in enumerate(self._kinds)}

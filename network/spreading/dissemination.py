@@ -62,9 +62,9 @@ class Medium:
 
     @property
     def bodies(self) -> Forwarding:
-        """The transport for full messages, as opposed to announcements and requests.
+        """The transport that carries the broadcast messages themselves, rather than announcements or requests for them.
 
-        It is the compact-block wrapper if compact blocks are enabled, and otherwise `transport`.
+        If compact blocks are enabled, this transport sends blocks in compact form.
         """
         return self.transport if self.compact is None else self.compact
 
@@ -93,9 +93,9 @@ class Dissemination(ABC):
 
     @abstractmethod
     def __init__(self, medium: Medium, *rules_and_rng: object) -> None:
-        """Set up the broadcast method on the network components in `medium`.
+        """Set up the broadcast method on `medium`, which holds the run's clock, transport and receivers.
 
-        A subclass that declares a settings class (`rules`) also receives its settings and a `random.Random`.
+        `rules_and_rng` is the method's settings and a `random.Random`. It is empty for a method without settings.
         """
 
     @classmethod
@@ -141,7 +141,7 @@ class Unicast(Dissemination):
 class Multicast(Dissemination):
     """Broadcasts by sending one copy over each link of a shortest-path tree.
 
-    A target whose copy is lost to random loss or a fault is left out of the tree.
+    If random loss or a fault drops the message for a receiver, the tree does not include that receiver.
     """
 
     name = "multicast"
@@ -201,9 +201,10 @@ class FloodedMessage:
 class Flood(Dissemination):
     """Broadcasts by flooding: each node validates a new message, then forwards it over all its other links.
 
-    Random loss and faults affect only the delivery to a replica; the satellite that hosts the replica still forwards
-    the message. The statistics charge a satellite's traffic to the first replica that it hosts.
+    If random loss or a fault drops the message for a replica, that replica's satellite still forwards it.
     """
+
+    # The statistics count a satellite's traffic towards the first replica that it hosts.
 
     name = "flood"
     does = "one copy over every link, passed on by every node that has not seen it"

@@ -60,7 +60,7 @@ class GossipRules:
     push and announcement waits a uniformly random part of it, in addition to sleep_ms."""
 
     def mistakes(self) -> dict[str, str]:
-        """Return an error text, by key, for each setting that conflicts with another setting."""
+        """Check the gossip settings for conflicts, and return a mapping from setting name to error message."""
         found = {}
         if not self.push and not self.lazy:
             found["push"] = "must be at least 1 where lazy is 0: no message would be relayed"
@@ -90,12 +90,13 @@ def regular_peers(count: int, degree: int, seed: int) -> Peers:
 
 
 def _regular_edges(count: int, degree: int, rng: random.Random) -> set[tuple[int, int]] | None:
-    """Make one attempt to draw the edges of a random regular graph; return None if it fails.
+    """Try once to draw a random graph in which all `count` nodes have `degree` neighbours.
 
-    Edge ends are paired at random, and loops and duplicate edges are redrawn. Source: Steger and Wormald, "Generating
-    random regular graphs quickly", 1999. The graphs equal those of networkx, which is avoided because it is slow to
-    import.
+    Returns the edges, or None if the attempt fails.
     """
+    # Edge ends are paired at random, and loops and duplicate edges are redrawn. Source: Steger and Wormald, "Generating
+    # random regular graphs quickly", 1999. The graphs equal those of networkx, which is avoided because it is slow to
+    # import.
     edges: set[tuple[int, int]] = set()
     ends = list(range(count)) * degree
     while ends:
@@ -190,7 +191,10 @@ class Gossip(Dissemination):
 
     @classmethod
     def draw(cls, rng: random.Random) -> dict[str, float]:
-        """Draw a random push fanout for `quorbit fuzz`, with announcements to up to 16 peers."""
+        """Return random gossip settings for the fuzzer.
+
+        A replica sends each message in full to between 0 and 4 peers, and announces it to up to 16.
+        """
         return {"push": rng.randint(0, 4), "lazy": 16}
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
@@ -281,10 +285,11 @@ class Gossip(Dissemination):
     # Waits for the sleep of a peer's loop and for the flush of its connection
 
     def _send_after_waits(self, send: SendTo, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
-        """Schedule the gossip message `rumour` to go from replica `me` to each of `peers`, each after a random delay.
+        """Schedule replica `me` to pass the message `rumour` to each of `peers`, each after its own random delay.
 
-        `send` performs one transmission. The delays model a sender that sleeps and flushes its buffers at intervals.
+        `send` is the function to call when a delay ends.
         """
+        # The delays model a sender that sleeps and flushes its buffers at intervals.
         sleep_ns, flush_ns, draw, have = self._rules.sleep_ns, self._rules.flush_ns, self._rng.random, rumour.have
         waiting = [
             (now_ns + int(sleep_ns * draw() + flush_ns * draw()), peer)
@@ -297,9 +302,9 @@ class Gossip(Dissemination):
             self._clock.at(waiting[-1][0], self._on_wait_over, (send, me, rumour, waiting))
 
     def _on_wait_over(self, pending: tuple[SendTo, int, Rumour, list[tuple[int, int]]], now_ns: int) -> None:
-        """Gossip a message to the peer whose random delay has just ended, and schedule the send to the next peer.
+        """Send a gossip message to the peer whose random delay has just ended, and set a timer for the next peer.
 
-        `pending` is (send function, sender, message, waiting peers).
+        `pending` holds the send function, the sending replica, the message, and the peers that are still waiting.
         """
         send, me, rumour, waiting = pending
         # If the sender is down, none of the waiting peers gets the message.

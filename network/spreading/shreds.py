@@ -44,8 +44,11 @@ class Shredded:
     __slots__ = ("count", "parcel", "places", "size_bytes", "trees")
 
     def __init__(self, parcel: object, size_bytes: int, members: int, trees: IntArray) -> None:
-        """Index the relay trees. `size_bytes` is the size of one shred. Each row of `trees` lists one tree's replicas
-        in breadth-first order."""
+        """Start tracking the message `parcel`, which has been cut into pieces (shreds) of `size_bytes` each.
+
+        `members` is the number of replicas. `trees` has a row per shred, which lists the replicas of its relay tree in
+        breadth-first order.
+        """
         self.parcel = parcel
         self.size_bytes = size_bytes
         self.trees = trees
@@ -72,8 +75,10 @@ class Shreds(Dissemination):
         self._take = [partial(self._on_shred, member) for member in range(len(medium.receivers))]
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Send each shred of a message to the root of its own random tree. Small messages go directly to
-        every target."""
+        """Broadcast a message as erasure-coded pieces (shreds), each relayed along its own random tree of replicas.
+
+        A small message is instead sent whole to every target.
+        """
         rules = self._rules
         if size_bytes < rules.whole_below_bytes:
             return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
@@ -94,8 +99,11 @@ class Shreds(Dissemination):
         return -(-size_bytes // self._rules.data) + self._rules.header_bytes
 
     def _on_shred(self, me: int, shred: tuple[Shredded, int], now_ns: int) -> None:
-        """Relay a shred to the replica's children in its tree, and deliver the message once enough shreds
-        have arrived."""
+        """Handle one piece (shred) of an erasure-coded message at replica `me`.
+
+        The replica relays the shred to its children in that shred's tree. Once it has enough shreds to decode the
+        message, the message is delivered.
+        """
         message, number = shred
         if not self._up(me):
             # Its host counts what it misses.
