@@ -29,7 +29,7 @@ from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.scenario import Scenario
 from quorbit.scenario.check_protocol import PARAMETERS, load_scenario_protocol
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
-from quorbit.scenario.name_lookup import Places
+from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.toml_line_numbers import KeyPath
 
@@ -48,6 +48,10 @@ _PAIR_BYTES, _PAIR_IN_ORBIT_BYTES = 60, 120
 """Memory for the delay and route of one pair of replicas."""
 _CLIENT_BYTES, _CLIENT_PAIR_BYTES, _CLIENT_PAIR_IN_ORBIT_BYTES = 2_500, 10, 50
 """Memory per client, and for the delay and route of one pair of client and replica."""
+_FOLLOWER_BYTES = 20_000
+"""Memory for the host and state machine of one follower."""
+_FOLLOWER_PAIR_BYTES = 8
+"""Memory for the delay from one host to a follower. In orbit only the voters' routes are computed."""
 _FAULT_BYTES = 2
 """Memory per network fault for each replica or client."""
 _CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570, 32, 1_500
@@ -176,7 +180,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
         yield Need(("mqtt", "time_scale"), scale, what, cpu_s=scenario.duration_s * scale)
     protocol = load_scenario_protocol(scenario)
     parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
-    yield from _message_needs(scenario, parameters, places.replicas)
+    yield from _message_needs(scenario, parameters, places.replicas, _follower_count(places))
     yield from _connection_needs(scenario, protocol.facts, places.replicas)
     if scenario.consensus.protocol in PROTOCOLS:  # the costs of other protocols are unknown
         yield from _timer_needs(scenario, protocol.facts, parameters, places.replicas)
@@ -187,6 +191,7 @@ def _network_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
     if not scenario.network.laboratory:
         yield from _world_needs(scenario, places)
     yield from _committee_needs(scenario, places)
+    yield from _follower_needs(scenario, places)
 
 
 def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
@@ -256,6 +261,26 @@ def _committee_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
     yield Need(("fault",), ABSENT, what, float(faults * (replicas + clients) * _FAULT_BYTES))
 
 
+def _follower_count(places: Places) -> int:
+    """Return a lower limit for the number of followers that do not vote."""
+    if places.draft.network.laboratory:
+        return places.followers
+    # Tables may select the same satellites or stations, and also those of the voters.
+    tables = map(as_committee_table, places.draft.follower)
+    return max(0, max(map(places.members, tables), default=0) - places.replicas)
+
+
+def _follower_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
+    """Estimate the memory for the followers and for the routes to them."""
+    if not (followers := _follower_count(places)):
+        return
+    sizes = [places.members(as_committee_table(table)) for table in scenario.follower]
+    senders = places.replicas + (followers if scenario.network.laboratory else 0)
+    memory_bytes = float(followers * (_FOLLOWER_BYTES + senders * _FOLLOWER_PAIR_BYTES))
+    path = ("follower", sizes.index(max(sizes)), "count")
+    yield Need(path, max(sizes), f"{followers:,} followers and their routes", memory_bytes)
+
+
 def _load_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
     rates: dict[KeyPath, float | None] = {("workload",): scenario.workload.transactions_per_s}
     rates |= {("client", number): client.transactions_per_s for number, client in enumerate(scenario.client)}
@@ -286,13 +311,14 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
     yield Need(path, getattr(batches, key), what, count * _TRANSACTION_BYTES, count * 2 * replicas * _SUBMISSION_S)
 
 
-def _message_needs(scenario: Scenario, parameters: object, replicas: int) -> Iterator[Need]:
+def _message_needs(scenario: Scenario, parameters: object, replicas: int, followers: int) -> Iterator[Need]:
     """Estimate the cost of blocks and their messages, assuming at most one block per round trip."""
     network = scenario.network
     blocks = scenario.duration_s / max(_block_interval_s(parameters), 2 * _delay_s(scenario), _SHORTEST_PACE_S)
-    held_bytes = blocks * (_BLOCK_BYTES + _HOLDER_BYTES * replicas)
-    delivery_s = blocks * replicas * _DELIVERY_S
-    yield Need(("duration_s",), scenario.duration_s, f"{blocks:,.0f} blocks", held_bytes, delivery_s)
+    held_bytes = blocks * (_BLOCK_BYTES + _HOLDER_BYTES * (replicas + followers))
+    delivery_s = blocks * (replicas + followers) * _DELIVERY_S
+    what = f"{blocks:,.0f} blocks" + (f", each for {followers:,} followers," if followers else "")
+    yield Need(("duration_s",), scenario.duration_s, what, held_bytes, delivery_s)
     if network.dissemination == Gossip.name:
         gossip = network.rules(GossipRules)
         rounds = min(gossip.rounds, 1 + scenario.duration_s * 1e9 / gossip.round_ns) if gossip.round_ns else 1

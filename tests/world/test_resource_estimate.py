@@ -185,6 +185,23 @@ def test_a_million_satellites_with_fifty_voters_have_room_and_others_can_try(mon
     check_needs(all_vote)
 
 
+@pytest.mark.parametrize(
+    ("text", "follower", "duration_s", "sentence"),
+    [
+        (LABORATORY, {"on": "laboratory", "count": 100_000}, 1, r"follower\[0\].count = 100000: 100,000 followers and their routes would need"),
+        (LABORATORY, {"on": "laboratory", "count": 1000}, 86_400, "duration_s = 86400: 2,160,000 blocks, each for 1,000 followers, would need 36 GB"),
+        (ORBIT.replace("planes = 6", "planes = 200000"), {"on": "s1"}, 1, "1,599,996 followers and their routes would need"),
+    ],
+    ids=["many", "long", "in orbit"],
+)  # fmt: skip
+def test_followers_count_towards_the_memory_limit(text, follower, duration_s, sentence):
+    tables = tomllib.loads(text) | {"duration_s": duration_s}
+    check_needs(make_scenario(tables))
+    check_needs(make_scenario(tables | {"follower": [follower | {"count": 10}]}))
+    with pytest.raises(ScenarioError, match=sentence):
+        check_needs(make_scenario(tables | {"follower": [follower]}))
+
+
 def test_processes_need_more_than_replicas_in_virtual_time() -> None:
     laboratory = {"committee": [{"on": "laboratory", "count": 500}], "network": {"model": "fixed", "delay_ms": 20}}
     check_needs(make_scenario(laboratory))
