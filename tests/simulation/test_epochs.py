@@ -11,11 +11,14 @@ from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.consensus.epochs.participant import Participant
 from quorbit.consensus.replica import Dag, Lottery
+from quorbit.emulate.requirements import check_for_emulation
 from quorbit.fuzz.draw import draw_handovers
 from quorbit.fuzz.trial import attempt
+from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.result.model import Result
 from quorbit.world.build import build_world
+from tests.external.programs import small_scenario
 
 DELAY_MS = 20
 LABORATORY = {
@@ -288,10 +291,8 @@ def test_a_stored_run_with_epochs_opens_and_has_a_report(tmp_path, capsys):
     [
         (EPOCHS | {"consensus.protocol": "mysticeti"}, "consensus.epochs.*cannot be combined with mysticeti"),
         (EPOCHS | {"consensus.protocol": "orbitbft"}, "consensus.epochs.*cannot be combined with orbitbft"),
-        (FOLLOWERS | {"consensus.protocol": "longest_chain"}, "follower.*needs a proof of finality"),
-        (FOLLOWERS | {"network.dissemination": "gossip"}, "network.dissemination"),
-        (EPOCHS | {"network.compact.enabled": True}, "network.compact.enabled"),
-        (EPOCHS | {"workload.batches": {}}, "workload.batches"),
+        (EPOCHS | {"consensus.protocol": "autobahn"}, "consensus.epochs.*cannot be combined with autobahn"),
+        (FOLLOWERS | {"network": {"model": "internet"}}, r"network.model.*cannot be combined with \[\[follower"),
         (EPOCHS | {"committee": [{"on": "laboratory", "count": 4, "weight": w} for w in (1, 2)]}, "committee.weight"),
         (EPOCHS | CLIENT | {"workload.share": "none"}, "workload.share"),
         (EPOCHS | CLIENT | {"client.0.to": "replica/0"}, "client.0.to"),
@@ -306,6 +307,46 @@ def test_a_stored_run_with_epochs_opens_and_has_a_report(tmp_path, capsys):
 def test_what_cannot_work_is_refused_with_its_key(changes, key):
     with pytest.raises(ScenarioError, match=key):
         make_scenario(LABORATORY, set=changes)
+
+
+def check_for_serving(scenario):
+    check_for_nodes(scenario, served=True)
+
+
+BYZANTINE = {"kind": "byzantine", "target": "replica/0"}
+TWINS = BYZANTINE | {"behaviour": "twins", "leaders": [0], "partitions": [[[0, 1, 2, 3, 4]]]}
+COMBINED = ".*cannot be combined with TABLE"
+
+
+@pytest.mark.parametrize(("feature", "table"), [(EPOCHS, "consensus.epochs"), (FOLLOWERS, "follower")])
+@pytest.mark.parametrize(
+    ("changes", "check", "text"),
+    [
+        ({"consensus.protocol": "longest_chain"}, None, "TABLE.*needs a proof of finality"),
+        *(
+            ({"network.dissemination": name}, None, f"network.dissemination{COMBINED}")
+            for name in ("gossip", "flood", "multicast", "shreds")
+        ),
+        ({"network.compact.enabled": True}, None, f"network.compact.enabled{COMBINED}"),
+        ({"workload.batches": {}}, None, f"workload.batches{COMBINED}"),
+        ({"network.store_and_forward": True}, None, f"network.store_and_forward{COMBINED}"),
+        ({"network": {"model": "contacts"}}, None, f"network.model{COMBINED}"),
+        ({"fault": [BYZANTINE | {"behaviour": "censor", "victims": "lab/1"}]}, None, f"behaviour{COMBINED}"),
+        ({"fault": [TWINS]}, None, f"leaders{COMBINED}"),
+        ({"program": [{"command": ["true"]}]}, check_for_emulation, "TABLE.*emulate does not support"),
+        (CLIENT, check_for_nodes, "TABLE.*in virtual time only"),
+        ({}, check_for_serving, "TABLE.*in virtual time only"),
+    ],
+)
+def test_features_that_need_every_host_to_vote_are_refused(feature, table, changes, check, text):
+    check = check or (lambda scenario: None)
+    with pytest.raises(ScenarioError, match=text.replace("TABLE", rf"\[*{table}")):
+        check(make_scenario(LABORATORY, set=changes | feature))
+
+
+def test_a_replica_program_is_refused(tmp_path):
+    with pytest.raises(ScenarioError, match=r"consensus.command.*cannot be combined with \[\[follower"):
+        small_scenario(tmp_path, **FOLLOWERS)
 
 
 @pytest.mark.parametrize(("row", "text"), [((0, 1, 2, 9), '"lab/9" is no candidate'), ((0, 1, 2, 2), "3 different")])
