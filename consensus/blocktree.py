@@ -10,7 +10,7 @@ from quorbit.consensus.types import BlockId, Height
 
 
 class FinalChain(Protocol):
-    """The part of a list's interface that holds final blocks by height. A real node can keep older blocks on disk."""
+    """The interface of a list of final blocks, indexed by height. An implementation may keep old blocks on disk."""
 
     def __len__(self) -> int: ...
 
@@ -48,9 +48,10 @@ class BlockTree:
         return final[height] if 0 <= height < len(final) and final[height].id == block_id else None
 
     def open_heights(self) -> set[Height]:
-        """Return the heights of the tree's recent blocks: the highest final block, and all blocks in the index by id.
+        """Return the heights of the tree's recent blocks.
 
-        That index holds the non-final blocks, and those that became final since the last `prune`.
+        These are the highest final block, all non-final blocks, and the blocks that became final since the last
+        `prune`.
         """
         return {self.final.height, *(block.height for block in self._open.values())}
 
@@ -113,7 +114,7 @@ class BlockTree:
         return fresh
 
     def prune(self, up_to: int) -> None:
-        """Drop the blocks at or below `up_to` that are not on the final chain, and their descendants."""
+        """Drop abandoned forks: the non-final blocks at or below the height `up_to`, and their descendants."""
         kept: dict[BlockId, Block] = {}
         for block in sorted(self._open.values(), key=lambda block: block.height):
             if self.is_final(block):

@@ -44,8 +44,10 @@ _FETCH = "fetch"
 
 @dataclass(slots=True)
 class _Missing:
-    """A block that was referred to but cannot join the tree yet, with the messages and child blocks that wait
-    for it."""
+    """The record of a block that cannot join the block tree yet, because it or an ancestor has not arrived.
+
+    The record holds the messages and child blocks that wait for the block.
+    """
 
     named_by: dict[ReplicaId, Height]
     """The replicas that have referred to the block or sent it, each with the height that it claims."""
@@ -58,8 +60,7 @@ class _Missing:
     """The id of the block's parent; None until the block itself has arrived."""
 
     def heights(self) -> list[Height]:
-        """Return the distinct heights that peers have claimed for this missing block, or that its child
-        blocks imply."""
+        """Return the possible heights of this missing block, according to peers' claims and to its child blocks."""
         # A fetched child may imply a different height from the one that its sender claimed earlier.
         return list(dict.fromkeys((*self.named_by.values(), *(Height(child.height - 1) for child in self.children))))
 
@@ -77,10 +78,9 @@ class _Missing:
 
 @dataclass(slots=True)
 class _FetchState:
-    """A replica's bookkeeping for fetching blocks, such as orphan blocks, the fetch timer and the limits on answers.
+    """A replica's state for fetching missing blocks from peers and for answering their requests."""
 
-    These fields share one object because a `Replica` should have at most 30 attributes.
-    """
+    # These fields share one object because a `Replica` should have at most 30 attributes.
 
     quota: AnswerQuota
     proposed: BoundedDict[BlockId, tuple[ReplicaId, Block]]
@@ -91,9 +91,9 @@ class _FetchState:
 
 
 def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
-    """Return the ids of the blocks to evict from `table`, a full table of blocks that cannot join the tree yet.
+    """Choose which missing blocks to give up on when their `table` is full, and return their ids.
 
-    The choice targets blocks named only by peers that flood the table.
+    Blocks that only flooding peers have mentioned go first.
     """
     # Ids that attackers invent in bulk go before a block that an honest replica needs, even if attackers collude.
     load = Counter(replica for each in table.values() for replica in each.named_by)
@@ -208,9 +208,10 @@ class ChainReplica(Replica):
         return block
 
     def want(self, block_id: BlockId, height: Height, source: ReplicaId) -> _Missing:
-        """Schedule a fetch of the missing block `block_id`, which the peer `source` should have.
+        """Schedule a fetch of the missing block `block_id`, starting with the peer `source`.
 
-        Returns the record of that fetch, in which messages can wait for the block.
+        Returns the block's fetch record. A caller can add messages to that record, to be handled when the block
+        arrives.
         """
         missing = self._missing.get(block_id) or self._orphans.get(block_id)
         if missing is None:
@@ -227,9 +228,9 @@ class ChainReplica(Replica):
         return missing
 
     def _serve(self, peer: ReplicaId, block: Block, above: int, max_bytes: int) -> None:
-        """Answer a fetch: send `peer` the stored `block` and its ancestors above the height `above`.
+        """Answer a fetch: send `peer` the requested `block` and its ancestors above the height `above`.
 
-        The answer is cut short once it reaches `max_bytes` or the limit on the bytes served to that peer.
+        The answer stops early when it reaches `max_bytes`, or when the peer has used up its download quota.
         """
         chain = islice(self.tree.ancestors(block, max(0, above)), BLOCKS_PER_ANSWER)
         if blocks := self._fetching.quota.take(peer, self.now_ns, chain, block_bytes, max_bytes):
@@ -268,7 +269,7 @@ class ChainReplica(Replica):
         self.emit(SetTimer(_FETCH, max(1, due_ns - self.now_ns)))
 
     def _known_heights(self) -> list[Height]:
-        """Return the heights of the tree's recent blocks, of orphans and of missing blocks, in ascending order."""
+        """Return the sorted heights of the recent blocks that this replica has received or is fetching."""
         entries = (*self._missing.values(), *self._orphans.values())
         return sorted(self.tree.open_heights().union(*(each.named_by.values() for each in entries)))
 
@@ -329,16 +330,17 @@ class ChainReplica(Replica):
             self._fetch_rest(sender, answer, highest)
 
     def _keep_orphan(self, sender: ReplicaId, block: Block) -> None:
-        """Store a fetched `block` whose parent is missing, and fetch the parent. Messages for `block` keep waiting."""
+        """Set aside a fetched `block` whose parent is missing, and schedule a fetch of the parent from `sender`."""
+        # Messages for `block` keep waiting.
         orphan = self._orphans[block.id] = self._missing.pop(block.id)
         orphan.named_by.setdefault(sender, block.height)
         orphan.parent = block.parent
         self.want(block.parent, Height(block.height - 1), sender).children.append(block)
 
     def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
-        """Continue a fetch after a partial `answer`: request the parent of the answer's lowest block, if still missing.
+        """Request the next older blocks, if the `answer` from `sender` did not bring all the missing ones.
 
-        `highest` is the record of the fetch that `sender` has just answered.
+        `highest` is the record of the request that was just answered.
         """
         last = answer.blocks[-1]
         lowest = self._missing.get(last.parent)

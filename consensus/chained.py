@@ -91,11 +91,13 @@ class ChainedReplica(ChainReplica):
 
     @abstractmethod
     def _on_certified(self, newest: Block) -> None:
-        """Update the lock and commit blocks, now that `newest` has the highest certificate seen so far."""
+        """Apply the protocol's lock and commit rules after the block `newest` has become the latest certified block."""
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:
-        """Return True if a proposal that follows the timeout certificate `gave_up` may build on the
-        certificate `high`."""
+        """Return True if the block certificate `high` is recent enough for a leader to build on after a timeout.
+
+        `gave_up` is the certificate of that timeout. By default, any block certificate is accepted.
+        """
         return True
 
     def _hold_back_ns(self) -> int:
@@ -203,19 +205,18 @@ class ChainedReplica(ChainReplica):
     # Leader selection
 
     def _leader_after(self, certificate: QuorumCertificate, view: View) -> ReplicaId | None:
-        """Return the leader of `view` for a proposal that builds on `certificate`.
+        """Return the leader of `view`, given the `certificate` that its proposal builds on.
 
-        Returns None if that leader is elected from recent voters and this replica has missed the election.
+        In some runs, leaders are elected from recent voters. The result is None if this replica missed that election.
         """
         if self._seat.elect is None or certificate.view != view - 1:
             return self.leader(view)
         return self._elected.get(view)
 
     def _elect(self, block: Block, justify: QuorumCertificate) -> None:
-        """Choose the leader of the view after `block`, if the scenario elects leaders from recent voters.
+        """Elect the leader of the view after `block` from the replicas that signed `justify`, its parent's certificate.
 
-        The candidates are the signers of `justify`, the certificate of the block's parent. After a timeout, the
-        round-robin leader is used instead.
+        Does nothing unless the scenario enables leader election. After a timeout, the round-robin leader is chosen.
         """
         elect, following = self._seat.elect, View(block.view + 1)
         if elect is None or following < self.view or following in self._elected:
@@ -230,9 +231,9 @@ class ChainedReplica(ChainReplica):
     # Learning from certificates
 
     def _learn(self, certificate: QuorumCertificate) -> None:
-        """Adopt `certificate` as the highest known one, and apply the lock and commit rules to its block.
+        """Adopt `certificate` if it is the newest seen so far, and apply the lock and commit rules to its block.
 
-        Nothing happens if the certificate is not newer than the highest, or if its block is not stored.
+        The certificate is ignored if that block has not arrived.
         """
         if certificate.view <= self.high.view:
             return
@@ -242,9 +243,9 @@ class ChainedReplica(ChainReplica):
             self._on_certified(newest)
 
     def _commit_chain(self, newest: Block, length: int) -> None:
-        """Apply the commit rule: if `length` blocks in a row have consecutive views, commit the oldest of them.
+        """Commit an ancestor of the certified block `newest`, if the last `length` blocks have consecutive views.
 
-        The row ends with `newest`, which must be certified. With `length` 3, the grandparent of `newest` is committed.
+        The oldest of those blocks is committed. With `length` 3, that is the grandparent of `newest`.
         """
         first = newest
         for _ in range(min(length - 1, newest.height)):
@@ -293,8 +294,10 @@ class ChainedReplica(ChainReplica):
             self._on_certificate(self.me, certificate)
 
     def _propose(self) -> None:
-        """Propose a block on the highest certificate, if this replica leads and the protocol and block interval allow
-        it."""
+        """Propose a new block if this replica leads the current view and has not proposed in it yet.
+
+        If it is too early to propose, set a timer to try again.
+        """
         may_begin = self.high.view == self.view - 1 or self._timed_out()
         if self._leader_after(self.high, self.view) != self.me or self._proposed >= self.view or not may_begin:
             return

@@ -40,14 +40,14 @@ class Broadcast(msgspec.Struct, frozen=True, repr_omit_defaults=True):
 
 
 class Multicast(Broadcast, frozen=True):
-    """A `Broadcast` to the hosts `to` that is sent and recorded as one message, like a broadcast to all.
+    """An effect that sends a message to the hosts listed in `to`, and is recorded as a single broadcast.
 
-    Runs with epochs or followers use it for messages to a committee. Protocols do not need it.
+    Runs with changing committees or non-voting hosts use it internally. Protocols do not need to emit it.
     """
 
 
 class SetTimer(msgspec.Struct, frozen=True):
-    """Call `fire(timer)` after `delay_ns`; setting a timer again replaces it."""
+    """An effect that calls the replica's `fire(timer)` after `delay_ns`. It replaces any pending timer of that name."""
 
     timer: str
     delay_ns: int
@@ -67,10 +67,10 @@ class Entered(msgspec.Struct, frozen=True):
 
 
 class Proposed(msgspec.Struct, frozen=True):
-    """A report that the replica has proposed this new block, before any message carries the block.
+    """A report that the replica has created a new block, which it has not sent yet.
 
-    Only a replica that reports `Held`, `Adopted` or `Committed` before it sends the block needs this. Sending a message
-    that proposes a block reports the proposal too.
+    Most protocols do not need it, because sending a proposal reports the block too. Emit it if the replica reports the
+    block as `Held`, `Adopted` or `Committed` before sending it.
     """
 
     block: Block
@@ -104,7 +104,7 @@ class Committed(msgspec.Struct, frozen=True):
 
 
 class Settled(msgspec.Struct, frozen=True):
-    """A report that the replica committed this block in a subgroup of the committee, which has its own chain."""
+    """A report that a subgroup of the replicas has committed this block to its own, separate chain."""
 
     members: tuple[ReplicaId, ...]
     group: bytes

@@ -35,7 +35,7 @@ Item = TypeVar("Item")
 
 
 def block_bytes(block: Block) -> int:
-    """Return the size of `block` in bytes, header included, as it counts towards the size limit of a fetch's answer."""
+    """Return the size of `block` in bytes, header plus transactions. Answers to fetches are limited by this size."""
     return HEADER_BYTES + block.payload.size_bytes
 
 
@@ -73,7 +73,10 @@ class Request:
         return self.unanswered >= ROUNDS * self._seat.committee.n
 
     def add_source(self, peer: ReplicaId) -> None:
-        """Record that `peer` claims to have the data. The next retry goes to such a peer first, once per peer."""
+        """Record that `peer` claims to have the missing data, so that a retry prefers that peer.
+
+        Each peer gets this preference only once.
+        """
         if peer not in self._sources:
             self._sources[peer], self.unanswered = True, 0
 
@@ -96,10 +99,10 @@ class Request:
         return peer
 
     def answered(self, peer: ReplicaId, now_ns: int, size_bytes: int, *, complete: bool = False) -> bool:
-        """Record that `peer` has answered with `size_bytes` of data, and make the next request due at once.
+        """Record that `peer` has sent `size_bytes` of the missing data, and make the next request due at once.
 
-        `complete` means that the peer had nothing more to send. Returns False if the answer was unsolicited and is
-        ignored.
+        Set `complete` if the peer had nothing more to send. Returns False if the answer is ignored because nobody asked
+        for it.
         """
         # An answer from a peer that was not asked counts only if it is full and a request is outstanding.
         full = complete or size_bytes >= self.max_bytes
@@ -116,9 +119,9 @@ class Request:
         return True
 
     def _adapt(self, peer: ReplicaId, now_ns: int, size_bytes: int, full: bool) -> None:
-        """Choose the next request's peer, size and timeout from the size and round-trip time of the answer from `peer`.
+        """Tune the next request to the answer just received: choose which peer to ask, for how much, and the timeout.
 
-        `full` is True if the peer sent all that was requested, or all that it had.
+        `peer` answered with `size_bytes`. `full` is True if it sent everything requested, or everything it had.
         """
         delta_ns, round_trip_ns = self._seat.delta_ns, now_ns - self._sent_ns[peer]
         if self._fastest_ns is None:
@@ -137,8 +140,8 @@ class Request:
         self._timeout_ns = min(max(needed_ns, self._timeout_ns * 7 // 8), TURN_DELTAS * delta_ns)
 
     def _end_turn(self) -> None:
-        """Reset the answer size and the measured round-trip time before switching to another peer, whose
-        route differs."""
+        """Prepare to ask a different peer: return to the smallest request size, and forget the measured round-trip
+        time."""
         self.max_bytes, self._fastest_ns = MIN_ANSWER_BYTES, None
 
     def _after(self, peer: ReplicaId) -> ReplicaId:
@@ -146,9 +149,9 @@ class Request:
 
 
 class AnswerQuota:
-    """A limit on the bytes that a replica sends to each peer in answer to fetches.
+    """A per-peer limit on the bytes that a replica sends in answer to fetches.
 
-    The limit grows with the stored data, so the replica must add the size of every block that it stores to
+    The limit grows with the amount of stored data. The replica must therefore add each stored block's size to
     `held_bytes`.
     """
 
@@ -164,11 +167,11 @@ class AnswerQuota:
     def take(
         self, peer: ReplicaId, now_ns: int, items: Iterable[Item], size: Callable[[Item], int], max_bytes: int
     ) -> tuple[Item, ...]:
-        """Return as many of the first `items` as may be sent to `peer` now, and charge their bytes to the peer's quota.
+        """Return the leading `items` that fit into one answer to `peer`, and deduct their bytes from the peer's quota.
 
-        `size` gives an item's bytes. The last item returned may overshoot `max_bytes` or the quota. Nothing is returned
-        if the quota is already used up.
+        `size(item)` gives an item's size in bytes. The result is empty if the quota is used up.
         """
+        # The last item returned may overshoot `max_bytes` or the quota.
         served, then_ns = self._served.get(peer, (0, now_ns))
         served = max(0, served - (now_ns - then_ns) * MIN_ANSWER_BYTES // (2 * self._delta_ns))
         left = 2 * self.held_bytes + MIN_ANSWER_BYTES - served

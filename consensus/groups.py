@@ -56,7 +56,7 @@ class Within(Message, Generic[Inner], frozen=True, array_like=True):
         return f"group_{self.message.kind}"
 
     def statement(self) -> Message:
-        """Return the message to sign: the inner message's statement, wrapped with the group's name."""
+        """Return the content that the sender signs: the signed part of the inner message, plus the group's name."""
         return self._covered(self.message.statement())
 
     def evidence(self) -> Iterator[Evidence]:
@@ -95,13 +95,13 @@ class Group:
         seat: Seat,
         within: Callable[[Message, tuple[ReplicaId, ...]], Message],
     ) -> None:
-        """Create this replica's instance of `protocol`, to run among the replicas `members` under the group name
-        `name`.
+        """Set up this replica to run `protocol` in the group called `name`, which consists of the replicas `members`.
 
-        `seat` supplies the replica's global number, its source of transactions and the protocol's parameters.
-        `within(message, signers)` wraps a message of `protocol` for sending. Raises `ValueError` for DAG and
-        longest-chain protocols, because a group needs a single irreversible chain.
+        `seat` holds the replica's settings in the whole committee. `within` is a function that wraps the group's
+        messages for sending. Raises `ValueError` for DAG and longest-chain protocols.
         """
+        # `seat` supplies the replica's global number, its source of transactions and the protocol's parameters. The
+        # wrapper is called as `within(message, signers)`.
         self.members = tuple(members)
         self._name = name
         self._prefix = f"{GROUP_PREFIX}{name.hex()}/"
@@ -123,8 +123,10 @@ class Group:
     # Events
 
     def start(self, recovered: Recovered, now_ns: int) -> list[Effect]:
-        """Start or restart the group's protocol. `recovered` is all of the replica's persisted state, not only the
-        group's."""
+        """Start or restart the protocol within the group, and return its effects.
+
+        `recovered` is the replica's entire persisted state, from which the group picks its own entries.
+        """
         return self._translate_effects(self.replica.start(dict(self._own_state(recovered)), now_ns))
 
     def receive(self, sender: ReplicaId, within: Within[Any], now_ns: int) -> list[Effect]:
@@ -139,8 +141,10 @@ class Group:
         return self._translate_effects(self.replica.receive(ReplicaId(self.members.index(sender)), signed, now_ns))
 
     def fire(self, timer: str, now_ns: int) -> list[Effect]:
-        """Fire the group's timer with the prefixed name `timer`. Returns no effects if the timer is not this
-        group's."""
+        """Pass an expired timer to the group's protocol, and return the effects.
+
+        A timer whose name lacks this group's prefix is ignored.
+        """
         if not timer.startswith(self._prefix):
             return []
         return self._translate_effects(self.replica.fire(timer.removeprefix(self._prefix), now_ns))
@@ -180,7 +184,7 @@ class Group:
 
 
 def _encode_key(key: str | bytes) -> str:
-    """Encode a group's storage key as text, because the enclosing replica treats every bytes key as a block id."""
+    """Return a group's storage `key` as text. Keys of type bytes are reserved for block ids outside the group."""
     return f"text/{key}" if isinstance(key, str) else f"bytes/{key.hex()}"
 
 

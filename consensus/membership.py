@@ -17,7 +17,8 @@ _NO_STAMP = (0, 0)
 
 
 class Membership(msgspec.Struct, frozen=True, dict=True):
-    """The voters of each epoch and the followers of a run, as plain data without geometry."""
+    """A run's schedule of committees: which hosts vote in each epoch, and which hosts follow the chain
+    without voting."""
 
     hosts: int
     """Number of hosts. The voters of the first epoch have the lowest numbers, in the order of their seats."""
@@ -30,7 +31,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def seats(self) -> tuple[dict[ReplicaId, ReplicaId], ...]:
-        """For each epoch, the seat of each of its voters."""
+        """One dictionary per epoch, which maps each voting host to its index in that epoch's committee."""
         return tuple({host: ReplicaId(seat) for seat, host in enumerate(voters)} for voters in self.committees)
 
     @cached_property
@@ -40,7 +41,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def terms(self) -> dict[ReplicaId, list[int]]:
-        """For each host that ever votes, the epochs in which it does, in ascending order."""
+        """A dictionary that maps each voting host to the sorted list of epochs in which it votes."""
         terms: dict[ReplicaId, list[int]] = {}
         for epoch, voters in enumerate(self.committees):
             for host in voters:
@@ -48,7 +49,10 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
         return terms
 
     def begin_ns(self, epoch: int) -> int:
-        """Return the scheduled start of `epoch`. The epoch really starts when the previous one has been handed over."""
+        """Return the time at which `epoch` is scheduled to start.
+
+        The actual start can be later, because the previous committee must first hand over the chain.
+        """
         return epoch * (self.length_ns or 0)
 
     def end_ns(self, epoch: int) -> int | None:
@@ -60,7 +64,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
         return min(now_ns // self.length_ns, len(self.committees) - 1) if self.length_ns else 0
 
     def closes_epoch(self, block: Block) -> bool:
-        """Return True if the timestamp of `block` is at or past the scheduled end of the block's epoch."""
+        """Return True if `block` ends its epoch: its timestamp has reached the epoch's scheduled end."""
         end_ns = self.end_ns(epoch_of(block))
         return end_ns is not None and timestamp_ns(block) >= end_ns
 

@@ -30,7 +30,10 @@ replicas, lane k·n + r holds those that entered at replica r from client k. Cli
 
 
 class Payload(msgspec.Struct, frozen=True, array_like=True):
-    """A block's transactions: numbers `first` .. `first + count - 1` of the workload, `size_bytes` in total."""
+    """A block's transactions, given as a range: `count` consecutively numbered transactions, starting at `first`.
+
+    `size_bytes` is their total size.
+    """
 
     first: int
     count: int
@@ -43,8 +46,10 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def lanes(self) -> tuple[Span, ...]:
-        """An empty tuple. It exists for compatibility with `LanePayload`, whose transactions come from
-        several queues."""
+        """Always empty, because this payload takes its transactions from a single queue.
+
+        `LanePayload` has the same attribute, and lists there what it takes from each of several queues.
+        """
         return ()
 
     def emptied(self) -> Payload:
@@ -61,18 +66,17 @@ class Content(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class LanePayload:
-    """A block's transactions when they come from several queues (lanes), because they enter at different replicas.
+    """A block's transactions, in runs where clients submit them to several queues (lanes).
 
-    The block has `count` transactions of `size_bytes` in total, and earlier blocks have `first` transactions. `lanes`
-    has a (lane, first transaction, count) triple for each lane.
+    `count` and `size_bytes` are the block's totals. `first` is the number of transactions in all earlier blocks.
     """
 
     # Not a `Struct`: a union with `Payload` would then need a tag, which would change its encoding and all digests.
     first: int
     count: int
     size_bytes: int
-    # Every lane that the chain has used so far is listed, in ascending order, even if its count is 0. A child block can
-    # therefore continue each lane where its parent ended.
+    # One (lane, first transaction, count) triple per lane. Every lane that the chain has used so far is listed, in
+    # ascending order, even if its count is 0. A child block can therefore continue each lane where its parent ended.
     lanes: tuple[Span, ...]
     # Only in runs with an application. An unset field is not encoded, so other runs keep their block ids.
     content: Content | msgspec.UnsetType = field(default=msgspec.UNSET, repr=False)
@@ -81,7 +85,7 @@ class LanePayload:
 
     @property
     def end(self) -> int:
-        """The number of transactions in the chain when it ends with this payload."""
+        """The total number of transactions in this block and all earlier blocks."""
         return self.first + self.count
 
     def emptied(self) -> LanePayload:
@@ -103,9 +107,11 @@ def content_of(payload: AnyPayload) -> Content:
 class Block(msgspec.Struct, frozen=True, array_like=True, dict=True):
     """A block, identified by the hash of its content.
 
-    `view` is the view in which it was first proposed. Longest-chain miners use that field to number their own blocks,
-    so that two blocks of one miner on one parent differ.
+    `view` is the view in which the block was first proposed. Mining has no views, so a miner stores a serial number
+    there.
     """
+
+    # The serial number makes two blocks of one miner on one parent differ.
 
     parent: BlockId
     height: Height
@@ -161,13 +167,15 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     @property
     def payload_bytes(self) -> int:
-        """Bytes of transactions that travel with this message beside its encoding."""
+        """The size in bytes of the transactions that this message carries, which adds to the message's encoded size."""
         return 0
 
     @property
     def payload_count(self) -> int:
-        """The number of transactions in this message that a compact encoding may send as short references; 0
-        if none."""
+        """The number of transactions in the block that this message proposes, or 0 if it proposes none.
+
+        A compact encoding may replace each of these transactions with a short reference.
+        """
         block = self.proposes()
         return 0 if block is None else block.payload.count
 
@@ -193,7 +201,10 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
 
 
 def votes_in(message: Message) -> Iterator[CastVote]:
-    """Return the votes that `message` casts. Unlike `message.votes()`, this also works for older protocols."""
+    """Return the votes that `message` casts.
+
+    Prefer this to `message.votes()`, because protocols written for Quorbit 0.2.0 may use that name for something else.
+    """
     if type(message).votes in (Message.votes, Vote.votes):
         return message.votes()
     # Protocols written for Quorbit 0.2.0 may use the name `votes` for something else. Their messages cast a vote only
@@ -206,7 +217,10 @@ def votes_in(message: Message) -> Iterator[CastVote]:
 
 
 class Certificate(msgspec.Struct, frozen=True, array_like=True, dict=True):
-    """Signatures of distinct replicas, kept together as proof. `signers` ascend and pair with `signatures`."""
+    """A proof made of the signatures of several distinct replicas.
+
+    `signers` is sorted, and `signatures[i]` belongs to `signers[i]`.
+    """
 
     view: View
     signers: tuple[ReplicaId, ...]
@@ -258,7 +272,10 @@ def genesis_certificate(phase: str) -> QuorumCertificate:
 
 
 class Proposal(Message, frozen=True, array_like=True, tag=True):
-    """A leader's new block, with its parent's certificate and, after a timeout, the certificate that opens the view."""
+    """A leader's proposal of a new block, with the certificate of the block's parent.
+
+    If the previous view timed out, the proposal also carries the timeout certificate.
+    """
 
     block: Block
     justify: QuorumCertificate
@@ -278,7 +295,10 @@ class Proposal(Message, frozen=True, array_like=True, tag=True):
 
 
 class UnsentProposal(Message, frozen=True, array_like=True, tag=True):
-    """A stand-in for the proposal of a block that a replica has reported with `Proposed`. Only observers see it."""
+    """A placeholder message that tells a run's observers about a block which was created but not yet sent.
+
+    It stands for a `Proposed` report, and no replica receives it.
+    """
 
     block: Block
 
@@ -312,8 +332,10 @@ class TimeoutCertificate(Certificate, frozen=True, array_like=True):
 
 
 class Timeout(Message, frozen=True, array_like=True, tag=True):
-    """A replica's announcement that `view` has timed out, with the certificates that bring a lagging peer to
-    that view."""
+    """A replica's announcement that `view` has timed out.
+
+    It carries the sender's latest certificates, so that a lagging peer can catch up to that view.
+    """
 
     view: View
     high_certificate: QuorumCertificate
@@ -343,7 +365,10 @@ MIN_ANSWER_BYTES = 32_000
 
 
 class Fetch(Message, frozen=True, array_like=True, tag=True):
-    """A request for `block` and its ancestors higher than `above`, up to about `max_bytes`."""
+    """A request for a missing `block` and its ancestors above the height `above`.
+
+    The answer is limited to about `max_bytes`.
+    """
 
     block: BlockId
     height: Height

@@ -45,10 +45,12 @@ _VIEW, _PROPOSE = "view", "propose"
 
 
 class Nullify(Message, frozen=True, array_like=True, tag=True):
-    """A signed vote to skip `view` without a block, which Simplex calls a vote for the dummy block.
+    """A signed vote to skip `view` without a block.
 
-    A replica never both nullifies a view and votes to finalize a block of that view.
+    A replica that casts this vote never also votes to finalize a block of that view.
     """
+
+    # Simplex calls this a vote for the dummy block.
 
     view: View
 
@@ -66,11 +68,13 @@ class Nullification(Certificate, frozen=True, array_like=True):
 
 
 class Chain(msgspec.Struct, frozen=True, array_like=True):
-    """Proof of a notarized chain: the certificate of its newest block, and one for each skipped view after that block.
+    """A proof of how far consensus has got: the newest notarized block, and the views skipped since.
 
-    In Chan and Pass (ePrint 2023/463, section 2) a chain has one entry per view: a block, or the dummy block ⊥ for a
-    skipped view.
+    It holds one certificate for that block and one for each skipped view.
     """
+
+    # In Chan and Pass (ePrint 2023/463, section 2) a chain has one entry per view: a block, or the dummy block ⊥ for a
+    # skipped view.
 
     notarization: QuorumCertificate
     dummies: tuple[Nullification, ...] = ()
@@ -87,9 +91,9 @@ class Chain(msgspec.Struct, frozen=True, array_like=True):
     def proves(self, quorum: int, stakes: Sequence[int] | None = None) -> bool:
         """Return True if this chain has valid certificates for its newest block and for every skipped view after it.
 
-        The signers of each certificate need a total voting weight of `quorum`, with weights given by `stakes`. The
-        signatures are not checked here; the host has verified them.
+        Each certificate needs signers with a total weight of at least `quorum`. `stakes` gives each replica's weight.
         """
+        # The signatures are not checked here; the host has verified them.
         newest = self.notarization
         if newest.view == 0:
             notarized = newest == genesis_certificate(NOTARIZE)
@@ -232,7 +236,10 @@ class NotarizingReplica(ChainReplica):
     # Leading
 
     def _propose(self) -> None:
-        """Propose a block on this view's notarized chain, if this replica leads and the block interval allows it."""
+        """Propose a child of the newest notarized block, if this replica leads the current view.
+
+        If it is too early to propose, set a timer to try again.
+        """
         newest = self.chain.notarization
         parent = self.tree.get(newest.block, newest.height)
         if self.leader(self.view) != self.me or self._proposed >= self.view or parent is None:
@@ -298,9 +305,9 @@ class NotarizingReplica(ChainReplica):
             self._on_notarized(sender, Notarized(Chain(certificate)))
 
     def _on_notarized(self, sender: ReplicaId, message: Notarized) -> None:
-        """Handle a peer's notarized chain: if it covers the current view, enter the view after the chain's end.
+        """Catch up from a peer's proof that the current view, or a later one, has ended: enter the view after it.
 
-        If the chain's newest block is missing, it is fetched first.
+        If the newest notarized block in the proof is missing, that block is fetched first.
         """
         chain = message.chain
         if chain.length < self.view:

@@ -26,10 +26,10 @@ def timeout_ns(seat: Seat, default_deltas: float) -> int:
 
 
 def epoch_ns(timeout_ns: int | None, delta_ns: int, default_deltas: float, parameters: BftParameters) -> int:
-    """Return the epoch length in ns for a protocol with epochs of fixed duration, such as Streamlet.
+    """Return the length of an epoch in ns, for protocols with fixed-length epochs such as Streamlet.
 
-    The length is `timeout_ns`, by default about `default_deltas` times the delay bound `delta_ns`. It is never shorter
-    than the block interval in `parameters`.
+    The length is `timeout_ns` or, if that is None, about `default_deltas` times the delay bound `delta_ns`. An epoch is
+    never shorter than the block interval in `parameters`.
     """
     # The extra nanosecond lets a message that takes exactly Δ arrive in time.
     length_ns = round(default_deltas * delta_ns) + 1 if timeout_ns is None else timeout_ns
@@ -37,9 +37,10 @@ def epoch_ns(timeout_ns: int | None, delta_ns: int, default_deltas: float, param
 
 
 class ProposalPace(msgspec.Struct, frozen=True):
-    """The rule for how long a leader waits before proposing: for the block interval and, optionally, for transactions.
+    """The rule for when a leader may propose its next block.
 
-    An idle leader still proposes after half the view timeout, so that the other replicas see that it is alive.
+    The leader waits for the block interval and, optionally, for transactions. Without transactions it still proposes
+    after half the view timeout, to show that it is alive.
     """
 
     interval_ns: int
@@ -49,8 +50,7 @@ class ProposalPace(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, seat: Seat, view_timeout_ns: int) -> ProposalPace:
-        """Build a leader's waiting rule from the protocol parameters in `seat` and the view timeout
-        `view_timeout_ns`."""
+        """Build the rule for when a leader may propose, from the replica's settings (`seat`) and the view timeout."""
         own, patience_ns = seat.parameters, view_timeout_ns // 2
         poll_ns = max(1, min(patience_ns, seat.delta_ns) // 16)
         return cls(round(own.block_interval_ms * 1e6), own.propose_empty, patience_ns, poll_ns)

@@ -41,7 +41,7 @@ blocks."""
 def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
     """Return a function that draws the next leader at random from the signers of a recent certificate.
 
-    Recent proposers are excluded from the draw. `first` is added to the random seed.
+    Replicas that proposed recently are excluded. `first` is an offset to the random seed.
     """
     known: BoundedDict[tuple[BlockId, tuple[ReplicaId, ...]], ReplicaId] = BoundedDict(_CACHE_SIZE)
 
@@ -60,10 +60,10 @@ def among_recent_voters(committee: Committee, first: int = 0) -> Elect:
 
 
 def _recent_proposers(committee: Committee, proposers: Iterable[ReplicaId]) -> set[ReplicaId]:
-    """Return the most recent proposers, as many as have a total voting weight of at most f.
+    """Return the replicas that proposed the latest blocks, up to f of them (the number of tolerated faults).
 
-    `proposers` lists the proposers of a chain's blocks, newest first. With equal weights, the result is the first f
-    distinct ones.
+    `proposers` lists each block's proposer, newest block first. With unequal stakes, f limits their total stake
+    instead.
     """
     found: set[ReplicaId] = set()
     votes = 0

@@ -48,13 +48,15 @@ class StateMachine(Protocol):
 
 
 class MakeMember(Protocol):
-    """A factory that creates a replica's instance of `protocol` for a subgroup of the committee, the `members`."""
+    """The type of a factory that creates a replica for running `protocol` among `members`, a subset of the
+    committee."""
 
     def __call__(self, protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine: ...
 
 
 def honest_member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
-    """Create an honest replica of `protocol` for a subgroup of the committee. This is the default of `Seat.member`."""
+    """Create an honest replica for running `protocol` among `members`, a subset of the committee."""
+    # This is the default of `Seat.member`.
     return protocol(seat)
 
 
@@ -97,9 +99,12 @@ class Seat:
     """Creates the empty list in which a `BlockTree` keeps its final blocks."""
 
 
+# The message patterns below describe each protocol at zero load.
 class AllToAll(msgspec.Struct, frozen=True):
-    """The message pattern at zero load in which the leader proposes, followed by `phases` rounds of
-    all-to-all votes."""
+    """The message pattern in which the leader proposes, and every replica then sends its vote to all others.
+
+    `phases` is the number of such voting phases per block.
+    """
 
     phases: int
     relayed: bool = False
@@ -108,26 +113,25 @@ class AllToAll(msgspec.Struct, frozen=True):
 
 
 class TwoPaths(msgspec.Struct, frozen=True):
-    """The message pattern at zero load with a fast and a slow path after the leader's proposal; the first to finish
-    wins.
+    """The message pattern in which a fast and a slow path race to finalize the leader's proposal.
 
-    The fast path is one all-to-all phase with 80 % of the votes. The slow path is two phases with a quorum each. All
-    replicas relay certificates.
+    The fast path needs one all-to-all phase with 80 % of the votes. The slow path needs two phases with a quorum each.
+    All replicas relay certificates.
     """
 
 
 class PlaneByPlane(msgspec.Struct, frozen=True):
-    """The message pattern at zero load in which the leader proposes to the first replica of each orbital plane.
+    """The message pattern in which each orbital plane votes first, and the planes' representatives vote afterwards.
 
-    Each of these representatives proposes in its plane, which votes all-to-all twice. The representatives then vote
-    all-to-all twice, and send the decision to their planes.
+    The leader proposes to the representatives, which pass the proposal and later the decision to their planes. Both
+    levels vote all-to-all twice.
     """
 
 
 class Chained(msgspec.Struct, frozen=True):
-    """The message pattern of HotStuff-like protocols at zero load: votes go to the next leader.
+    """The message pattern of HotStuff-like protocols, in which votes go to the next leader.
 
-    A block is committed when it is the first of `chain` certified blocks in a row.
+    `chain` is the number of certified blocks in a row that it takes to commit the first of them.
     """
 
     chain: int
@@ -136,13 +140,14 @@ class Chained(msgspec.Struct, frozen=True):
 
 
 class Star(msgspec.Struct, frozen=True):
-    """The message pattern at zero load in which the leader proposes, collects the votes, and broadcasts the
-    decision."""
+    """The message pattern in which the leader proposes, collects the votes, and broadcasts the decision."""
 
 
 class Lockstep(msgspec.Struct, frozen=True):
-    """The message pattern at zero load with proposals at fixed times and one all-to-all vote per block. A block is
-    final when the next block has its votes."""
+    """The message pattern in which blocks are proposed at fixed times, each followed by one all-to-all vote.
+
+    A block becomes final once a quorum has voted for the next block.
+    """
 
 
 class Dag(msgspec.Struct, frozen=True):
@@ -223,7 +228,7 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def published_verification(self) -> str:
-        """How the published protocol verifies signatures: "aggregate", "batch" or "single".
+        """The method of verifying signatures in the protocol's published design: "aggregate", "batch" or "single".
 
         A scenario selects this method with `[compute] verification = "published"`.
         """
@@ -242,8 +247,10 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
         return 1 + (view - 1) // self.views_per_turn
 
     def leaders(self, first: int = 0) -> Leaders:
-        """Return a function that gives the round-robin leader of a view. `first` shifts the rotation by that many
-        leaders."""
+        """Return a function that gives the leader of each view, rotating round robin.
+
+        `first` moves the start of the rotation forward by that many leaders.
+        """
         if first == 0 and self.views_per_turn == 1:
             return round_robin
         return lambda committee, view: round_robin(committee, View(self.turn_of(view) + first))
@@ -288,17 +295,20 @@ class Replica(ABC):
 
     @classmethod
     def facts_with(cls, parameters: Any) -> ProtocolFacts:
-        """Return the protocol's facts for these `parameters`. Override it if a parameter selects a variant with other
-        facts."""
+        """Return the protocol's static properties, such as its fault tolerance, for the given `parameters`.
+
+        Override this if a parameter selects a variant of the protocol with different properties.
+        """
         return cls.facts
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int | None:
-        """Return the number of the leader's turn to which `view` belongs, counted from 1.
+        """Return the position of `view` in the rotation of leaders, counted from 1.
 
-        A turn is normally `facts.views_per_turn` views. Where one view can commit many blocks, as in PBFT, each block
-        `height` counts as a turn too. The result is then None if `height` is None.
+        Protocols such as PBFT commit many blocks in one view, so there the position also grows with the block `height`.
+        For those protocols, the result is None if `height` is None.
         """
+        # Normally a leader's turn lasts `facts.views_per_turn` views.
         if "height" not in cls.facts.one_vote_per:
             return cls.facts.turn_of(view)
         # These protocols count views from 0.
@@ -322,7 +332,7 @@ class Replica(ABC):
         return self._seat.leaders(self.committee, View(view))
 
     def payload_for(self, parent: Block) -> AnyPayload:
-        """Return the pending transactions that fit into a child of `parent` proposed now."""
+        """Return the pending transactions to put into a new block that extends `parent`, up to the block size limit."""
         return self._seat.payloads(self.now_ns, self._seat.block_max_bytes, parent)
 
     def emit(self, *effects: Effect) -> None:

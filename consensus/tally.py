@@ -18,10 +18,10 @@ MAX_OPEN_SLOTS = 1024
 
 
 def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bool:
-    """Return True if `sender` is still allowed to cast the first vote on a new subject, such as a new view.
+    """Return True if a vote from `sender` may start a new vote count, for example for a view not seen before.
 
-    The limit keeps a Byzantine replica from exhausting memory. `places` has one list of voters per existing subject, in
-    order of arrival.
+    Each sender may start only a limited number, so that a Byzantine replica cannot exhaust memory. `places` holds the
+    voters of each existing count, in order of arrival.
     """
     return len(places) < MAX_OPEN_SLOTS or sum(next(iter(voters), None) == sender for voters in places) < MAX_OPEN_SLOTS
 
@@ -40,9 +40,10 @@ class Votes(Generic[Slot, VoteValue]):
         """The stake that has voted in each slot. Empty without stakes, because the number of voters then suffices."""
 
     def _count(self, sender: ReplicaId, place: Slot, said: VoteValue) -> dict[ReplicaId, VoteValue] | None:
-        """Record the vote `said` of `sender` under the key `place`, which identifies the subject, such as a view.
+        """Count one vote from `sender`. `place` is what the vote is about, such as a view, and `said` is the vote
+        itself.
 
-        If this vote completes a quorum, return all votes under that key, sorted by replica. Otherwise return None.
+        If this vote completes a quorum, return all votes on that subject, sorted by replica. Otherwise return None.
         """
         votes = self._votes.get(place)
         if votes is None:
@@ -121,9 +122,10 @@ class Ballot:
     __slots__ = ("_stakes", "count", "votes")
 
     def __init__(self, first: Vote | None = None, stakes: Sequence[int] | None = None) -> None:
-        """Create an empty ballot. `first` is the vote that opens it, which the caller must still `add`.
+        """Create an empty vote counter for one phase of one view.
 
-        `stakes` gives each replica's voting weight; if it is None, each replica has one vote.
+        The vote `first` is not counted here; the caller must still `add` it. `stakes` gives each replica's voting
+        weight, which is 1 by default.
         """
         self.votes: dict[ReplicaId, Vote] = {}
         self.count: dict[BlockId, int] = {}
@@ -161,10 +163,11 @@ class Ballot:
 def brought_one_by_one(
     quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None
 ) -> Callable[[Vote], Ballot]:
-    """Return a factory of plain `Ballot` vote counters, weighted by `stakes`. This is the default of `Seat.ballots`.
+    """Return a factory of ordinary `Ballot` vote counters, which receive each vote as a separate message.
 
-    A plain ballot needs every vote delivered as a separate message.
+    `stakes` gives each replica's voting weight. `quorum` and `counted` are ignored.
     """
+    # This is the default of `Seat.ballots`.
     return Ballot if stakes is None else partial(Ballot, stakes=stakes)
 
 
@@ -175,10 +178,12 @@ class MakeTally(Protocol):
 
 
 class MakeBallots(Protocol):
-    """The type of `Seat.ballots`: a function that returns a factory of `Ballot` vote counters.
+    """The interface for choosing how a replica counts votes.
 
-    That factory creates a ballot from the ballot's first vote.
+    A call returns a factory, which creates a `Ballot` (a vote counter) when given the first vote of a phase.
     """
+
+    # This is the type of `Seat.ballots`.
 
     def __call__(
         self, quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None

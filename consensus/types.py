@@ -19,10 +19,12 @@ Planes = tuple[tuple[ReplicaId, ...], ...]
 
 @dataclass(frozen=True, slots=True)
 class Committee:
-    """The `n` voting replicas, numbered 0..n-1. `quorum` votes decide, and up to `f` votes may be Byzantine.
+    """The `n` voting replicas, numbered from 0. A decision needs `quorum` votes, and up to `f` votes may be Byzantine.
 
-    `weights` are shares of power, for statistics and for longest-chain protocols; they need not sum to one.
+    `weights` gives each replica's relative power, such as its hash power. The weights need not sum to one.
     """
+
+    # The weights serve statistics and longest-chain protocols.
 
     n: int
     f: int
@@ -86,9 +88,8 @@ class Committee:
     def silenced(self, faulty: Collection[ReplicaId], most: Callable[[int], int]) -> Collection[ReplicaId]:
         """Return the replicas whose votes are lost if the replicas in `faulty` fail. Normally that is `faulty` itself.
 
-        In a committee grouped by orbital plane, each plane's first replica votes for the whole plane. That vote is lost
-        if the first replica fails, or if too many replicas of the plane do. `most(size)` gives the number of failures
-        that a plane of `size` replicas tolerates.
+        In some protocols one replica votes for its whole orbital plane, and loses that vote if too much of the plane
+        fails. `most(size)` gives the number of failures that a plane of `size` replicas tolerates.
         """
         if not self.planes:
             return faulty
@@ -106,8 +107,10 @@ class Committee:
 
 
 def representative_weights(weights: tuple[float, ...], planes: Planes) -> tuple[float, ...]:
-    """Return `weights` with zeros for all replicas except the first of each orbital plane, which votes for
-    the plane."""
+    """Return the voting weights for a committee in which only the first replica of each orbital plane votes.
+
+    Those replicas keep their entry in `weights`, and all others get 0.
+    """
     first = {plane[0] for plane in planes}
     return tuple(weight if replica in first else 0.0 for replica, weight in enumerate(weights))
 

@@ -100,11 +100,12 @@ def wrap_in_adversaries(
     misbehaviours: Counter[int],
     within_group: bool = False,
 ) -> Callable[[Seat], StateMachine]:
-    """Return a factory that builds a replica with `make` and wraps it in all `adversaries`, the first one innermost.
+    """Return a factory of Byzantine replicas: it builds a replica with `make` and wraps it in each of `adversaries`.
 
-    A Byzantine replica's reports of events, such as commits, are normally dropped. Set `within_group` to keep them when
-    the replica runs the protocol of a subgroup of the committee.
+    The wrappers count their deviations in `misbehaviours`. They drop the replica's reports, such as commits, unless
+    `within_group` says that the replica runs inside a subgroup of the committee.
     """
+    # The first adversary becomes the innermost wrapper.
     for adversary in adversaries:
         # The outermost wrapper drops the facts, except in a subgroup, where the enclosing replica needs them.
         outermost = adversary is adversaries[-1] and not within_group
@@ -113,11 +114,12 @@ def wrap_in_adversaries(
 
 
 def byzantine_member_factory(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
-    """Return a factory of Byzantine replicas for protocols that run in a subgroup of the committee.
+    """Return a factory of Byzantine replicas for a protocol that runs inside a subgroup of the committee.
 
-    The factory creates an honest replica of the subgroup's protocol and wraps it in those `adversaries` that apply to
-    subgroups. It is used as `Seat.member`.
+    The factory builds an honest replica and wraps it in the `adversaries` that can attack a subgroup. The wrappers
+    count their deviations in `misbehaviours`.
     """
+    # The result is used as `Seat.member`.
 
     def member(protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine:
         # Translate the replica numbers in `adversaries` to those of the subgroup.
@@ -153,9 +155,10 @@ def _wrap(
 def wrap_in_partitions(
     make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId
 ) -> Callable[[Seat], StateMachine]:
-    """Return a factory that builds honest replicas with `make` and places them in a partitioned network.
+    """Return a factory of honest replicas that receive messages only from their side of a network partition.
 
-    This serves Twins tests, in which the replica `twin` runs as two copies. `rounds` gives each round's partition.
+    `make` builds each replica, and `rounds` gives the partition in each round. `twin` is the faulty replica, which this
+    test runs as two copies.
     """
     # Messages from across the partition are dropped. Those from `twin` pass: its copies filter what they send.
     return lambda seat: PartitionedReplica(make(seat), RoundTracker(rounds, seat.me), twin)

@@ -49,8 +49,10 @@ class WeakCertificates(Byzantine):
 
 
 class StaleCertificates(Byzantine):
-    """An adversary that broadcasts its oldest certificate of each phase where an honest replica would send
-    its newest."""
+    """An adversary that replaces the certificates in its broadcasts with the oldest ones of the same voting phase.
+
+    Its proposals stay unchanged.
+    """
 
     name = "stale_certificate"
     does = "proves its progress by the oldest certificates that it has, except in proposals"
@@ -114,11 +116,12 @@ class OutOfTurn(Byzantine):
 def with_certificates(
     message: Message, change: Callable[[Certificate], Certificate], keep_lists: bool = True
 ) -> Message:
-    """Return an unsigned copy of `message` with `change` applied to each certificate in it.
+    """Return an unsigned copy of `message` in which each certificate `c` is replaced by `change(c)`.
 
-    If nothing changes, `message` itself is returned. Nested messages are left alone, because others have signed them.
-    If `keep_lists` is False, fields that are tuples of structs are emptied.
+    `keep_lists=False` also empties the fields that hold a tuple of structs. If nothing changes, `message` itself is
+    returned.
     """
+    # Nested messages are left alone, because others have signed them.
     changes = _changes(message, change, keep_lists)
     return rewritten(message, **changes) if changes else message
 

@@ -127,9 +127,9 @@ class Fork(Byzantine):
         )
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
-        """Return replacement certificates that make the proposal `message` appear to extend the older block `below`.
+        """Choose the certificates that make the proposal `message` appear to extend `below`, an older block.
 
-        The result maps field names of `message` to their new values.
+        Returns the message's fields to replace, as a dictionary from field name to new value.
         """
         changes: dict[str, object] = {}
         if "justify" in message.__struct_fields__:
@@ -143,17 +143,16 @@ class Fork(Byzantine):
         return changes
 
     def _proof(self, below: Block, newest: QuorumCertificate | None) -> QuorumCertificate | None:
-        """Return the certificate of the block `below`, from which this adversary forks.
+        """Return the certificate to attach to a forked proposal that extends the older block `below`.
 
-        If none is known, return `newest`, the certificate that the honest proposal carries.
+        That is the block's own certificate if one is known. Otherwise it is `newest`, taken from the honest proposal.
         """
         return self._certificates.get(below.id, newest)
 
     def _shortened(self, chain: Chain, below: Block) -> Chain:
-        """Return a forged version of the proof `chain` that presents the older block `below` as the newest notarized
-        one.
+        """Forge a proof that no block was notarized after the older block `below`.
 
-        Returns `chain` unchanged if this adversary lacks the certificates for the forgery.
+        `chain` is the genuine proof. It is returned unchanged if this adversary lacks the certificates for the forgery.
         """
         proof = self._proof(below, chain.notarization)
         if proof is None or self._dummy is None:
@@ -182,8 +181,10 @@ class Fork(Byzantine):
 
 
 def _as_fresh_proposal(message: Message) -> Message:
-    """Convert a MonadBFT `Reproposal` into a proposal whose block can be replaced; return any other message
-    unchanged."""
+    """Turn MonadBFT's repeated proposal of an old block into an ordinary proposal, which an adversary can edit.
+
+    Any other message is returned unchanged.
+    """
     if not isinstance(message, Reproposal) or (tip := message.timeout_certificate.tip) is None:
         return message
     block = msgspec.structs.replace(tip.block, view=message.view)
@@ -214,7 +215,7 @@ class ForkBelowLocks(Fork):
 class BorrowedCertificate(ForkBelowLocks):
     """An adversary that proposes a fork from its last final block, disguised as an honest proposal.
 
-    The forked block claims the height and carries the certificate that the honest proposal would have had.
+    The disguise is the height and the certificate, which it copies from the honest proposal.
     """
 
     name = "borrowed_certificate"
@@ -230,7 +231,7 @@ class BorrowedCertificate(ForkBelowLocks):
 
 
 class TwoChains(Fork):
-    """An adversary that keeps extending an abandoned certified branch, so that the branch may be certified again."""
+    """An adversary that proposes on a certified branch which the others have abandoned, to keep two chains growing."""
 
     name = "two_chains"
     does = "proposes on the newest certified block that is off the chain it should extend, or else makes a fork"

@@ -64,8 +64,10 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
 
     @classmethod
     def drawn(cls, rng: Random, messages: Sequence[type[Message]]) -> Habit:
-        """Draw a random attack that sends one of the types in `messages`, favouring those with certificates
-        or blocks."""
+        """Draw a random attack that forges messages of one of the types in `messages`.
+
+        Types that carry certificates or blocks are more likely to be drawn.
+        """
         said = [kind for kind in messages if kind not in (Fetch, Ancestors)]
         proving = [kind for kind in said if structs_within(*fields(kind).values())]
         copies, invents = rng.choice([*[(1, False)] * 12, (1, True), (1, True), (100, True), (MAX_COPIES, False)])
@@ -127,7 +129,10 @@ class Assembler(Byzantine):
         return effects
 
     def _allowed_recipients(self, kind: str) -> frozenset[int]:
-        """Return the replicas that get the wrapped replica's messages of this `kind`: all, a random subset, or none."""
+        """Return the replicas to which this adversary still sends its honest messages of the type `kind`.
+
+        The set is drawn once per type: all replicas, a random subset, or no other replica.
+        """
         if kind not in self._recipients_by_kind:
             seed, everybody = self.habits[0].manners if self.habits else 0, range(self.n)
             rng = Random(f"{seed}/{kind}")
@@ -137,9 +142,9 @@ class Assembler(Byzantine):
         return self._recipients_by_kind[kind]
 
     def _sign_too(self, message: Message) -> Iterator[Effect]:
-        """Obtain this replica's own signature on a peer's `message`, for later use in forged messages.
+        """Collect this replica's own signature on a copy of a peer's `message`, for use in later forgeries.
 
-        Nothing is yielded if the signature would be of no use.
+        Yields a `Send` of the copy to this replica, or nothing if the signature would be useless.
         """
         if message.proposes() is None and self._heard.helps(message.statement()):
             own = rewritten(
@@ -181,8 +186,11 @@ class Assembler(Byzantine):
         return self._part.seat.leaders(self._part.seat.committee, View(view))
 
     def _choose_view(self) -> View:
-        """Choose the view for a new message: usually the current one, else an adjacent one or one that this replica
-        leads."""
+        """Pick a random view for a forged message.
+
+        The current view is the most likely. The alternatives are the previous view, the next view, and views that this
+        replica leads.
+        """
         view, turns = self._heard.view, self.n * self._part.protocol.facts.views_per_turn
         own = [each for each in range(max(0, view - turns), view + turns) if self._leader(each) == self.me] or [view]
         return View(self._choice_rng.choice([view, view, view, view + 1, max(0, view - 1), own[0], own[-1]]))
@@ -200,10 +208,10 @@ class Assembler(Byzantine):
     # Building values from their type annotations
 
     def _build_value(self, hint: Any, name: str, view: View, beside: dict[str, Any]) -> Any:
-        """Build a value of type `hint` from received data, for the field `name` of a forged message about `view`.
+        """Build the value of one field of a forged message for `view`, using data received from peers.
 
-        `beside` holds the fields of that message that are already built. Raises `LookupError` if nothing suitable has
-        been received.
+        `name` and `hint` are the field's name and type. `beside` holds the fields built so far. Raises `LookupError` if
+        no suitable data was received.
         """
         choices = get_args(hint)
         if type(None) in choices:
@@ -229,7 +237,7 @@ class Assembler(Byzantine):
         return hint(**values)
 
     def _build_block(self, view: View, beside: dict[str, Any]) -> Block:
-        """Build a new block of `view` for a forged message. `beside` holds the other fields of that message."""
+        """Build a new block for a forged message in `view`. `beside` holds the message's fields built so far."""
         seat, blocks = self._part.seat, self._heard.blocks
         # Extend the block that a certificate in those fields names, or else one of the four latest blocks.
         named = [each.block for each in _certificates(beside) if hasattr(each, "block")]
@@ -238,11 +246,12 @@ class Assembler(Byzantine):
         return Block(parent.id, Height(parent.height + 1), view, self.me, payload)
 
     def _build_certificate(self, kind: type[Certificate], name: str, views: range) -> Certificate:
-        """Build a certificate of type `kind` for one of `views`, to fill the field `name` of a forged message.
+        """Build a random certificate for a forged message, from the signatures collected so far.
 
-        The choice is random. It favours the two newest certificates, and the voting phases that peers have used in that
-        field.
+        The certificate has the type `kind` and belongs to one of `views`. `name` is the message field that will hold
+        it.
         """
+        # Favour the two newest certificates, and the voting phases that peers have used in that field.
         known = sorted((each for each in self._heard.proofs(kind) if each[0] in views), key=lambda each: each[0])
         phases = self._heard.phases.get(name, ())
         fits = [each for each in known if each[1] in phases] or known
@@ -250,14 +259,12 @@ class Assembler(Byzantine):
         return make(self._choice_rng)
 
     def _build_tuple(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
-        """Build a tuple of `item` values for the field `name` of a forged message about `view`.
+        """Build a tuple-valued field of a forged message for `view`.
 
-        `beside` holds the message's fields that are already built. The content depends on the type `item`:
-
-        - Certificates: one for each of the views just before `view`.
-        - Messages: those that a quorum sent in `view`.
-        - Anything else: the tuple last received in a field called `name`.
+        `name` is the field's name, and `item` is the type of its elements. `beside` holds the fields built so far.
         """
+        # Certificates: one for each of the views just before `view`. Messages: those that a quorum sent in `view`.
+        # Anything else: the tuple last received in a field called `name`.
         if isinstance(item, type) and issubclass(item, Certificate):
             first = 1 + max(
                 (each.view for each in _certificates(beside)), default=view - self._choice_rng.choice([2, 3])
@@ -285,7 +292,7 @@ class Assembler(Byzantine):
 
 
 def _certificates(values: dict[str, Any]) -> Iterator[Certificate]:
-    """Yield the certificates among `values`, and those carried by the structs among them."""
+    """Yield the certificates found in a message's field `values`, including those inside nested messages."""
     for value in values.values():
         if isinstance(value, Certificate):
             yield value

@@ -80,7 +80,8 @@ class SecretMiner(Byzantine, ABC):
         """
 
     def on_own_block(self) -> Iterable[Effect]:
-        """Return the attacker's reaction, as effects, after an event in which its own chain may have grown."""
+        """React to a possible new block on the attacker's own chain, and return the effects. The default does
+        nothing."""
         return ()
 
     def _reveal_public_blocks(self) -> Iterable[Effect]:
@@ -99,7 +100,10 @@ class SecretMiner(Byzantine, ABC):
 
 
 class SelfishMining(SecretMiner):
-    """The attack of Eyal and Sirer, "Majority is not enough", FC 2014, algorithm 1."""
+    """A selfish miner: it keeps its blocks secret, and publishes them just in time to waste the other miners' work.
+
+    This is algorithm 1 of Eyal and Sirer, "Majority is not enough", FC 2014.
+    """
 
     name = "selfish_mining"
     does = "keeps its blocks secret, and publishes them so that others' work is wasted (Eyal and Sirer 2014)"

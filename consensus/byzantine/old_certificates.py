@@ -67,7 +67,7 @@ class OldTimeout(Fork):
         return self.send_instead(outgoing, rewritten(message, **changes))
 
     def _before(self, view: View) -> TimeoutCertificate | None:
-        """Return the newest known timeout certificate of a view before `view` - 1, or None if there is none."""
+        """Return the newest known timeout certificate that is at least two views older than `view`, or None."""
         old = [each for each in self._timeouts if each < view - 1]
         return self._timeouts[max(old)] if old else None
 

@@ -39,10 +39,11 @@ class Provable(NamedTuple):
 
 @cache
 def fields(kind: type[Struct]) -> dict[str, Any]:
-    """Return the name and type of each field of the struct `kind`, except `signature`.
+    """Return the fields of the struct type `kind` as a dictionary from name to type, without `signature`.
 
-    Fields of type `Block` come last, because a forged block is built to match the certificates in the other fields.
+    Fields that hold a `Block` come last.
     """
+    # That order matters because a forged block is built to match the certificates in the other fields.
     hints = get_type_hints(kind)
     names = [name for name in kind.__struct_fields__ if name != "signature"]
     return {name: hints[name] for name in sorted(names, key=lambda name: hints[name] is Block)}
@@ -144,7 +145,8 @@ class SignaturePool:
                     yield Provable(view, "", partial(self._certified, message, same))
 
     def quorum(self, rng: Random, messages: Mapping[ReplicaId, Message]) -> dict[ReplicaId, Message]:
-        """Select a random quorum from the given messages of one view, keyed by sender."""
+        """Return a random subset of `messages` whose senders form a quorum. `messages` maps each sender to
+        its message."""
         return {signer: messages[signer] for signer in self.pick_signers(rng, [*messages])}
 
     def _certified(self, message: Any, same: Mapping[ReplicaId, Message], rng: Random) -> Certificate:
@@ -175,7 +177,10 @@ class SignaturePool:
         return self._claims[statement]
 
     def _index_value(self, value: Any, name: str) -> None:
-        """Record the certificates, blocks and plain values found in `value`, the content of a field called `name`."""
+        """Search one field of a received message, and remember its certificates, blocks and plain values for forgeries.
+
+        `name` is the field's name, and `value` is its content.
+        """
         if isinstance(value, Certificate):
             self.phases.setdefault(name, set()).add(getattr(value, "phase", ""))
             self.certificates.setdefault(type(value), BoundedDict(CACHE_SIZE)).put(value, None)
@@ -196,25 +201,28 @@ def _as_it_is(certificate: Certificate, _: Random) -> Certificate:
 
 
 def _certificate_type(message: Any) -> Any:
-    """Return the type of certificate that a quorum of messages of the class `message` forms."""
+    """Return the certificate class that is built from messages of the class `message`.
+
+    For example, `Timeout` gives `TimeoutCertificate`.
+    """
     return get_type_hints(message.certified)["return"]
 
 
 @cache
 def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
-    """Return the names of the fields of the certificate type `kind` that hold one entry per signer.
+    """Return the names of a certificate class's fields that have one entry per signer.
 
-    `signers` and `signatures` come first.
+    The names start with `signers` and `signatures`.
     """
     more = [name for name, hint in fields(kind).items() if get_args(hint)[1:] == (...,)]
     return tuple(dict.fromkeys(["signers", "signatures", *more]))
 
 
 def _certificate_template(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
-    """Return an empty certificate of type `kind` in which to collect signatures on the message `statement`.
+    """Prepare an empty certificate of the class `kind` for collecting signatures on the message `statement`.
 
-    The result is a pair: the certificate, and the values to store beside such a signature (for a timeout, its
-    `high_view`). Returns None if signatures on `statement` cannot form a certificate of this type.
+    Returns the certificate and the extra values to store with each signature. Returns None if such signatures cannot
+    form a certificate of this class.
     """
     lists = _per_signer_fields(kind)
     said: dict[str, Any] = {name: getattr(statement, name, None) for name in fields(kind) if name not in lists}

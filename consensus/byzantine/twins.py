@@ -22,9 +22,9 @@ FIRST, SECOND = 0, 1
 
 
 def all_but_last(payloads: Payloads) -> Payloads:
-    """Return a payload source like `payloads` that omits the last transaction of each block.
+    """Wrap the transaction source `payloads` so that it leaves the last transaction out of every block.
 
-    The second copy of a duplicated replica uses it, so that the two copies propose different blocks.
+    When a replica runs as two copies, this makes the second copy propose different blocks from the first.
     """
 
     def fewer(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
@@ -114,11 +114,12 @@ class Twins(Byzantine):
         return said
 
     def _second_copy_effects(self, effects: Sequence[Effect]) -> list[Effect]:
-        """Convert the effects of the replica's second copy into effects for the host that both copies share.
+        """Filter the effects of the duplicated replica's second copy, so that both copies can share one host.
 
-        Messages go only to the peers that this copy may reach, and timer names get a prefix. Writes to the store and
-        facts (reports such as commits) are dropped.
+        Messages go only to the peers that the second copy may reach. Its timers are renamed, and its storage writes are
+        dropped.
         """
+        # Facts (reports such as commits) are dropped too, except `Proposed`.
         said: list[Effect] = []
         for effect in effects:
             self.note(SECOND, effect)
@@ -166,7 +167,11 @@ class ScheduledTwins(Twins):
         return self._trackers[copy].reaches(to, message, self.now_ns)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """Return True if both copies are on the same side of the partition. Messages between them take no time."""
+        """Return True if `message` from one `copy` of the duplicated replica reaches the other copy.
+
+        That is so when the network partition has both copies on the same side.
+        """
+        # Messages between the copies take no time.
         return self._trackers[copy].reaches(self._trackers[1 - copy].node, message, self.now_ns)
 
     def note(self, copy: int, effect: Effect) -> None:

@@ -30,11 +30,13 @@ Partition = tuple[tuple[int, ...], ...]
 
 
 class Schedule(msgspec.Struct, frozen=True):
-    """A Twins test case: the leader and the network partition of every round. Rounds count from 1.
+    """A test case for an attack in which one replica runs as two copies.
 
-    In protocols such as PBFT, one view can commit many blocks and so span several rounds. The first of those rounds
-    then determines the view's leader.
+    It fixes the leader and the network partition of every round. Rounds count from 1.
     """
+
+    # In protocols such as PBFT, one view can commit many blocks and so span several rounds. The first of those rounds
+    # then determines the view's leader.
 
     leaders: tuple[int, ...]
     partitions: tuple[Partition, ...]
@@ -46,7 +48,10 @@ class Schedule(msgspec.Struct, frozen=True):
 
 
 class Rounds:
-    """A Twins schedule applied to one protocol and committee: it maps views and messages to rounds."""
+    """A lookup from a protocol's views and messages to the rounds of a test schedule.
+
+    The schedule fixes each round's leader and network partition.
+    """
 
     def __init__(self, schedule: Schedule, protocol: type[Replica], committee: Committee) -> None:
         self._schedule = schedule
@@ -63,7 +68,7 @@ class Rounds:
         return self._facts.leaders()(committee, view)
 
     def place(self, view: int, height: int) -> int:
-        """Return the number of the schedule's round to which `view` and the block height `height` belong."""
+        """Return the round of the test schedule in which a replica is when it works on `height` in `view`."""
         number = self._turn(self._committee, view, height)
         assert number is not None, "a view and a height are a place in any protocol"
         return number
@@ -80,7 +85,10 @@ class Rounds:
         return None if view is None else self._turn(self._committee, view, height)
 
     def passes(self, number: int, sender: int, receiver: int, message: Message, now_ns: int) -> bool:
-        """Return True if the partition of round `number` lets `message` pass between the two nodes at `now_ns`."""
+        """Return True if `message` can travel from `sender` to `receiver` at the time `now_ns`.
+
+        `number` is the round of the test schedule whose network partition applies.
+        """
         partitions, votes_reach = self._schedule.partitions, self._schedule.votes_reach
         if not 1 <= number <= len(partitions) or now_ns >= number * self._schedule.round_ns:
             return True
@@ -104,7 +112,10 @@ class RoundTracker:
         self._view = self._final = 0
 
     def note(self, effect: Effect) -> None:
-        """Update the node's view or final height if `effect` is an `Entered` or `Committed` fact."""
+        """Track the node's progress: record the view that `effect` enters, or the height that it commits.
+
+        Other effects are ignored.
+        """
         if type(effect) is Entered:
             self._view = effect.view
         elif type(effect) is Committed:
@@ -130,7 +141,8 @@ class RoundTracker:
 class PartitionedReplica:
     """A wrapper that drops an honest replica's incoming messages from the other side of a network partition.
 
-    Messages from the duplicated replica (the twin) always pass, because its two copies filter them when sending.
+    The test's faulty replica (`twin`) applies the partition itself when sending, so its messages are not filtered
+    again.
     """
 
     def __init__(self, honest: StateMachine, tracker: RoundTracker, twin: ReplicaId) -> None:

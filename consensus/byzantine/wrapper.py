@@ -48,7 +48,7 @@ class Adversary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Part(NamedTuple):
-    """The arguments with which a `Byzantine` wrapper is created."""
+    """The constructor arguments of a `Byzantine` wrapper, such as the fault's settings and the replica to wrap."""
 
     seat: Seat
     protocol: type[Replica]
@@ -108,7 +108,8 @@ class Byzantine:
 
     @property
     def victims(self) -> frozenset[int]:
-        """The targeted replicas: those that the scenario names, or by default every second other replica."""
+        """The replicas that this adversary targets. Unless the scenario names them, they are half of the other
+        replicas."""
         chosen = self._adversary.victims
         others = [i for i in range(self.n) if i != self.me]
         return frozenset(others[::2] if chosen is None else chosen)
@@ -144,7 +145,8 @@ class Byzantine:
     # Hooks and helpers for behaviours
 
     def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Convert the wrapped replica's effects into those that the host carries out."""
+        """Apply this adversary's misbehaviour to the honest replica's `effects`, and return the effects to
+        carry out."""
         if not effects:
             return NOTHING
         kept: list[Effect] = []
@@ -168,7 +170,10 @@ class Byzantine:
         return [ReplicaId(i) for i in range(self.n)] if outgoing.to is None else [*outgoing.to]
 
     def send_only_to(self, outgoing: Send | Broadcast, chosen: Callable[[ReplicaId], bool]) -> Iterator[Effect]:
-        """Send an outgoing message only to this replica and the recipients for which `chosen` is true."""
+        """Send the message `outgoing` only to the recipients that the predicate `chosen` accepts.
+
+        This replica's own copy is never withheld.
+        """
         for to in self.recipients(outgoing):
             if to == self.me or chosen(to):
                 yield Send(to, outgoing.message)
@@ -201,6 +206,9 @@ def rewritten(message: Message, **changes: object) -> Message:
 
 
 def proposed_block(message: Message) -> Block | None:
-    """Return the block that `message` proposes, if it is in a replaceable field called `block`; otherwise None."""
+    """Return the block that `message` proposes, so that an adversary can replace it.
+
+    Returns None unless the message proposes a block and has a field called `block`.
+    """
     block = message.proposes()
     return block if block is not None and "block" in message.__struct_fields__ else None

@@ -113,7 +113,7 @@ class SlotBlock(Message, frozen=True, array_like=True, tag=True):
 
 
 class Skip(Message, frozen=True, array_like=True, tag=True):
-    """A signed vote to skip a slot. `fallback` is True for a skip-fallback vote, which follows a vote for a block."""
+    """A signed vote to skip a slot. `fallback` is True if the sender had already voted for a block in that slot."""
 
     view: View
     fallback: bool = False
@@ -143,8 +143,10 @@ class NotarizeFallback(Message, frozen=True, array_like=True, tag=True):
 
 
 class _MixedCertificate(Certificate, frozen=True, array_like=True):
-    """A certificate of first-round and fallback votes together. `fallbacks[i]` is True if `signers[i]` cast a
-    fallback."""
+    """A certificate that may mix ordinary votes with fallback votes, which are a replica's further votes in a slot.
+
+    `fallbacks[i]` is True if `signers[i]` cast a fallback vote.
+    """
 
     fallbacks: tuple[bool, ...]
 
@@ -156,7 +158,7 @@ class _MixedCertificate(Certificate, frozen=True, array_like=True):
     def _evidence(self, first: Message, second: Message) -> Iterator[Evidence]:
         """Yield (signer, signed vote, signature) for each signer of this certificate.
 
-        The signed vote is `second` if the signer cast a fallback vote, and `first` otherwise.
+        `first` is the ordinary vote and `second` is the fallback vote; each signer has signed one of the two.
         """
         for signer, signature, fallback in zip(self.signers, self.signatures, self.fallbacks, strict=True):
             yield signer, second if fallback else first, signature
@@ -170,9 +172,9 @@ class SkipCertificate(_MixedCertificate, frozen=True, array_like=True):
 
 
 class FallbackCertificate(_MixedCertificate, frozen=True, array_like=True):
-    """Proof that 60 % of the stake cast a notarize or fallback vote for a block, which may then be built on.
+    """A proof that 60 % of the stake supports a block, counting both first votes and fallback votes.
 
-    Unlike a notarization, it does not lead to finalize votes.
+    Later leaders may build on the block, but this proof is too weak for replicas to vote to finalize it.
     """
 
     height: Height
@@ -249,7 +251,9 @@ class SlotPromise(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class Slot:
-    """The received votes and certificates of one slot (the paper's Pool), and the replica's own votes in it."""
+    """A replica's state for one slot: the votes and certificates that it has received, and its own votes."""
+
+    # The paper calls the received votes and certificates the Pool.
 
     said: Said
     proposed: Block | None = None
@@ -277,7 +281,10 @@ class Slot:
 
 
 def window_start(view: int) -> View:
-    """Return the first slot of the leader window that contains the slot `view`. Slots count from 1."""
+    """Return the first slot of the four-slot leader turn that contains the slot `view`.
+
+    Slots count from 1, so slots 5 to 8 give 5.
+    """
     return View(view - (view - 1) % WINDOW)
 
 
@@ -393,14 +400,17 @@ class Alpenglow(ChainReplica):
     def _open(self, view: View) -> Slot | None:
         """Return the state of slot `view`, creating it if needed.
 
-        Returns None if the slot is not later than the last final block's, or is too far in the future.
+        Returns None if the slot is already finalized or lies too far in the future.
         """
         return self._slot(view) if self.tree.final.view < view <= self._newest + MAX_SLOTS_AHEAD else None
 
     # Definition 15: where a window may begin
 
     def _start_ready_windows(self, view: View) -> None:
-        """Start the turn of each later leader that has a block to build on, after a new certificate in slot `view`."""
+        """Start the turns of any leaders that can now propose, because slot `view` has a new certificate.
+
+        A leader can propose once it has a certified block to build on.
+        """
         # A leader's turn, or window, is four consecutive slots.
         first = View(window_start(view) + WINDOW)
         while fresh := [each for each in self._valid_parents(first) if each not in self._parents.get(first, ())]:
@@ -423,10 +433,11 @@ class Alpenglow(ChainReplica):
         return found + self._parents.get(View(first - WINDOW), [])
 
     def _begin(self, first: View) -> None:
-        """Start the leader window (four slots) that begins at slot `first`, now that a valid parent block is known.
+        """Start a leader's turn of four slots: set the timeouts, and try to vote and propose.
 
-        This is the event ParentReady in algorithm 1 of the paper.
+        `first` is the turn's first slot. Call this once a valid parent block for that slot is known.
         """
+        # This is the event ParentReady in algorithm 1 of the paper.
         if first > self.view:
             self.view = first
             self.emit(Entered(first, not self._slots[View(first - 1)].certified))
@@ -444,11 +455,10 @@ class Alpenglow(ChainReplica):
     # Section 2.7: making blocks
 
     def _lead(self, first: View) -> None:
-        """Schedule this replica's proposal for slot `first`, if it leads the four slots that begin there.
-
-        The proposal is due one slot duration after the previous slot's block arrived. If that block has not arrived,
-        the duration counts from now.
-        """
+        """Schedule the opening proposal of a leader's turn, if this replica is that leader. `first` is the turn's first
+        slot."""
+        # The proposal is due one slot duration after the previous slot's block arrived. If that block has not arrived,
+        # the duration counts from now.
         if self.leader(first) == self.me and first > max(self._made, self._making or 0):
             before = self._slots[View(first - 1)]
             since_ns = self.now_ns if before.proposed is None else before.came_ns
@@ -497,9 +507,10 @@ class Alpenglow(ChainReplica):
                 self._try_to_notarize(block.view)
 
     def _try_to_notarize(self, view: View) -> None:
-        """Vote to notarize the block of slot `view`, if its parent is valid and this replica has not voted there.
+        """Vote for the block proposed in slot `view`, if its parent is valid and this replica has not voted in that
+        slot.
 
-        After a vote, try the same leader's next slot, whose block may have been waiting for that vote.
+        After voting, try the leader's next slot too, because its block may have arrived already.
         """
         slot = self._open(view)
         if slot is None or slot.proposed is None or slot.said.voted or not self._has_valid_parent(slot.proposed):
@@ -528,8 +539,8 @@ class Alpenglow(ChainReplica):
             self._skip_window(view)
 
     def _skip_window(self, view: View) -> None:
-        """Vote to skip the four-slot leader window that contains `view`, except slots in which this replica
-        has voted."""
+        """Give up on the leader of slot `view`: vote to skip each of its four slots in which this replica has not
+        voted."""
         first = window_start(view)
         for each in range(first, first + WINDOW):
             slot = self._open(View(each))
@@ -575,11 +586,12 @@ class Alpenglow(ChainReplica):
                 self._cast_vote(slot, vote, fallbacks=(*slot.said.fallbacks, vote))
 
     def _may_fall_back(self, slot: Slot, named: BlockRef) -> bool:
-        """Return True if this replica may cast a fallback vote for the block `named` in `slot`.
+        """Return True if this replica may cast an additional (fallback) vote for a block in `slot`.
 
-        The replica must have the block, must not have voted for it, and must know that its parent is certified. If the
-        block or the parent's certificate is missing, the slot is marked for a later retry.
+        `named` is the block's height and id. The block must have arrived, its parent must be certified, and this
+        replica must not have voted for it yet.
         """
+        # If the block or the parent's certificate is missing, the slot is marked for a later retry.
         said, (height, name) = slot.said, named
         if any(vote is not None and vote.block == name for vote in (said.vote, *said.fallbacks)):
             return False
@@ -696,10 +708,9 @@ class Alpenglow(ChainReplica):
                 self._finalized(sender, self._slot(proof.view), proof)
 
     def _lacks(self, proof: Certificate, kind: str) -> bool:
-        """Return True if this replica still needs the certificate `proof`, of the `kind` "notarized", "skipped" or
-        "final".
+        """Return True if the certificate `proof` is news: its slot is not final and has no such certificate yet.
 
-        It is needed if its slot is later than the last final one and has no certificate of that kind yet.
+        `kind` is the type of certificate: "notarized", "skipped" or "final".
         """
         slot = self._slots.get(proof.view)
         return proof.view > self.tree.final.view and (slot is None or getattr(slot, kind) is None)
@@ -741,10 +752,11 @@ class Alpenglow(ChainReplica):
             self._settle(block)
 
     def _certify(self, sender: ReplicaId, slot: Slot, named: BlockRef, proof: FallbackCertificate | None) -> None:
-        """Record that the block `named` in `slot` is certified, so that later leaders may build on it.
+        """Record that a block of `slot` is certified, so that later leaders may build on it.
 
-        The block is fetched from `sender` if it is missing. Work that was waiting for the certificate resumes.
+        `named` is the block's height and id. If the block is missing, it is fetched from `sender`.
         """
+        # Work that was waiting for the certificate resumes.
         known = named in slot.certified
         slot.certified[named] = proof
         if known:
@@ -767,8 +779,7 @@ class Alpenglow(ChainReplica):
     # Final blocks
 
     def on_held(self, block: Block) -> None:
-        """Resume the work that waited for `block` to arrive: adopting or committing it, fallback votes, or a late
-        proposal."""
+        """Resume the work that was waiting for `block` to arrive, such as committing it, voting or proposing."""
         slot = self._slots.get(block.view)
         if slot is not None and _block_ref(block) in slot.certified:
             self._adopt(block)
@@ -786,8 +797,10 @@ class Alpenglow(ChainReplica):
             self._await_standstill()
 
     def _restart_from_final(self) -> None:
-        """Drop the slots before the last final block, and treat that block as certified even without its
-        certificate."""
+        """Continue the protocol from the last final block, and drop the state of earlier slots.
+
+        The final block counts as certified, even if its certificate never arrived.
+        """
         final = self.tree.final
         self._slots = {view: slot for view, slot in self._slots.items() if view >= final.view}
         self._parents = {first: blocks for first, blocks in self._parents.items() if first > final.view}
@@ -830,6 +843,6 @@ def _signed(votes: Mapping[ReplicaId, Message]) -> tuple[tuple[ReplicaId, ...], 
 
 
 def _certificate(of: Vote, votes: Mapping[ReplicaId, Vote | Skip]) -> QuorumCertificate:
-    """Build a certificate from those `votes` that are for the same block as the vote `of`."""
+    """Build a certificate for one block from the matching `votes`. `of` is any one vote for that block."""
     same = dict(sorted((sender, vote) for sender, vote in votes.items() if _is_for(vote, _block_ref(of))))
     return QuorumCertificate(of.view, *_signed(same), of.phase, of.height, of.block)

@@ -99,7 +99,8 @@ def _stride(committee: Committee) -> int:
 
 
 def _decision_bytes(proven: Proven) -> int:
-    """Return the approximate size in bytes of the decision `proven` in a message: 40 per hash and 68 per signer."""
+    """Estimate how many bytes a decided proposal and its certificate take up in a message."""
+    # 40 bytes per hash and 68 per signer.
     signers = 0 if proven.certificate is None else len(proven.certificate.signers)
     return 40 * (1 + len(proven.cut.tips)) + 68 * signers
 
@@ -165,8 +166,8 @@ class _Slot:
 def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | None:
     """Return the proposal that a new leader must repeat because it may already be decided, or None if there is none.
 
-    `reports` are a quorum's timeout messages. The result is the newest proposal for which they show a certificate or
-    f+1 votes.
+    `reports` are the timeout messages of a quorum. The newest proposal with a certificate or f+1 votes in them is
+    chosen.
     """
     # This covers both ways to decide. Slow path: a quorum confirmed the proposal, so an honest replica reports its
     # certificate, and honest votes for other proposals are from the same or older views. Fast path: all replicas voted
@@ -187,10 +188,9 @@ def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | No
 
 
 def _latest_view_with_votes(said: Iterable[tuple[View, ReplicaId]], committee: Committee, votes: int) -> View | None:
-    """Return the latest view that enough replicas have reached or passed, or None if there is no such view.
+    """Return the latest view that replicas with a total weight of `votes` have reached, or None if there is none.
 
-    `said` lists (view, replica) pairs. Enough means a total voting weight of `votes`. For example, if three replicas of
-    weight 1 are in views 2, 5 and 7, and `votes` is 2, the result is 5.
+    `said` lists (view, replica) pairs. For example, with replicas of weight 1 in views 2, 5 and 7, `votes=2` gives 5.
     """
     counted: list[ReplicaId] = []
     for view, replica in sorted(said, reverse=True):
@@ -227,8 +227,8 @@ class Autobahn(LaneReplica):
 
     @classmethod
     def facts_with(cls, parameters: AutobahnParameters) -> ProtocolFacts:
-        """Return Autobahn's static properties, with the message pattern adjusted to `optimistic_tips` and
-        `fast_path`."""
+        """Return Autobahn's static properties, including the message pattern that these `parameters` produce."""
+        # The pattern depends on `optimistic_tips` and `fast_path`.
         shape = LaneCuts(certified=not parameters.optimistic_tips, whole=parameters.fast_path)
         return replace(cls.facts, shape=shape)
 
@@ -344,27 +344,25 @@ class Autobahn(LaneReplica):
         return View(slot * self._stride)
 
     def _next_in_chain(self, slot: int) -> int:
-        """Return the next slot to decide in the series of slots that contains `slot`.
+        """Return the next slot to decide in the same pipeline as `slot`.
 
-        Slots run in `parallel_slots` interleaved series. With 4, for example, slots 1, 5, 9, ... form one series.
+        Autobahn runs `parallel_slots` pipelines side by side. With 4 of them, slots 1, 5, 9, ... share a pipeline.
         """
         first = (slot - 1) % self.parameters.parallel_slots + 1
         return self._next.get(first, first)
 
     def _may_begin(self, slot: int) -> bool:
-        """Return True if `slot` is the next one to decide in its series of slots.
+        """Return True if `slot` is the next one to decide in its pipeline.
 
-        Slots run in `parallel_slots` interleaved series. With 4, for example, slots 1, 5, 9, ... form one series.
+        Autobahn runs `parallel_slots` pipelines side by side. With 4 of them, slots 1, 5, 9, ... share a pipeline.
         """
-        # Only one slot of a series is active at a time, which lets a series keep its persisted state under one key.
+        # Only one slot of a pipeline is active at a time, which lets a pipeline keep its persisted state under one key.
         return slot == self._next_in_chain(slot)
 
     def _begin(self) -> None:
-        """Start each consensus slot that is ready to run.
-
-        Slot s waits for a decision in slot s - `parallel_slots`, if that slot exists, and for a proposal in slot s - 1
-        or later.
-        """
+        """Start each consensus slot that no longer has to wait for earlier slots."""
+        # Slot s waits for a decision in slot s - `parallel_slots`, if that slot exists, and for a proposal in slot s -
+        # 1.
         firsts = range(1, min(self.parameters.parallel_slots, self._known.slot + 1) + 1)
         for slot in sorted(map(self._next_in_chain, firsts)):
             # A proposal for a later slot counts too, because a Byzantine leader need not wait for earlier slots.
@@ -401,10 +399,11 @@ class Autobahn(LaneReplica):
     # The leader
 
     def _on_lane_growth(self) -> None:
-        """React to new transaction batches: retry the votes that waited for batches, and schedule any pending proposal.
+        """Retry the votes that were waiting for transaction batches, now that new batches have arrived.
 
-        The proposal runs after all other events of this instant.
+        If this replica still has to propose in a slot, schedule that proposal too.
         """
+        # A timer without delay lets the proposal run after all other events of this instant.
         for slot, state in self._slots.items():
             if state.waiting is not None:
                 self.handle_later(*state.waiting)
@@ -417,8 +416,10 @@ class Autobahn(LaneReplica):
         return max(promise.given_up, promise.proposed_in) < promise.view == self._first_view(slot)
 
     def _propose(self) -> None:
-        """Propose the latest transaction batch of every replica, in each slot that this replica leads and that is
-        ready."""
+        """Send a proposal in each slot that this replica leads and that is ready for one.
+
+        A proposal names the latest transaction batch of every replica.
+        """
         tips = self._tips()
         moved = [lane for lane, tip in enumerate(tips) if tip.height > self._known.tips[lane].height]
         # The slot after the latest known proposal waits until a quorum has sent new batches. Earlier slots do not.
@@ -431,9 +432,9 @@ class Autobahn(LaneReplica):
         return self.committee.votes([ReplicaId(lane) for lane in lanes]) >= self.committee.quorum
 
     def _tips(self) -> tuple[Tip, ...]:
-        """Return the batch to propose from each replica's chain of batches.
+        """Return the latest transaction batch of each replica, for use in a proposal.
 
-        With `optimistic_tips` that is the newest batch; otherwise it is the newest one with a proof of availability.
+        Unless the parameter `optimistic_tips` is set, only batches that are proven to be available count.
         """
         return tuple(self.lanes.newest if self.parameters.optimistic_tips else self.lanes.certified)
 
@@ -641,7 +642,10 @@ class Autobahn(LaneReplica):
             self._lead(slot, view, self._tips(), reports)
 
     def _send_decision(self, sender: ReplicaId, slot: int) -> None:
-        """Send `sender` the proof of the decision of `slot`, or of a later decision that refers to it."""
+        """Send the peer `sender` a certificate that shows what was decided in `slot`.
+
+        If that slot's certificate is no longer stored, send a later decision that builds on it.
+        """
         for later in range(slot, self._next_in_chain(slot), self.parameters.parallel_slots):
             proven = self.decided.get(later)
             if sender != self.me and proven is not None and proven.certificate is not None:
@@ -678,10 +682,10 @@ class Autobahn(LaneReplica):
         self._order()
 
     def _follow_chain(self, source: ReplicaId, proven: Proven) -> None:
-        """Let the slot that waited for the decision `proven` run next, and fetch the earlier decision that `proven`
-        needs.
+        """Advance past the slot that the decision `proven` settles, so that the slot waiting for it can run.
 
-        The earlier decision is requested from the peer `source`, and only if it is missing.
+        Each decision builds on an earlier one. If that earlier decision is missing, it is fetched from the peer
+        `source`.
         """
         # Deciding slot s lets slot s + `parallel_slots` run. The decision builds on that of s - `parallel_slots`.
         cut, apart = proven.cut, self.parameters.parallel_slots

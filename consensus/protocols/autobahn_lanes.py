@@ -71,11 +71,11 @@ class _SlowStart:
     fastest_ns: float = inf
 
     def grow(self, round_trip_ns: int, delta_ns: int) -> None:
-        """Raise the batch size limit after a batch was acknowledged within `round_trip_ns`.
+        """Raise the limit on the batch size, now that a batch was acknowledged after `round_trip_ns`.
 
-        The limit doubles, unless the round trip was over Δ/4 longer than the fastest one; it then grows by a small
-        step.
+        The limit normally doubles. It grows only a little if the round trip was slow, which suggests a congested link.
         """
+        # Slow means more than Δ/4 longer than the fastest round trip.
         self.fastest_ns = min(self.fastest_ns, round_trip_ns)
         queued = round_trip_ns > self.fastest_ns + delta_ns // 4
         self.max_bytes += MIN_ANSWER_BYTES // 8 if queued else self.max_bytes
@@ -114,16 +114,19 @@ class HeldLanes:
         return self.held.get(name) or self.early.get(name)
 
     def downwards(self, name: BlockId, above: Height) -> Iterator[Block]:
-        """Yield the batch `name` and its predecessors higher than `above`, stopping at the first missing one."""
+        """Yield the transaction batch with the id `name` and then its predecessors, newest first.
+
+        The walk stops before the height `above`, or at the first missing batch.
+        """
         block = self.get(name)
         while block is not None and block.height > max(0, above):
             yield block
             block = self.get(block.parent)
 
     def vouches_for(self, lane: int, tip: Tip) -> bool:
-        """Return True if the batch that `tip` refers to belongs to replica `lane` and is certainly available.
+        """Return True if the transaction batch `tip` is known to be available, and was made by the replica `lane`.
 
-        A batch is available if it is stored here, or if there is a proof that other replicas store it.
+        Available means that the batch is stored here, or that other replicas have provably stored it.
         """
         block = self.get(tip.block)
         if block is not None:
@@ -140,9 +143,9 @@ class HeldLanes:
         return taken and self.get(block.id) is None and _claim_of(block) not in self.missing
 
     def note(self, car: Car) -> None:
-        """Store `car`, a message with a replica's new batch and the proof that its previous batch is available.
+        """Store the message `car`, and update the record of its sender's newest batch and newest available batch.
 
-        Two records about that replica are updated: its newest batch, and its newest batch that is proven available.
+        A car carries a replica's new transaction batch, and the proof that the previous batch is available.
         """
         block = car.block
         self.cars[block.id] = car
@@ -152,9 +155,9 @@ class HeldLanes:
             self.certified[block.proposer] = car.before.tip
 
     def add(self, block: Block) -> list[Block]:
-        """Store the batch `block`.
+        """Store the transaction batch `block`, and return the batches that this makes complete, oldest first.
 
-        Returns the batches that now, for the first time, have all their predecessors stored, lowest first.
+        A batch is complete when it and all its predecessors are stored.
         """
         if self.missing:
             self.missing.pop(_claim_of(block), None)
@@ -172,10 +175,10 @@ class HeldLanes:
         return joined
 
     def lacking(self, tips: Sequence[Tip]) -> list[tuple[ReplicaId, Tip]]:
-        """Return the entries of a proposal that cannot be committed yet, as (replica, batch reference) pairs.
+        """Return the batches of a proposal that cannot be committed yet, because they or their predecessors are
+        missing.
 
-        `tips` is the proposal: one batch reference per replica. An entry cannot be committed while its batch, or an
-        earlier batch of the same replica, has not arrived.
+        `tips` is the proposal, with one batch reference per replica. The result lists (replica, batch reference) pairs.
         """
         return [
             (ReplicaId(lane), tip)
@@ -184,10 +187,12 @@ class HeldLanes:
         ]
 
     def order(self, tips: Sequence[Tip]) -> list[Block]:
-        """Mark all batches up to `tips`, which names one batch per replica, as ordered.
+        """Return the transaction batches that a decision newly commits, and mark them as committed.
 
-        Returns the newly ordered batches, sorted by height and then by replica. All of them must have arrived.
+        `tips` names the last batch to commit from each replica. All those batches and their predecessors must have
+        arrived.
         """
+        # The result is in commit order: by height, and then by replica.
         found = []
         for lane, tip in enumerate(tips):
             block = self.held[tip.block] if tip.height > self.ordered[lane] else GENESIS
@@ -272,9 +277,9 @@ class LaneReplica(Replica):
     # This replica's own lane
 
     def _grow(self) -> None:
-        """Broadcast this replica's next batch once its last batch has f+1 acknowledgements, counted by voting weight.
+        """Broadcast this replica's next transaction batch, or resend the last one if too few have acknowledged it.
 
-        Until then, resend the last batch.
+        A batch needs acknowledgements with a total voting weight of f+1.
         """
         parent, before = GENESIS, None
         if self._last is not None:
@@ -334,9 +339,9 @@ class LaneReplica(Replica):
                 self._on_lane_growth()
 
     def _is_last_available(self) -> bool:
-        """Return True if this replica's last batch has f+1 acknowledgements, counted by voting weight.
+        """Return True if enough replicas have acknowledged this replica's last batch: a voting weight of f+1.
 
-        Unless this is the only replica, its own acknowledgement is never enough.
+        At least one acknowledgement must come from another replica, if there is one.
         """
         # Otherwise a replica with a large stake could make batches endlessly in zero time.
         others = len(self._acknowledged) > 1 or self.committee.n == 1
@@ -351,11 +356,11 @@ class LaneReplica(Replica):
             self._add_car(sender, car, self.now_ns + self.delta_ns)
 
     def _add_car(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
-        """Validate the message `car`, which carries a replica's next batch, and store that batch.
+        """Validate and store the transaction batch that the message `car` carries.
 
-        A missing previous batch may still be in transit, so it is not requested until the time `ask_ns`. If several
-        batches are missing, the request goes out at once.
+        If the batch before it is missing, that batch is requested at the time `ask_ns`.
         """
+        # A missing previous batch may still be in transit. If several are missing, the request goes out at once.
         block = car.block
         if fault := self._fault_in(car):
             self.reject(sender, fault)
@@ -398,9 +403,9 @@ class LaneReplica(Replica):
         self._order()
 
     def _acknowledge(self, block: Block) -> None:
-        """Acknowledge the batch `block` to its sender. All its predecessors must have arrived.
+        """Confirm the receipt of the transaction batch `block` to its author. All its predecessors must have arrived.
 
-        Nothing is sent if a different batch of that sender was acknowledged at the same or a greater height.
+        Nothing is sent if this replica has already acknowledged a conflicting or newer batch from that author.
         """
         last = self.lanes.acknowledged[block.proposer]
         if block.height > last.height or block.id == last.block:
@@ -408,9 +413,10 @@ class LaneReplica(Replica):
             self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
 
     def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, available: bool = True) -> None:
-        """Schedule a request to the peer `source`, at the time `ask_ns`, for the missing batch `tip` of replica `lane`.
+        """Schedule a fetch of the missing transaction batch `tip`, which the replica `lane` made.
 
-        `available` is True if the batch is known to exist. The request is dropped if the batch arrives earlier.
+        The peer `source` is asked at the time `ask_ns`, unless the batch arrives first. `available` says that the batch
+        is known to exist.
         """
         if self.lanes.get(tip.block) is not None:
             return
@@ -445,8 +451,10 @@ class LaneReplica(Replica):
         return [self.lanes.missing[claim].request.due_ns for claim in chosen.values()]
 
     def _request(self, claim: Claim) -> None:
-        """Ask the next peer for the missing batch `claim`. If it is known to exist, ask for its missing predecessors
-        too."""
+        """Ask the next peer for a missing transaction batch. `claim` is the batch's author and its reference.
+
+        If the batch is known to exist, its missing predecessors are requested too.
+        """
         (lane, tip), missing = claim, self.lanes.missing[claim]
         top = self.lanes.top[lane]
         # At or below the top it is on a fork of unknown depth, so each request reaches twice as far down.
@@ -482,9 +490,9 @@ class LaneReplica(Replica):
             self._on_lane_growth()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
-        """Continue a fetch after `answer`: request the next lower batch that is missing from the same chain of batches.
+        """Request an author's next older missing batch, after `answer` has delivered newer ones.
 
-        `claim` identifies the batch that was requested, and `answered` is the record of that request.
+        `claim` identifies the batch that was just requested, and `answered` is the record of that request.
         """
         (lane, tip), missing = claim, self.lanes.missing
         gaps = [each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].available]

@@ -31,8 +31,8 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 class Tip(msgspec.Struct, frozen=True, array_like=True):
-    """A reference to one of a replica's transaction batches, which implicitly includes all that replica's
-    earlier ones."""
+    """A reference to a transaction batch by height and id. It also stands for all earlier batches of the same
+    author."""
 
     height: Height
     block: BlockId
@@ -43,8 +43,10 @@ EMPTY = Tip(GENESIS.height, GENESIS.id)
 
 
 class Acknowledge(Message, frozen=True, array_like=True, tag=True):
-    """A message confirming that its sender has the batch `tip` of replica `lane`, and all that replica's earlier
-    batches."""
+    """A confirmation that the sender has received a transaction batch and all its predecessors.
+
+    `tip` identifies the batch, and `lane` is the replica that made it.
+    """
 
     lane: ReplicaId
     tip: Tip
@@ -83,8 +85,7 @@ class Car(Message, frozen=True, array_like=True, tag=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Yield the batch as a vote of its sender, so that two different batches at one height count as a
-        double vote."""
+        """Yield this batch as if it were a vote, so that the double-vote check catches two batches at one height."""
         yield "batch", self.block.view, self.block.height, self.block.id
 
     def evidence(self) -> Iterator[Evidence]:
@@ -97,7 +98,10 @@ class Car(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchBatches(Message, frozen=True, array_like=True, tag=True):
-    """A request for the batch `tip` and its predecessors above the height `above`, up to about `max_bytes`."""
+    """A request for a missing transaction batch (`tip`) and its predecessors above the height `above`.
+
+    The answer is limited to about `max_bytes`.
+    """
 
     tip: Tip
     above: Height
@@ -132,7 +136,7 @@ class Batches(Message, frozen=True, array_like=True, tag=True):
 
 
 class LaneCut(msgspec.Struct, frozen=True, array_like=True, dict=True):
-    """The value that one consensus slot decides: a reference to the latest included batch of each replica."""
+    """A proposal for one consensus slot. For each replica, it names the latest transaction batch to commit."""
 
     slot: Height
     before: BlockId
@@ -146,9 +150,9 @@ class LaneCut(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
 
 class Proven(msgspec.Struct, frozen=True, array_like=True):
-    """A proposal (`cut`) with its prepare or commit certificate.
+    """A proposal (`cut`) together with the certificate that it was prepared or committed.
 
-    A decided proposal may lack the certificate if a later decided proposal refers to it.
+    The certificate may be None for an old decision, because later decisions refer to it and so prove it.
     """
 
     cut: LaneCut
@@ -156,9 +160,10 @@ class Proven(msgspec.Struct, frozen=True, array_like=True):
 
 
 class GiveUp(Message, frozen=True, array_like=True, tag=True):
-    """A timeout message: `replica` stops voting in this view of a slot and in all earlier ones.
+    """A timeout message: `replica` will no longer vote in this view of a consensus slot, or in earlier views.
 
-    The message reports the replica's last vote and newest certificate, so that the next leader preserves any decision.
+    It reports the replica's last vote and newest certificate. From these, the next leader learns what may already be
+    decided.
     """
 
     view: View
@@ -223,9 +228,9 @@ class Commit(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchCuts(Message, frozen=True, array_like=True, tag=True):
-    """A request for the decisions of the slots between `above` and `below`, both excluded, up to about `max_bytes`.
+    """A request for the decisions of the slots after `above` and before `below`.
 
-    If `below` is None, the range ends with the latest decision.
+    If `below` is None, the range extends to the latest decision. The answer is limited to about `max_bytes`.
     """
 
     above: Height

@@ -69,13 +69,16 @@ class HotStuff2(ChainedReplica):
         self.locked = View(0)
 
     def _hold_back_ns(self) -> int:
-        """Return the rest of the leader's 2Δ wait after a timeout; 0 if it has the previous view's certificate."""
+        """Return how much longer the leader must wait before proposing, in ns.
+
+        After a timeout, the leader waits twice the delay bound Δ. It need not wait if it has the previous view's
+        certificate.
+        """
         waited_ns = self.now_ns - self._turn_began_ns
         return max(0, WAIT_DELTAS * self.delta_ns - waited_ns) if self._timed_out() else 0
 
     def _on_certificate(self, sender: ReplicaId, certificate: QuorumCertificate) -> None:
-        """Handle a new certificate and try to propose, because the previous view's certificate ends the
-        leader's wait."""
+        """Handle a new certificate, and then try to propose: a leader may have been waiting for this certificate."""
         super()._on_certificate(sender, certificate)
         self._propose()
 

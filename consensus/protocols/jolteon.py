@@ -59,10 +59,11 @@ class Jolteon(ChainedReplica):
         return True
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:
-        """Return True if the certificate `high` is at least as new as all those reported in the timeouts `gave_up`.
+        """Return True if the block certificate `high` is recent enough for a leader to build on after a timeout.
 
-        This is part of the voting rule in section 3 of the paper.
+        It must be at least as new as every certificate reported in `gave_up`, the timeout certificate.
         """
+        # This is part of the voting rule in section 3 of the paper.
         return high.view >= max(gave_up.high_views)
 
     def _on_certified(self, newest: Block) -> None:

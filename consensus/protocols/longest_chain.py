@@ -48,7 +48,10 @@ class Mined(Message, frozen=True, array_like=True, tag=True):
 
 
 def mined(parent: Block, miner: ReplicaId, instant: int, payload: AnyPayload) -> Mined:
-    """Build the message for a block that `miner` has found on `parent`. It is the miner's `instant`-th find, from 1."""
+    """Build the message that announces a block which `miner` has mined on top of `parent`.
+
+    `instant` is the block's serial number among this miner's blocks, counted from 1.
+    """
     return Mined(Block(parent.id, Height(parent.height + 1), View(instant), miner, payload))
 
 
@@ -152,8 +155,8 @@ class LongestChain(ChainReplica):
             self.hold(block)
 
     def _await_instant(self, after_ns: int) -> None:
-        """Set the timer for this miner's first mining time after `after_ns`. Mining is a Poisson process
-        (section 4)."""
+        """Set a timer for the first time after `after_ns` at which this miner finds a block."""
+        # Mining is a Poisson process (section 4).
         if self._mean_gap_ns is None:
             return
         while self._instant_ns <= after_ns:

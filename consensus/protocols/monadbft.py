@@ -81,26 +81,30 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
             yield self.refusal
 
     def as_tip(self) -> FreshProposal:
-        """Return this proposal in the form in which a voter keeps it for its timeout messages.
+        """Return this proposal in the compact form that a voter attaches to its timeout messages.
 
-        The timeout certificate is removed if the proposal's other certificates already justify the block.
+        That form omits the timeout certificate, unless the block needs it as justification.
         """
         needless = self.refusal is not None or self.justify.view == self.block.view - 1
         return msgspec.structs.replace(self, timeout_certificate=None) if needless else self
 
     def signed(self) -> Iterator[Evidence]:
-        """Yield all signatures of this proposal, including the leader's, for when it is embedded in another message."""
+        """Yield every signature in this proposal, including the leader's own.
+
+        This lets a receiver verify the proposal when it arrives inside another replica's message.
+        """
         yield self.block.proposer, self.statement(), self.signature
         yield from self.evidence()
 
 
 class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
-    """The signed part of a timeout message: the `view` that timed out, and how far the sender had got.
+    """The signed part of a MonadBFT timeout message: the `view` that timed out, and the sender's progress.
 
-    - `tip_view` is the view of the last uncertified proposal that the sender voted for, or 0 if it reports none.
-    - `high_view` is the view of the certificate that this proposal builds on. Without a proposal, it is the view of the
-      sender's highest certificate.
+    `tip_view` is the view of the sender's last vote for a still uncertified block, or 0 if there is none. `high_view`
+    is the view of the certificate that the sender reports.
     """
+
+    # The reported certificate is the one that the uncertified block builds on, or else the sender's highest.
 
     view: View
     high_view: View
@@ -110,8 +114,7 @@ class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
 class TipCertificate(TimeoutCertificate, frozen=True, array_like=True):
     """MonadBFT's proof that a quorum timed out in one view.
 
-    It carries the most recent of the quorum's reports, which is either an uncertified proposal (a tip) or a
-    certificate.
+    Each timeout message reports a certificate or a still uncertified proposal. This proof carries the newest of those.
     """
 
     tip_views: tuple[View, ...]
@@ -143,10 +146,10 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
     @property
     def reported(self) -> QuorumCertificate:
-        """The certificate that this timeout reports.
+        """The block certificate that this timeout message reports to the next leader.
 
-        If the timeout carries an uncertified proposal, this is the certificate that the proposal builds on. Otherwise
-        it is the sender's highest certificate.
+        Normally that is the sender's highest certificate. If the message carries an uncertified proposal, it is that
+        proposal's parent certificate.
         """
         return self.high_certificate if self.tip is None else self.tip.justify
 
@@ -175,11 +178,12 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
 
 def rank(high_view: View, tip_view: View) -> Rank:
-    """Return a sort key that orders timeout messages by how recent their reports are.
+    """Return a sort key for finding the timeout message that reports the most progress.
 
-    A timeout reports a certificate of `high_view`, and possibly an uncertified proposal of `tip_view` (0 for none).
-    Later views rank higher. Within one view a certificate outranks a proposal, and proposals rank by `high_view`.
+    `high_view` is the view of the certificate in the message. `tip_view` is the view of its uncertified proposal, or 0
+    if it has none.
     """
+    # Later views rank higher. Within one view a certificate outranks a proposal, and proposals rank by `high_view`.
     return (tip_view, False, high_view) if tip_view else (high_view, True, high_view)
 
 
@@ -218,8 +222,10 @@ class Recovery(Message, frozen=True, array_like=True, tag=True):
 
 
 class Advance(Message, frozen=True, array_like=True, tag=True):
-    """A view's certificate, broadcast by that view's leader, so that the next view begins even if its leader has
-    failed."""
+    """A message in which a leader broadcasts the certificate for its own view.
+
+    It lets all replicas enter the next view, even if the next leader has failed.
+    """
 
     certificate: QuorumCertificate
 
@@ -230,8 +236,8 @@ class Advance(Message, frozen=True, array_like=True, tag=True):
 class MonadPromise(ChainedPromise, frozen=True):
     """MonadBFT's persisted voting state.
 
-    It adds to `ChainedPromise` the last proposal voted for, and the last block that the replica refused to endorse,
-    with the view of that refusal.
+    Besides the fields of `ChainedPromise`, it holds the last proposal that the replica voted for. It also records which
+    block the replica last refused to endorse, and in which view.
     """
 
     entered_by: TipCertificate | None
@@ -304,11 +310,11 @@ class MonadBft(ChainedReplica):
             self._consider(sender, tip, again.view, again)
 
     def _consider(self, sender: ReplicaId, tip: FreshProposal, view: View, message: FreshProposal | Reproposal) -> None:
-        """Store the block of the well-formed proposal `tip`, and vote for it in `view` if that is safe.
+        """Store a proposed block, and vote for it in `view` if that is safe.
 
-        `message` is the message in which the proposal arrived. If the block's parent is missing, `message` is handled
-        again once the parent has been fetched.
+        `tip` is the proposal, already validated, and `message` is the message that brought it.
         """
+        # If the block's parent is missing, `message` is handled again once the parent has been fetched.
         block, justify = tip.block, tip.justify
         if not self.holds_or_waits(justify.block, justify.height, sender, message):
             return
@@ -321,10 +327,10 @@ class MonadBft(ChainedReplica):
             self._vote(block, justify)
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Return True if this replica may vote for `block`.
+        """Return True if this replica may vote for `block`, which is normally the case.
 
-        The only restriction applies after the replica has told the current leader that it lacks a requested block. It
-        may then vote only for the requested block or for a sibling of that block.
+        The exception is a view in which the replica told the leader that it lacks some block. It may then vote only for
+        that block, or for another with the same parent.
         """
         refused = self.refused
         return refused is None or self.refused_in < self.view or block == refused or block.parent == refused.parent
@@ -368,16 +374,20 @@ class MonadBft(ChainedReplica):
         )
 
     def _has_refusal_certificate(self, tip: FreshProposal) -> bool:
-        """Return True if the proposal `tip` proves that a quorum refused to endorse the block that it replaces."""
+        """Return True if the proposal `tip` has the right to replace an earlier, uncertified block.
+
+        That takes a certificate in which a quorum refuses to endorse the earlier block.
+        """
         refusal, committee = tip.refusal, self.committee
         if refusal is None or refusal.phase != REFUSE or not refusal.proves(committee.quorum, committee.stakes):
             return False
         return refusal.view == tip.block.view and refusal.block == tip.justify.block
 
     def _without_tip(self, tip: FreshProposal) -> bool:
-        """Return True if the proposal `tip` proves that the previous view timed out and left no block to propose again.
+        """Return True if a timeout of the previous view justifies proposing the new block in `tip`.
 
-        The proposal must also build on the highest certificate that the timeouts reported.
+        The timeout certificate must report no uncertified block, which would have to be proposed again. The new block
+        must extend the highest reported certificate.
         """
         gave_up = tip.timeout_certificate
         if gave_up is None or gave_up.view != tip.block.view - 1 or gave_up.tip is not None:

@@ -122,11 +122,12 @@ class Reference(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
-    """A replica's block of one round, with references to earlier vertices: its author's previous one first, then
-    others.
+    """A node of the DAG: one replica's block for one round, with references to earlier vertices.
 
-    The block's parent is its author's previous block, so the blocks form n parallel chains.
+    The first reference is to the author's own previous vertex, whose block is this block's parent.
     """
+
+    # The blocks therefore form n parallel chains.
 
     block: Block
     references: tuple[Reference, ...]
@@ -135,8 +136,7 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Yield the vertex as a vote of its author, so that two different vertices in one round count as a
-        double vote."""
+        """Yield this vertex as if it were a vote, so that the double-vote check catches two vertices in one round."""
         yield "vertex", self.block.view, self.block.height, BlockId(self.name.vertex)
 
     @property
@@ -151,15 +151,21 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
 
 
 class FetchVertices(Message, frozen=True, array_like=True, tag=True):
-    """A request for the listed vertices, and for their authors' earlier vertices after round `above`."""
+    """A request for missing DAG vertices, listed by id.
+
+    It also asks for earlier vertices by the same authors, from the rounds after round `above`.
+    """
 
     vertices: tuple[VertexId, ...]
     above: View
 
 
 class FetchRounds(Message, frozen=True, array_like=True, tag=True):
-    """A request for each author's vertices in a range of rounds (`gaps`, both ends excluded), up to about
-    `max_bytes`."""
+    """A request for whole rounds of DAG vertices, sent by a replica that is far behind.
+
+    `gaps` has one pair of rounds per author, and the rounds strictly between the two are wanted. The answer is limited
+    to about `max_bytes`.
+    """
 
     gaps: tuple[tuple[View, View], ...]
     max_bytes: int
@@ -238,7 +244,10 @@ Status = Vertex | str | None
 
 
 class Committer:
-    """A replica's DAG, in which every vertex has its full causal history, and the commit rule over it."""
+    """A replica's copy of the DAG, with the rules that decide which leaders' vertices are committed.
+
+    A vertex is stored only after all vertices that it references.
+    """
 
     def __init__(
         self, committee: Committee, family: Relative, leaders: int, leader: Callable[[int], ReplicaId]
@@ -264,20 +273,23 @@ class Committer:
         self.top = max(self.top, vertex.name.round)
 
     def at(self, number: int) -> dict[ReplicaId, list[Vertex]]:
-        """Return the vertices of round `number`, by author."""
+        """Return the DAG's vertices in one round, grouped by author. `number` is the round."""
         return self._rounds.get(number, {})
 
     def size(self, number: int) -> int:
-        """Return the total voting weight of the replicas that have a vertex in round `number`."""
+        """Return the total voting weight of the replicas that have a vertex in one round. `number` is the round."""
         return self.committee.votes(self.at(number))
 
     def leaders(self, number: int) -> list[ReplicaId]:
-        """Return the distinct leaders of round `number` in commit order; an empty list if the round has no leaders."""
+        """Return the leaders of one round, in commit order and without duplicates. `number` is the round.
+
+        Some rounds have no leaders, and give an empty list.
+        """
         has_slots = number > 0 and (self.family.every_round or number % self.family.wave == 0)
         return [*dict.fromkeys(self._leader(number + slot) for slot in range(self.slots))] if has_slots else []
 
     def is_settled(self, number: int) -> bool:
-        """Return True if every leader's vertex up to and including round `number` has been committed or skipped."""
+        """Return True if all rounds up to and including `number` are decided: each leader is committed or skipped."""
         return self._next[0] > number
 
     def decide(self) -> Iterator[Vertex]:
@@ -306,9 +318,10 @@ class Committer:
                 yield status
 
     def supported(self, vertex: Vertex, number: int, author: ReplicaId) -> VertexId | None:
-        """Return the id of the vertex by `author` in round `number` that `vertex` votes for, or None if there is none.
+        """Return the id of the earlier vertex that `vertex` votes for, among those that `author` made in round
+        `number`.
 
-        A vertex votes for an earlier one by referencing it, directly or indirectly.
+        A vertex votes for another by referencing it, directly or indirectly. Returns None if there is no such vote.
         """
         # A Byzantine author may have made several. The vote goes to the first one that the references lead to.
         known, key = self._support.setdefault(number, {}), (vertex.name.vertex, author)
@@ -355,10 +368,10 @@ class Committer:
         return None
 
     def _decide_indirectly(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
-        """Use a later leader's committed vertex to decide on the vertex of `leader` in round `number`.
+        """Decide whether to commit or skip the vertex of `leader` in round `number`, when the votes were inconclusive.
 
-        This is the fallback when direct votes were inconclusive. `later` lists the later leaders with their status.
-        Returns the vertex to commit, `SKIPPED`, or None if no decision is possible yet.
+        The decision follows from a committed vertex of a later leader; `later` lists those leaders' outcomes. Returns
+        the vertex to commit, `SKIPPED`, or None if it is too early to tell.
         """
         # The anchor decides: the first later leader that is not skipped and is at least `family.wave` rounds later.
         for anchor_round, _, anchor in later:
@@ -378,7 +391,7 @@ class Committer:
         return min(linked, key=lambda vertex: vertex.name.vertex, default=SKIPPED)
 
     def _reached(self, anchor: Vertex, number: int) -> list[Vertex]:
-        """Return the vertices of round `number` in the causal history of `anchor`."""
+        """Return the vertices in round `number` that the later vertex `anchor` references, directly or indirectly."""
         seen, pending = {anchor.name.vertex}, [anchor]
         found: list[Vertex] = []
         while pending:
@@ -429,10 +442,9 @@ class Mysticeti(Replica):
 
     @classmethod
     def facts_with(cls, parameters: DagParameters) -> ProtocolFacts:
-        """Return the static properties of the protocol variant that `parameters.family` selects.
+        """Return the static properties, such as fault tolerance, of the variant that `parameters.family` selects.
 
-        Variants other than Mysticeti itself may tolerate a different number of faults, and have no theoretical latency
-        bound.
+        Only Mysticeti itself has a theoretical latency bound; the other variants have none.
         """
         if parameters.family == "mysticeti":
             return cls.facts
@@ -519,8 +531,10 @@ class Mysticeti(Replica):
     # Receiving vertices
 
     def _add_vertex(self, sender: ReplicaId, vertex: Vertex, ask_ns: int) -> None:
-        """Validate `vertex` and add it to the graph once all its references are there. Missing ones are requested at
-        `ask_ns`."""
+        """Validate a received `vertex` and add it to the DAG.
+
+        If it references missing vertices, it waits in a buffer, and they are requested at the time `ask_ns`.
+        """
         if vertex.name.vertex in self.graph.held or vertex.name.vertex in self._waiting:
             return
         if fault := self._fault_in(vertex):
@@ -556,10 +570,11 @@ class Mysticeti(Replica):
         self._spare[vertex.name.vertex] = vertex
 
     def _fault_in(self, vertex: Vertex) -> Reason | None:
-        """Return the reason to reject `vertex`, judged without the referenced vertices; None if it is well formed.
+        """Return the reason to reject `vertex`, or None if its list of references is well formed.
 
-        It must reference at most one vertex per author and round, and a quorum of the previous round.
+        The list must include a quorum of the previous round, and at most one vertex per author and round.
         """
+        # This check does not need the referenced vertices themselves.
         block, references = vertex.block, vertex.references
         places = {(each.round, each.author) for each in references}
         before = {author for number, author in places if number == block.view - 1}
@@ -579,9 +594,9 @@ class Mysticeti(Replica):
         return tuple([held[each.vertex].name for each in vertex.references]) == vertex.references
 
     def _continues(self, vertex: Vertex) -> bool:
-        """Return True if `vertex` continues its author's own chain of blocks.
+        """Return True if the block in `vertex` is the child of its author's previous block.
 
-        Its block must be the child of the author's previous block, whose vertex must be the first reference.
+        The previous block is found through the first reference in `vertex`.
         """
         first, block = next(iter(vertex.references), None), vertex.block
         own = first is not None and first.author == block.proposer
@@ -599,7 +614,10 @@ class Mysticeti(Replica):
     # Proposing vertices
 
     def _advance(self) -> None:
-        """Enter the round after the latest one that has vertices from a quorum, and propose any due vertices."""
+        """Move to a new round if the DAG allows it, and propose any vertices that are due.
+
+        A round may begin once a quorum of replicas has vertices in the round before it.
+        """
         newest = self.graph.top
         while newest > 0 and self.graph.size(newest) < self.graph.family.advance:
             newest -= 1
@@ -609,10 +627,9 @@ class Mysticeti(Replica):
         self._make()
 
     def _make(self) -> None:
-        """Propose this replica's vertices that are due.
+        """Propose this replica's DAG vertices for any rounds that it missed, and for the current round if it is ready.
 
-        Vertices for missed rounds are due at once. The current round's vertex is due when the previous round's leader
-        vertices have arrived, or the round has timed out.
+        The current round is ready once the previous round's leaders have been heard from, or after a timeout.
         """
         last = 0 if self._last is None else self._last.name.round
         if last >= self._round:
@@ -632,10 +649,10 @@ class Mysticeti(Replica):
             self.emit(Entered(View(self._round), not self._before_timeout))
 
     def _is_ready_to_propose(self) -> bool:
-        """Return True if this replica may propose its vertex for the current round r without waiting for the timeout.
+        """Return True if this replica may propose in the current round without waiting for the timeout.
 
-        The leader vertices of round r-1 must have arrived. Each leader of round r-2 must have a quorum of votes for or
-        against it.
+        It needs the leaders' vertices from the previous round. It also needs a quorum for or against each leader of the
+        round before that.
         """
         family, before = self.graph.family, self._round - 1
         if not family.awaits_leaders or before == 0:
@@ -658,9 +675,9 @@ class Mysticeti(Replica):
         self.emit(Persist(vertex.name.vertex, vertex), Persist("made", vertex), Broadcast(vertex))
 
     def _unreferenced_vertices(self, number: int) -> Collection[Vertex]:
-        """Return late vertices that this replica's vertex of round `number` should reference.
+        """Return older vertices that nothing references yet, for this replica's next vertex to include.
 
-        For each other author, that is its newest vertex of an earlier round that nothing references yet.
+        `number` is the round of that next vertex. The result has only the newest such vertex of each other replica.
         """
         came, self._new = self._new, []
         for vertex in came:
@@ -701,7 +718,10 @@ class Mysticeti(Replica):
     # Fetching missing vertices
 
     def _wait(self, vertex: Vertex, missing: VertexId, ask_ns: int) -> None:
-        """Buffer `vertex` until the vertex `missing` arrives, and schedule a request for the latter at `ask_ns`."""
+        """Buffer `vertex`, because it references a vertex that has not arrived.
+
+        `missing` is the id of the absent vertex, which will be requested at the time `ask_ns`.
+        """
         if missing not in self._wanted and (not self._wanted or ask_ns < self._ask_ns):
             self._ask_at(ask_ns)
         self._want(missing, vertex, ask_ns).waiting.append(vertex)
@@ -711,9 +731,9 @@ class Mysticeti(Replica):
             self._evict_waiting()
 
     def _want(self, missing: VertexId, above: Vertex, ask_ns: int) -> _Wanted:
-        """Schedule a fetch of the vertex `missing` for the time `ask_ns`, and return the state of that fetch.
+        """Schedule a fetch of the vertex with the id `missing` for the time `ask_ns`, and return the fetch's record.
 
-        `above` is a vertex that references the missing one. Its author is asked first.
+        `above` is a received vertex that references the missing one. The author of `above` is asked first.
         """
         name, wanted = above.name, self._wanted.get(missing)
         if wanted is None:
@@ -727,7 +747,10 @@ class Mysticeti(Replica):
         return wanted
 
     def _waited_for(self, name: VertexId) -> list[Vertex]:
-        """End the fetch of the vertex `name`, and return the vertices that waited for it, removed from the buffer."""
+        """Remove and return the buffered vertices that were waiting for the vertex with the id `name`.
+
+        The fetch of that vertex ends too.
+        """
         wanted = self._wanted.pop(name, None)
         waiting = [] if wanted is None else wanted.waiting
         for vertex in waiting:
@@ -784,7 +807,10 @@ class Mysticeti(Replica):
             self._ask_at(min(times_ns))
 
     def _want_other_references(self, wanted: _Wanted) -> None:
-        """Schedule fetches for all missing references of the buffered vertices in `wanted.waiting`."""
+        """Schedule fetches for everything else that some buffered vertices still lack.
+
+        `wanted` is the record of one missing vertex, and lists the buffered vertices that wait for it.
+        """
         # They all wait for one missing vertex. Fetch whatever else they lack in parallel, not one after another.
         for vertex in wanted.waiting:
             for each in vertex.references:
@@ -818,7 +844,8 @@ class Mysticeti(Replica):
         return request
 
     def _on_vertices(self, sender: ReplicaId, answer: Vertices) -> None:
-        """Add the vertices of a fetch's answer and, if any was new, request the next part at once."""
+        """Add the fetched vertices in `answer` to the DAG. If any of them was new, request what is still missing at
+        once."""
         count = len(self.graph.held) + len(self._waiting)
         for vertex in answer.vertices:
             self._add_vertex(sender, vertex, self.now_ns)

@@ -107,7 +107,7 @@ class OwnPlane:
     highest view could be moved by one Byzantine proposal."""
 
     def forget(self, final: Height) -> None:
-        """Drop the agreements and deferred proposals of all blocks up to the height `final`."""
+        """Drop this orbital plane's state for blocks that are already final. `final` is the highest final height."""
         self.agreements = {name: each for name, each in self.agreements.items() if each.block.height > final}
         self.deferred = {name: each for name, each in self.deferred.items() if each[1].block.height > final}
 
@@ -190,9 +190,9 @@ class OrbitBft(Pbft):
     # Among representatives
 
     def emit(self, *effects: Effect) -> None:
-        """Emit `effects`, but restrict broadcasts to the representatives: the first replica of each orbital plane.
+        """Emit `effects`, but send broadcasts only to the representatives, one replica from each orbital plane.
 
-        If this replica is not a representative, its broadcast votes are dropped.
+        Only representatives vote, so any other replica's broadcast votes are dropped.
         """
         plane = self._plane
         if plane is None:
@@ -205,9 +205,9 @@ class OrbitBft(Pbft):
                 super().emit(Broadcast(effect.message, plane.representatives))
 
     def persist_final(self) -> None:
-        """Persist the newest final block, and drop the orbital plane's agreements on blocks up to it.
+        """Persist the newest final block, and drop the state kept for blocks that are now final.
 
-        The plane's first replica also sends the commit certificate to the rest of the plane.
+        If this replica represents its orbital plane, it also sends the commit certificate to the rest of the plane.
         """
         super().persist_final()
         plane, final = self._plane, self.tree.final.height
@@ -222,7 +222,7 @@ class OrbitBft(Pbft):
         plane.forget(final)
 
     def _on_non_voter_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Answer a view change from a replica without a vote: if it is behind, send it the newest commit
+        """Help a non-voting replica that has asked for a view change: if it is behind, send it the newest commit
         certificate."""
         if change.committed.height < self.committed.height:
             self.emit(Send(sender, StableCheckpoint(self.committed)))
@@ -232,9 +232,9 @@ class OrbitBft(Pbft):
     def _is_for_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> bool:
         """Return True if this replica must get its orbital plane to agree on `proposal` before voting for it.
 
-        Only the plane's first replica does this, and only until the plane has agreed. The proposal must come from the
-        leader of its view, and that view must not be later than this replica's.
+        This applies only to the replica that represents the plane, and only until the plane has agreed.
         """
+        # The proposal must come from the leader of its view, and that view must not be later than this replica's.
         block, agreement = proposal.block, plane.agreements.get(proposal.block.id)
         return (
             len(plane.members) > 1
@@ -258,9 +258,9 @@ class OrbitBft(Pbft):
             self._join(plane, block, proposal)
 
     def _join(self, plane: OwnPlane, block: Block, proposal: PrePrepare | None) -> PlaneAgreement | None:
-        """Return the PBFT instance in which this orbital plane agrees on `block`, starting it if needed.
+        """Return the PBFT instance in which this orbital plane agrees on `block`, starting the instance if needed.
 
-        Returns None if this replica saw the block before a crash, because it may already have voted on it.
+        Returns None for a block that this replica saw before a crash. Joining again could make it vote twice.
         """
         if block.id in plane.agreements or block.id in plane.seen_before_crash:
             return plane.agreements.get(block.id)
@@ -275,8 +275,10 @@ class OrbitBft(Pbft):
         return agreement
 
     def _on_in_plane(self, plane: OwnPlane, sender: ReplicaId, message: InPlane) -> None:
-        """Pass `message` to the PBFT instance in which this orbital plane agrees on a block, after storing
-        that block."""
+        """Handle a `message` with which this replica's orbital plane is agreeing on a block.
+
+        The block is stored or fetched first. The message then goes to the plane's PBFT instance for that block.
+        """
         name, height, proposal = BlockId(message.group), message.height, message.proposal
         if sender not in plane.members or (proposal is not None and not self._is_proposal_of(proposal, name, height)):
             self.reject(sender, Reason.MALFORMED)
@@ -291,10 +293,11 @@ class OrbitBft(Pbft):
             self._apply_plane_effects(plane, agreement, agreement.group.receive(sender, message, self.now_ns))
 
     def _is_proposal_of(self, proposal: PrePrepare, name: BlockId, height: Height) -> bool:
-        """Return True if `proposal` contains the block with the id `name` at `height`, made by its view's leader.
+        """Return True if `proposal` contains the expected block, and the leader of its view made that block.
 
-        This check keeps other replicas from starting agreements on invented blocks.
+        `name` and `height` are the expected id and height.
         """
+        # This check keeps other replicas from starting agreements on invented blocks.
         block = proposal.block
         return (block.id, block.height, block.proposer) == (name, height, self.leader(proposal.view))
 

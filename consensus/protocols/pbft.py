@@ -80,8 +80,10 @@ class Prepared(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ViewChange(Message, frozen=True, array_like=True, tag=True):
-    """The request of `replica` to move to `view`, with its newest commit certificate and later prepared blocks (section
-    4.4)."""
+    """A replica's request to replace the leader by moving to `view` (section 4.4 of the PBFT paper).
+
+    It reports the replica's newest commit certificate, and the blocks that it has prepared since.
+    """
 
     view: View
     replica: ReplicaId
@@ -140,8 +142,10 @@ class NewView(Message, frozen=True, array_like=True, tag=True):
             yield self.begun_by, NewView(self.view, self.changes), self.begun
 
     def passed_on(self, leader: ReplicaId) -> NewView:
-        """Return an unsigned copy for relaying, which embeds the signature of `leader`, the replica that began the
-        view."""
+        """Return a copy of this message that another replica can sign and relay.
+
+        The copy keeps the original signature of the view's `leader` in a separate field.
+        """
         if self.begun_by is not None:
             return msgspec.structs.replace(self, signature=b"")
         return NewView(self.view, self.changes, leader, self.signature)
@@ -421,10 +425,10 @@ class Pbft(ChainReplica):
         return ViewChange(self.view, self.me, self.committed, prepared)
 
     def _on_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Record the request `change` for a new view, and send proofs of progress to a `sender` that is behind.
+        """Handle a peer's request for a new view, and help the peer to catch up if it is behind.
 
-        This replica joins a view change once f+1 replicas ask for later views than its own. The new leader broadcasts
-        `NewView` once a quorum has asked for its view.
+        Once f+1 replicas ask for later views, this replica asks too. Once a quorum asks for one view, its leader starts
+        that view.
         """
         if change.replica != sender or not self._sound(change):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
@@ -574,9 +578,9 @@ class Pbft(ChainReplica):
             self._advance(Height(proof.height + 1))
 
     def _commit_pending(self, give_up_waiting: bool = False) -> bool:
-        """Commit the highest stored block that has a commit certificate, and return True if there was one.
+        """Commit the highest stored block that has a commit certificate. Returns True if there was one.
 
-        Blocks that this replica has accepted are left to the normal voting phases, unless `give_up_waiting` is True.
+        Blocks that this replica is still voting on are skipped, unless `give_up_waiting` is True.
         """
         for height in sorted(self._proofs, reverse=True):
             proof = self._proofs[height]
@@ -621,11 +625,11 @@ class Pbft(ChainReplica):
 
 
 def surviving(changes: Iterable[ViewChange]) -> tuple[QuorumCertificate, list[Prepared]]:
-    """Work out from a quorum's view change requests, `changes`, which blocks a new view must keep (section 4.4).
+    """Return the blocks that a new view must keep, given a quorum's view change requests (`changes`).
 
-    Returns the newest commit certificate in `changes`, and the chain of prepared blocks above it. Where prepared blocks
-    compete for a height, the one from the highest view wins.
+    The result is a pair: the newest commit certificate, and the chain of prepared blocks that follows it.
     """
+    # Section 4.4. Where prepared blocks compete for a height, the one from the highest view wins.
     changes = list(changes)
     base = max((change.committed for change in changes), key=lambda certificate: certificate.height)
     chain: list[Prepared] = []

@@ -91,9 +91,10 @@ class LeaderHeartbeat(Message, frozen=True, array_like=True, tag=True):
 
 
 class RequestVote(Message, frozen=True, array_like=True, tag=True):
-    """A candidate's request for votes in the term `view`, with the term and height of its last block (section 5.2).
+    """A candidate's request to be elected leader of the Raft term `view` (section 5.2 of the paper).
 
-    If `early` is set, it is a pre-vote request, and the term has not begun.
+    It states the term and height of the candidate's last block. `early` marks a pre-vote: a trial election before the
+    term begins.
     """
 
     view: View
@@ -107,7 +108,7 @@ class RequestVote(Message, frozen=True, array_like=True, tag=True):
 
 
 class Granted(Message, frozen=True, array_like=True, tag=True):
-    """A vote for the receiver in the term `view`; a pre-vote if `early` is set."""
+    """A vote for the receiver as leader of the Raft term `view`. `early` marks a pre-vote, cast in a trial election."""
 
     view: View
     early: bool
@@ -400,9 +401,9 @@ class Raft(ChainReplica):
                 self.emit(Send(leader, Behind(self.view)))
 
     def _follows(self, leader: ReplicaId, view: View) -> bool:
-        """Accept `leader` as the leader of the term `view`, and return True, unless that term is over.
+        """Accept `leader` as the leader of the Raft term `view`, entering that term if it is new, and return True.
 
-        A newer term is entered first. For an older term, reply with `Outdated` and return False.
+        If the term is already over, reply with `Outdated` and return False instead.
         """
         if view < self.view:
             self.emit(Send(leader, Outdated(self.view)))
@@ -415,10 +416,12 @@ class Raft(ChainReplica):
         return True
 
     def _adopt_log(self, leader: ReplicaId, block: Block, final: Height) -> None:
-        """Adopt the leader's log up to `block`, acknowledge it, and commit up to the height `final`.
+        """Adopt the leader's log up to `block`, and acknowledge that block to the leader.
 
-        Later blocks in this replica's log are kept unless they conflict with `block`.
+        `final` is the height up to which the leader has committed; this replica commits that far too, but not past
+        `block`.
         """
+        # Later blocks in this replica's log are kept unless they conflict with `block`.
         if not self.tree.extends(self.tip, block):
             self.tip = block
             self._persist_promise()

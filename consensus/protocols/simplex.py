@@ -54,8 +54,10 @@ class Simplex(NotarizingReplica):
     # Step 2: dummy blocks
 
     def _time_out(self) -> None:
-        """Vote to nullify the view. On later timeouts in the same view, also resend the chain for replicas that missed
-        it."""
+        """Vote to skip the current view, because its timer has expired.
+
+        If the view times out again, also resend the certificates that started it, in case peers missed them.
+        """
         again = self.nullified == self.view
         self._nullify()
         self._set_timer()

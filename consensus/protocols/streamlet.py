@@ -157,8 +157,8 @@ class Streamlet(ChainReplica):
     # Propose
 
     def _begin_epoch(self) -> None:
-        """Enter the epoch that the clock shows, regardless of the last one's outcome, and propose if this replica
-        leads."""
+        """Enter the epoch that corresponds to the current time, and propose if this replica is its leader."""
+        # Epochs follow the clock, regardless of the last one's outcome.
         self.view = View(self.now_ns // self._epoch_ns + 1)
         self._delayed &= {self.view - 1}
         self.emit(
@@ -228,7 +228,9 @@ class Streamlet(ChainReplica):
     # Notarized chains
 
     def _on_echo(self, sender: ReplicaId, echo: Echo) -> None:
-        """Validate a notarization, built from votes or sent by a peer, and apply it once its block has arrived."""
+        """Validate the certificate in `echo`, which says that a block is notarized, and apply it once the block is
+        stored."""
+        # The certificate was either built from votes here or sent by a peer.
         certificate, block = echo.notarization, echo.block
         if certificate.height <= self.tree.final.height:
             return
@@ -251,8 +253,10 @@ class Streamlet(ChainReplica):
         return certificate.phase == PHASE and certificate.proves(self.committee.quorum, self.committee.stakes)
 
     def _learn(self, certificate: QuorumCertificate) -> None:
-        """Apply the notarization of a stored block: adopt its chain if it is the longest, and commit any newly final
-        block."""
+        """Act on a `certificate` that notarizes a stored block.
+
+        If the block ends the longest notarized chain, adopt that chain. Commit any blocks that have become final.
+        """
         newest = self.tree.get(certificate.block, certificate.height)
         if newest is None or newest.height <= self.tree.final.height:
             return
@@ -267,7 +271,10 @@ class Streamlet(ChainReplica):
                 return
 
     def finalizes(self, last: Block) -> bool:
-        """Return True if the notarized block `last` is the third of three adjacent blocks from consecutive epochs."""
+        """Return True if notarizing the block `last` makes its parent final.
+
+        That is so when `last`, its parent and its grandparent come from three consecutive epochs.
+        """
         middle = self.tree.parent(last)
         return last.view == middle.view + 1 == self.tree.parent(middle).view + 2
 

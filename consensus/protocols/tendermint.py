@@ -335,7 +335,10 @@ class Tendermint(ChainReplica):
         self.emit(Persist("proposed", message), Broadcast(message))
 
     def _adopt_newest_polka(self) -> None:
-        """Set `valid` to the newest quorum of prevotes from an earlier round whose block this replica has received."""
+        """Choose the block to propose again: the latest one that a quorum prevoted in an earlier round.
+
+        Only blocks that have arrived count. The quorum's certificate is stored in `valid`.
+        """
         for view, polka in self.polkas.items():
             newer = view < self.view and (self.valid is None or view > self.valid.view)
             if newer and self.tree.get(polka.block, polka.height) is not None:
@@ -370,11 +373,12 @@ class Tendermint(ChainReplica):
                 self.emit(Broadcast(self.standing()))
 
     def _prevote_on(self, proposal: TendermintProposal) -> None:
-        """Prevote for the proposed block, or for nil (no block) if it is invalid or this replica's lock forbids it.
+        """Prevote for the proposed block. If it is invalid or conflicts with this replica's lock, prevote for no block
+        (nil).
 
-        A block that is proposed again gets no prevote until the earlier quorum of prevotes for it is known. These are
-        lines 22 and 28 of the paper's algorithm.
+        If the block is repeated from an earlier round, wait until that round's quorum of prevotes is known.
         """
+        # These are lines 22 and 28 of the paper's algorithm.
         block, locked, valid_view = proposal.block, self.locked, proposal.valid_view
         free = locked is None or locked.block == block.id
         if valid_view is not None:
@@ -396,10 +400,11 @@ class Tendermint(ChainReplica):
         return polka.block == proposal.block.id and self._is_valid_value(proposal)
 
     def _lock(self, polka: QuorumCertificate) -> None:
-        """Record `polka`, a quorum's prevotes for a block in this round, so that later rounds propose that block again.
+        """Lock on a block that a quorum has prevoted in this round, and precommit it. `polka` holds those prevotes.
 
-        If this replica has not precommitted yet, it also locks on the block and precommits it (the paper's line 36).
+        If this replica has already precommitted, it only remembers the block, to propose it again in later rounds.
         """
+        # This is line 36 of the paper's algorithm.
         if self.valid is not None and self.valid.view == polka.view:
             return
         self.valid = polka
@@ -526,8 +531,10 @@ class Tendermint(ChainReplica):
     # Catching up, in place of the paper's gossip
 
     def standing(self) -> Standing:
-        """Build a status message with this replica's newest decision, and its latest quorums of prevotes and
-        precommits."""
+        """Build a status message from which a lagging peer can catch up.
+
+        It holds this replica's newest decision, and the latest quorums of prevotes and precommits that it has seen.
+        """
         return Standing(self.committed, self.valid, self.over)
 
     def _resend(self) -> None:
@@ -628,7 +635,7 @@ class Tendermint(ChainReplica):
 
 
 def _stride(committee: Committee) -> int:
-    """Return the number of view numbers reserved for the rounds of one height."""
+    """Return how many view numbers each block height reserves for its rounds."""
     return TURNS * committee.n + 1
 
 
@@ -668,7 +675,8 @@ class Timeouts:
         self._repeat_ns = sum(self._first_ns.values()) + 4 * seat.delta_ns
 
     def of(self, timer: str, round_number: int) -> int:
-        """Return the duration of `timer` in a round, in ns. The resend interval exceeds all step timeouts together."""
+        """Return the duration in ns of the timer named `timer` in the given round."""
+        # The resend interval exceeds all step timeouts together.
         wait_ns = self.commit_wait_ns(round_number) if timer in (REPEAT, PROPOSE) else 0
         if timer == REPEAT:
             return wait_ns + self._repeat_ns + len(STEPS) * self._growth_ns * round_number
