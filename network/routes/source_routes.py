@@ -22,7 +22,10 @@ _USUAL_SENDERS: Final = 32
 
 
 class LazyMatrix(NDArrayOperatorsMixin):
-    """A read-only matrix that computes each row on first use. Anything but indexing by rows computes all of them."""
+    """A read-only matrix that computes each row when it is first indexed.
+
+    Other uses, such as arithmetic on the matrix, compute all rows.
+    """
 
     def __init__(self, shape: tuple[int, int], compute: Callable[[int], npt.NDArray[Any]]) -> None:
         self.shape = shape
@@ -45,7 +48,7 @@ class LazyMatrix(NDArrayOperatorsMixin):
         return np.array([self[row][columns] for row in chosen.tolist()])
 
     def item(self, *index: Any) -> Any:
-        """Return the entry at (row, column) as a Python number. The two may be given separately or as a pair."""
+        """Return one entry as a Python number. Call it as `item(row, column)` or `item((row, column))`."""
         row, column = index if len(index) == 2 else index[0]
         return self[int(row)].item(column)
 
@@ -72,7 +75,10 @@ class SourceTree:
     """The least-delay routes from one node to a list of target nodes, without the branches that lead to no target."""
 
     def __init__(self, entered_by: IntArray, tail: IntArray, targets: IntArray) -> None:
-        """Prune a shortest-path tree. `entered_by` has each node's incoming edge, and `tail` each edge's start node."""
+        """Keep only the parts of a shortest-path tree that lead to the nodes `targets`.
+
+        `entered_by[node]` is the tree's edge into that node. `tail[edge]` is the node at which that edge starts.
+        """
         self.reached = entered_by[targets] != NOWHERE
         kept = np.zeros(len(entered_by), dtype=np.bool_)
         nodes = targets[self.reached]
@@ -90,7 +96,10 @@ class SourceTree:
             self._ancestors.append(higher)
 
     def combine(self, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
-        """Return, for each target, the sum or another `operation` of the values `per_edge` along its route."""
+        """Add up the values `per_edge` along the route to each target, and return one total per target.
+
+        `operation` can replace the addition. For example, `np.maximum` gives the largest value on each route.
+        """
         total = np.zeros(len(self.edges) + 1, dtype=per_edge.dtype)
         total[1:] = per_edge[self.edges]
         for ancestor in self._ancestors:
@@ -98,7 +107,7 @@ class SourceTree:
         return total[self._targets]
 
     def edge_loads(self, amount: FloatArray) -> FloatArray:
-        """Return the traffic on each of `edges`, given the traffic `amount` to each target."""
+        """Return the traffic on each edge of this tree. `amount` has the traffic sent to each target."""
         size = len(self.edges) + 1
         load = np.bincount(self._targets, amount, size).astype(np.float64)
         for ancestor in self._ancestors:
@@ -110,7 +119,10 @@ class SourceRoutes:
     """The routes of a satellite network during one period of constant links, computed for each sender on first use."""
 
     def __init__(self, endpoints: tuple[str, ...], names: Sequence[str], find: Callable[[], OrbitInterval]) -> None:
-        """Prepare the routes between `endpoints`. `find()` returns the period's links, whose nodes have the `names`."""
+        """Prepare the routes between `endpoints`, the locations of the replicas and clients.
+
+        `find` is a function that returns the graph of links. `names` has the name of each node in that graph.
+        """
         self.names = names
         self._endpoints = endpoints
         self._find = find
@@ -176,7 +188,10 @@ class SourceRoutes:
         return np.asarray(self._senders[: len(self._receivers)] == self._senders[source], dtype=np.bool_)
 
     def _along(self, source: int, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
-        """Combine the values `per_edge` along the route from `source` to each receiver; 0 without a route."""
+        """Add up the values `per_edge` along the route from `source` to each receiver.
+
+        A receiver without a route gets 0. `operation`, such as `np.maximum`, can replace the addition.
+        """
         return self._tree(source).combine(per_edge, operation)
 
     def _build_jitter(self, jitter_ns: IntArray) -> Jitter:
