@@ -72,8 +72,8 @@ def scratch_folder() -> Iterator[Path]:
 def _staging_folder(folder: Path, prefixes: tuple[str, ...]) -> Iterator[Path]:
     """Yield a new, locked subfolder of `folder` for unfinished files, and delete the subfolder afterwards.
 
-    The new subfolder's name begins with `prefixes[0]`. To clean up after killed processes, first delete every unlocked
-    subfolder whose name begins with any of the `prefixes`.
+    Subfolders that killed processes left behind are deleted first. `prefixes` lists how the names of such subfolders
+    begin; the new one uses the first prefix.
     """
     with _locked(folder):
         for left in [each for each in folder.iterdir() if each.name.startswith(prefixes) and each.is_dir()]:

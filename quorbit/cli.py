@@ -77,7 +77,7 @@ class _Entry(TyperCommand):
 
 class _Menu(TyperGroup):
     def __init__(self, **settings: Any) -> None:
-        """Register a placeholder for each command, without importing any."""
+        """Register the commands by name only, so that their modules are not imported yet."""
         super().__init__(**{**settings, "commands": {name: _Entry(name) for name in FILES}})
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:

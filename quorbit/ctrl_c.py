@@ -40,7 +40,10 @@ def ignore() -> None:
 
 
 def install_interrupt_hook() -> None:
-    """Install a hook that raises KeyboardInterrupt again in the main thread if a callback swallowed it."""
+    """Make sure that a Ctrl-C is not lost if it arrives during a callback, where Python ignores exceptions.
+
+    The hook raises the lost KeyboardInterrupt again in the main thread.
+    """
     print_it = sys.unraisablehook
 
     def hook(lost: UnraisableHookArgs) -> None:

@@ -53,8 +53,7 @@ class Example:
         return [Path(f"{self.name}.toml"), *sorted(Path(normpath(here / table)) for table in tables)]
 
     def missing_keys(self) -> list[str]:
-        """Return the scenario keys, such as `shell.0.file`, for which the user must supply a file of
-        satellite orbits."""
+        """Return the keys, such as `shell.0.file`, that the user must set to a file of satellite orbits."""
         shells = self.tables.get("shell")
         return [
             f"shell.{index}.file"

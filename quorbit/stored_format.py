@@ -30,7 +30,10 @@ class UnreadableRunError(ValueError):
 
 @dataclass(frozen=True)
 class StoredFormat:
-    """The format of one kind of file, named as `quorbit/result/3` in the file's key `schema`."""
+    """The versioned format of one kind of stored file.
+
+    A file states its kind and version in its key `schema`, as in `quorbit/result/3`.
+    """
 
     kind: str
     number: int
@@ -46,18 +49,20 @@ class StoredFormat:
         return f"quorbit/{self.kind}/{self.number}"
 
     def current(self, found: dict[str, Any], place: Path) -> dict[str, Any]:
-        """Migrate `found`, the parsed content of the file at the path `place`, to the current format version.
+        """Migrate a file's parsed content, `found`, to the current format version.
 
-        Raises `NewerFormatError` for a later version, and ValueError for a file of another kind.
+        `place` is the file's path, for error messages. Raises `NewerFormatError` for a later version, and ValueError
+        for a file of another kind.
         """
         for number in range(self.number_of(found, place), self.number):
             found = self.migrations[number](found)
         return {**found, "schema": self.name}
 
     def number_of(self, found: Mapping[str, Any], place: Path) -> int:
-        """Return the format version of `found`, the parsed content of the file at the path `place`.
+        """Return the format version of a file's parsed content, `found`.
 
-        Raises `NewerFormatError` for a later version, and ValueError for a file of another kind.
+        `place` is the file's path, for error messages. Raises `NewerFormatError` for a later version, and ValueError
+        for a file of another kind.
         """
         if "schema" not in found:
             return self.unnamed(found)

@@ -41,7 +41,7 @@ class Arrivals:
 
 
 def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
-    """Return an object that computes the delays and satellite routes between the endpoints `names`.
+    """Build the map of delays and satellite routes between the endpoints in `names`.
 
     Raises ValueError if an endpoint is unknown or is not served by satellites.
     """
@@ -52,11 +52,11 @@ def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
 
 
 def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
-    """Return the delay in ms from `replica` to the farthest satellite at `at_ns`, on an idle network.
+    """Return how many ms a message from `replica` needs to reach all satellites, on an idle network at `at_ns`.
 
     Returns None in these cases:
 
-    - The replicas occupy none of the satellites, or all of them.
+    - No satellite hosts a replica, or every satellite does.
     - The network uses store-and-forward, in which messages wait for links.
     - A satellite is unreachable.
     """
@@ -71,8 +71,7 @@ def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
 
 
 def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
-    """Yield an `Arrivals` for each endpoint in `plan`, with the delays from that endpoint to all satellites
-    at `at_s`."""
+    """Yield, for each endpoint of the delay map `plan`, the delays to all satellites at the time `at_s`."""
     constellation = plan.topology.constellation
     mesh, satellites_km = plan.mesh(round(at_s * SECOND_NS)), constellation.positions_itrs_km(at_s)
     ground_km = positions_itrs_km(plan.topology.stations)
@@ -104,10 +103,11 @@ def round_the_earth_km(here_km: FloatArray, there_km: FloatArray, lowest_km: flo
 
 
 def times_ms(delay_ns: IntArray) -> dict[str, float | None]:
-    """Return the times by which 50, 90, 99 and 100 % of all satellites have received a block (nearest rank).
+    """Return how many ms a block takes to reach 50, 90, 99 and 100 % of all satellites.
 
-    A time is None if too few satellites are reachable.
+    `delay_ns` has the delay to each satellite. A result is None if too few satellites are reachable.
     """
+    # Percentiles are nearest ranks.
     delay_ns = np.sort(delay_ns)
     missing = int(np.searchsorted(delay_ns, UNREACHABLE, side="right"))
     ranks = {name: missing + int(np.ceil(share * len(delay_ns))) - 1 for name, share in SHARES.items()}
@@ -117,10 +117,10 @@ def times_ms(delay_ns: IntArray) -> dict[str, float | None]:
 def arrival_rows(
     world: World, names: Sequence[str], at_s: Sequence[float], each: Steps = unwatched
 ) -> list[dict[str, object]]:
-    """Return JSON rows with the times that a block takes to spread from the endpoints `names` to the satellites.
+    """Return JSON rows that show how fast a block spreads to the satellites from each endpoint in `names`.
 
-    Each endpoint gets two rows per time in `at_s`: one for the actual links, and one for the speed of light. Raises
-    ValueError if an endpoint is unknown or is not served by satellites.
+    For each endpoint and time, one row assumes the actual links and another the speed of light. Raises ValueError if an
+    endpoint is unknown or is not served by satellites.
     """
     plan = plan_from(world, names)
     rows: list[dict[str, object]] = []

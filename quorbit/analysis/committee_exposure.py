@@ -19,10 +19,12 @@ from quorbit.world.build import World
 def committee_exposure(
     world: World, terms: Sequence[tuple[int, Sequence[int]]], quorum: int, until_ns: int
 ) -> Exposure | None:
-    """Compute the exposure of committees up to `until_ns`, or return None unless all their voters are satellites.
+    """Measure how vulnerable a run's committees are to eclipses and to the loss of orbital planes.
 
-    `terms` has the start time in ns and the voters of each committee, in order. Each voter has one vote.
+    `terms` lists the committees in order, each as (start time in ns, voters). Returns None unless all voters are
+    satellites.
     """
+    # Each voter has one vote.
     constellation, hosts = world.constellation, world.hosts
     voting = sorted({host for _, voters in terms for host in voters})
     if constellation is None or until_ns <= 0 or not all(hosts[host].startswith("sat/") for host in voting):
@@ -46,9 +48,10 @@ def committee_exposure(
 
 
 def _count_overlaps(spans_ns: IntArray, begin_ns: int, end_ns: int) -> tuple[IntArray, IntArray]:
-    """Split the time from `begin_ns` to `end_ns` at the ends of the spans, which are rows of (begin, end).
+    """Count how many time intervals overlap at each moment from `begin_ns` to `end_ns`.
 
-    Returns the number of spans that cover each piece, and the duration of each piece.
+    `spans_ns` has one (begin, end) row per interval. Returns two arrays: the successive counts, and how long each count
+    lasts.
     """
     edges_ns = np.unique(np.clip([begin_ns, end_ns, *spans_ns.ravel()], begin_ns, end_ns))
     opened, closed = (np.searchsorted(np.sort(column), edges_ns[:-1], side="right") for column in spans_ns.T)
@@ -56,7 +59,10 @@ def _count_overlaps(spans_ns: IntArray, begin_ns: int, end_ns: int) -> tuple[Int
 
 
 def _count_blocking_planes(voters: Sequence[str], quorum: int) -> int | None:
-    """Return the fewest planes without which the endpoints `voters` have no quorum, or None if a plane is unknown."""
+    """Return how many orbital planes must fail to leave fewer than `quorum` voters.
+
+    `voters` are endpoint names. Returns None if the plane of some voter is unknown.
+    """
     votes = Counter(map(plane_of, voters))
     planes = fewest_with_votes(np.array(list(votes.values())), len(voters) - quorum + 1)
     return None if planes is None or None in votes else len(planes)

@@ -49,7 +49,7 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
 def _times_s(until_s: float, most: int) -> list[float]:
     """Return evenly spaced sampling times from 0 to `until_s`, about `STEP_S` apart.
 
-    The spacing grows if there would be more than max(`most`, `ENOUGH_TIMES`) times.
+    `most` limits the number of times, but `ENOUGH_TIMES` are always allowed.
     """
     count = min(max(ENOUGH_TIMES, most), 1 + round(until_s / STEP_S))
     return [float(time_s) for time_s in np.linspace(0.0, until_s, count)]

@@ -74,9 +74,9 @@ class VotingGraph:
         return found & ~down
 
     def relevant_nodes(self) -> BoolArray:
-        """Return a mask of the nodes whose failure could help to disconnect the quorum.
+        """Return a mask of the nodes that have a path to the connected group with the most votes.
 
-        Nodes with no path to the group that has the most votes are left out.
+        Only the failure of these nodes can help to disconnect a quorum.
         """
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
@@ -93,9 +93,9 @@ class VotingGraph:
         return found
 
     def ends(self) -> tuple[IntArray, IntArray]:
-        """Return the links that end at a node that does not forward messages.
+        """Find the links that attach a non-forwarding node to the graph.
 
-        The result is two arrays with one entry per link: the non-forwarding node, and the node at the other end.
+        Returns two arrays with one entry per link: the non-forwarding node, and its neighbour.
         """
         outer = self.links[~self.relays[self.links].all(axis=1)]
         turned: IntArray = np.where(self.relays[outer[:, :1]], outer[:, ::-1], outer)
@@ -234,7 +234,7 @@ def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tupl
     def rule(low: float, high: float, *terms: tuple[IntArray, float]) -> LinearConstraint:
         """Build a batch of linear constraints of the form `low` <= sum of terms <= `high`.
 
-        Each term is a pair: an array with one variable index per constraint, and the coefficient of those variables.
+        A term (indices, c) adds c times the variable `indices[i]` to constraint i.
         """
         rows = np.tile(np.arange(len(terms[0][0])), len(terms))
         columns = np.concatenate([column for column, _ in terms])

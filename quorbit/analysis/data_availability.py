@@ -47,10 +47,10 @@ class Coding:
         return tuple(dict.fromkeys(min(samples, self.columns) for samples in SAMPLES))
 
     def tolerated_failures(self, held: IntArray, left: int) -> int:
-        """Return how many groups of satellites can fail, in the worst case, without losing an erasure-coded block.
+        """Return how many groups of satellites, such as orbital planes, can fail without losing an erasure-coded block.
 
-        A group is, for example, an orbital plane. `held` has the number of the block's pieces (columns) that each group
-        stores. `left` is the total number of pieces that are available before any group fails.
+        `held` says how many pieces of the block each group stores, and `left` how many are available in total. The
+        groups with the most pieces are assumed to fail first.
         """
         lost = np.cumsum(np.sort(held)[::-1])
         return int(np.searchsorted(lost, left - self.needed, side="right"))
@@ -69,10 +69,9 @@ class Coding:
 
 
 def orbits_of(constellation: Constellation) -> tuple[IntArray, IntArray]:
-    """Return an array of all orbital planes, and an array that says which plane each satellite is in.
+    """Number the orbital planes of all shells, and return (the planes, each satellite's plane number).
 
-    Each plane is a row (shell index, plane index within the shell). Each satellite has its plane's row number, or
-    `NOWHERE` if the satellite is in no plane.
+    A plane is given as (shell index, index within the shell). A satellite in no plane gets `NOWHERE`.
     """
     settled = constellation.plane_of != NO_PLANE
     orbits = np.column_stack((constellation.shell_of, constellation.plane_of))[settled]
@@ -99,9 +98,9 @@ def column_holders(constellation: Constellation, columns: int) -> IntArray:
 
 
 def columns_left(world: World, coding: Coding, at_s: float) -> IntArray:
-    """Return the index of the storing satellite for each erasure-coded column that is available at `at_s`.
+    """Find the pieces of an erasure-coded block that are available at `at_s`, and return the satellite index of each.
 
-    Columns on satellites that are in an outage are left out.
+    A piece is unavailable while its satellite is in an outage.
     """
     assert world.constellation is not None, "satellites keep the data"
     found = column_holders(world.constellation, coding.columns)
@@ -138,8 +137,8 @@ def data_in_orbit(world: World, coding: Coding, at_s: float) -> dict[str, object
 def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str, object]]:
     """Yield a JSON row per ground station with the time to download random pieces of a block stored on satellites.
 
-    A row has the number of reachable pieces (`columns`), and the median download time in ms for each sample size. A
-    median is None if at least half of the samples cannot be completed.
+    A row has the number of reachable pieces, and the median download time for each sample size. A median is None if at
+    least half of the samples include an unreachable piece.
     """
     # The downloads of a sample run in parallel and share the station's downlink. A sample cannot be completed if it
     # includes an unreachable column.
@@ -165,11 +164,11 @@ def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str,
 
 
 def _median_of_slowest_ms(taken_ns: FloatArray, samples: int) -> float | None:
-    """Return the median time in ms that the slowest of `samples` randomly chosen downloads takes.
+    """Return the median time in ms to complete `samples` parallel downloads that are picked at random.
 
-    `taken_ns` has the duration of every possible download; they are drawn without replacement. Returns None if the
-    median is infinite.
+    `taken_ns` has the duration of every download that can be picked. Returns None if the median is infinite.
     """
+    # The downloads are drawn without replacement, and the slowest one decides.
     count = len(taken_ns)
     rank = next(rank for rank in range(samples, count + 1) if 2 * comb(rank, samples) >= comb(count, samples))
     median_ns = float(np.sort(taken_ns)[rank - 1])
@@ -177,7 +176,10 @@ def _median_of_slowest_ms(taken_ns: FloatArray, samples: int) -> float | None:
 
 
 def sample_rows(coding: Coding, block_bytes: int) -> Sequence[dict[str, object]]:
-    """Return a row per sample size: the probability of accepting an unavailable block, and the bytes downloaded."""
+    """Return JSON rows that show the benefit and the cost of downloading more random pieces of an erasure-coded block.
+
+    Each row has a number of pieces, their size in bytes, and the probability of accepting an unavailable block.
+    """
     return [
         {
             "samples": samples,

@@ -63,8 +63,7 @@ class Domains:
         return [name for domain in domains for name in self.targets[domain]]
 
     def of_nodes(self, plan: MeshSource) -> IntArray:
-        """Return an array with the failure domain number of each satellite, followed by that of each station
-        in `plan`."""
+        """Return the failure domain number of each node in the network `plan`: satellites first, then stations."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
@@ -104,10 +103,10 @@ def _altitudes_km(constellation: Constellation) -> FloatArray:
 
 
 def _plane_targets(constellation: Constellation, orbits: IntArray, chosen: BoolArray) -> tuple[str, ...]:
-    """Return the names, such as plane/s1/4, that select the chosen orbital planes as the target of a fault.
+    """Return the names of some orbital planes as a fault would target them, such as plane/s1/4.
 
-    `orbits` has a row (shell, plane) for each plane, and `chosen` is a mask of those rows. If all planes of a shell are
-    chosen, the single name shell/NAME replaces their names.
+    `orbits` lists all planes as (shell, plane), and the mask `chosen` selects the planes to name. A shell whose planes
+    are all chosen is named once, as shell/NAME.
     """
     names: list[str] = []
     for number, shell in enumerate(constellation.shells):
@@ -164,7 +163,10 @@ DOMAINS: Final[dict[str, Callable[[OrbitDelays, Scenario], Domains]]] = {
 
 
 def _domains_by_kind(world: World) -> dict[str, Domains]:
-    """Divide a network into failure domains of each kind. Raises ValueError without orbits or a contact plan."""
+    """Return each way to divide a network into groups of nodes that fail together, such as by orbital plane.
+
+    Raises ValueError unless the replicas communicate through satellites or a contact plan.
+    """
     orbits, replicas = world.network.orbits, set(world.plan.endpoints)
     if replicas and orbits is not None:
         return {name: divide(orbits, world.scenario) for name, divide in DOMAINS.items()}
@@ -181,24 +183,20 @@ def _domains_by_kind(world: World) -> dict[str, Domains]:
 
 
 def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatched) -> list[dict[str, object]]:
-    """Return a JSON row for each kind of failure domain in the network, such as orbital planes or operators.
+    """Return JSON rows that say how many failures stop the blockchain, or lose data that is stored in orbit.
 
-    A domain is a group of nodes that fail together. A cut is a set of domains whose failure leaves no connected quorum.
-    The keys are:
-
-    - `hold_a_third`: the fewest domains without whose votes no quorum is possible; None if all domains together hold
-      too few votes
-    - `cut_at_least`, `cut_at_most`: bounds on the size of the smallest cut; None if there is no cut
-    - `cut`: the names of the domains in a cut of size `cut_at_most`, written as fault targets
-    - `cut_until_s`: when a quorum is connected again, as satellites move or replicas restart; None if not during the
-      run
-    - `data_survives`: how many domains can fail, in the worst case, without losing erasure-coded data; None
-      without satellites
-
-    Mining protocols have no quorum, so the values about quorums are None. With store-and-forward, all links of the
-    following day count (see `NetworkModel.connectivity`). Raises ValueError if the replicas do not communicate through
-    satellites or a contact plan.
+    There is one row for each kind of failure domain (a group of nodes that fail together), such as orbital planes.
+    Raises ValueError unless the replicas communicate through satellites or a contact plan.
     """
+    # A cut is a set of domains whose failure leaves no connected quorum. The keys of a row are:
+    # - `hold_a_third`: the fewest domains without whose votes no quorum is possible; None if all hold too few votes
+    # - `cut_at_least`, `cut_at_most`: bounds on the size of the smallest cut; None if there is no cut
+    # - `cut`: the names of the domains in a cut of size `cut_at_most`, written as fault targets
+    # - `cut_until_s`: when a quorum reconnects, as satellites move or replicas restart; None if not during the run
+    # - `data_survives`: how many domains can fail, at worst, without losing erasure-coded data; None without satellites
+    # Mining protocols have no quorum, so the values about quorums are None. With store-and-forward, all links of the
+    # following day count (see `NetworkModel.connectivity`).
+
     # The world's own delay map includes clients, which have no votes.
     world = world.over(world.plan_between(world.plan.endpoints))
     kinds, scenario = _domains_by_kind(world), world.scenario
@@ -240,9 +238,10 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
 
 
 def _smallest_cut(graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
-    """Find the fewest of `count` failure domains that disconnect every quorum, allowing for one-way links.
+    """Find the fewest failure domains whose loss leaves no connected quorum, in a network that may have one-way links.
 
-    `graph` has all links, and `two_way` those that exist in both directions. `domain_of` has each node's domain.
+    `graph` has all links, and `two_way` has only the two-way links. `domain_of` assigns each node to one of `count`
+    domains.
     """
     # The search ignores directions. A cut of all links is certain, and none is smaller than that of the two-way links.
     cut = smallest_cut(graph, domain_of, count)
@@ -252,7 +251,10 @@ def _smallest_cut(graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray,
 
 
 def _failures_tolerated(coding: Coding, domains: Domains, holders: IntArray) -> int:
-    """Return how many failure domains can fail without losing data whose columns the satellites `holders` store."""
+    """Return how many failure domains, such as orbital planes, can fail without losing an erasure-coded block.
+
+    `holders` says which satellite stores each piece of the block.
+    """
     return coding.tolerated_failures(_sum_by_domain(domains.satellites[holders], len(domains.targets)), len(holders))
 
 
@@ -276,19 +278,18 @@ def _stakes(committee: Committee) -> IntArray:
 
 
 def _stops(world: World) -> Iterator[Episodes]:
-    """Yield, for each fault that stops replicas, the periods in which the fault is active and the replicas that it
-    affects."""
+    """Yield the episodes of each fault that stops replicas. An episode is a time window and the affected replicas."""
     for fault, episodes in zip(world.scenario.fault, world.episodes, strict=True):
         if FAULTS[fault.kind].stops_nodes:
             yield episodes
 
 
 def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: float) -> float | None:
-    """Return the time at which a quorum of replicas is connected again after a permanent failure at `at_s`.
+    """Return when a quorum of replicas is connected again, if the nodes in the mask `down` fail for good at `at_s`.
 
-    The mask `down` selects the nodes that fail. Links are reconfigured around them. Returns `at_s` if a quorum stays
-    connected, and None if no recovery is found before the end of the run.
+    Returns `at_s` if a quorum stays connected. Returns None if no recovery is found before the run ends.
     """
+    # Links are reconfigured around the failed nodes.
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
     mesh = world.network.mesh()
     outage = Outage(at_ns, None, frozenset(mesh.node_names[place] for place in np.flatnonzero(down).tolist()))
@@ -311,9 +312,9 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
 
 
 def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
-    """Return an array with the sum of `amount` over the items of each of the `count` failure domains.
+    """Add up a quantity, such as the nodes' votes, for each of `count` failure domains.
 
-    `domain_of` gives each item's domain. Items in no domain are ignored.
+    Item i adds its `amount` to the domain `domain_of[i]`. Items in no domain are ignored.
     """
     held = np.zeros(count + 1, dtype=np.int64)
     np.add.at(held, domain_of, amount)  # those in no domain come last

@@ -16,10 +16,9 @@ CHECK_CONSTANT_FROM: Final = 50
 
 
 def turns_until(network: NetworkModel, until_ns: int) -> dict[int, ReconfigurationCounts] | None:
-    """Return the numbers of ground-station handovers and new inter-satellite links, by time, up to `until_ns`.
+    """Count the ground-station handovers and new inter-satellite links at each link reconfiguration up to `until_ns`.
 
-    There is one entry for each time at which the links are reconfigured. Returns None if there are no satellites, or if
-    counting would be too slow (more than `MOST_UNSEEN` reconfigurations to compute).
+    The result is keyed by time in ns. Returns None if there are no satellites, or if counting would be too slow.
     """
     plan = network.orbits
     if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:

@@ -40,10 +40,10 @@ def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
 
 
 def span_s(scenario: Scenario, at_s: Sequence[float]) -> float:
-    """Return the end, in seconds, of the period in which `quorbit sky` counts link and route changes.
+    """Return the time in seconds up to which `quorbit sky` counts link and route changes.
 
-    The period ends at the latest time in `at_s`. If `at_s` has no time after 0, it ends with the scenario, but no later
-    than `LOOKED_AHEAD_S`.
+    This is the latest of the requested times `at_s`. If none is after 0, it is the scenario's duration, capped at
+    `LOOKED_AHEAD_S`.
     """
     return max(at_s, default=0.0) or min(scenario.duration_s, LOOKED_AHEAD_S)
 
@@ -57,18 +57,11 @@ def survey(
 ) -> dict[str, Any]:
     """Collect the network statistics that `quorbit sky` reports for the times `at_s`, as JSON data.
 
-    Routes are measured between the replicas, or between the endpoints of the delay map `between` if it is given. The
-    keys include:
-
-    - `planes`: a row per group of recognised orbital planes with equal altitude and inclination
-    - `conditions`: a row per orbital condition, such as eclipse
-    - `stations`: a row per ground station
-    - `links`: a row per time and kind of link, with lengths in km
-    - `routes`: a row per time, with one-way delays in ms; percentiles are nearest ranks
-    - `handovers`: one row, or none if links are never reconfigured
-
-    A value is None if there is nothing to measure.
+    The data covers satellites, ground stations, links, routes and handovers. Routes are measured between the replicas,
+    unless `between` supplies a delay map with other endpoints.
     """
+    # `stations` has a row per ground station, `links` per time and kind of link, and `routes` per time. Route delays
+    # are one-way, and percentiles are nearest ranks. A value is None if there is nothing to measure.
     world = build_world(scenario) if world is None else world
     start = scenario.start if world.constellation is None else world.constellation.start
     routed = world.plan if between is None else between
@@ -106,8 +99,7 @@ def _shell_rows(world: World) -> Iterator[dict[str, object]]:
 def _plane_rows(world: World) -> Iterator[dict[str, object]]:
     """Yield a JSON row per group of orbital planes with equal altitude and inclination.
 
-    Only planes that were recognised in orbital element sets are covered. A row names the group's first and last plane,
-    in the form plane/SHELL/NUMBER.
+    Only shells that are loaded from orbital element sets, such as TLEs, are covered.
     """
     constellation = world.constellation
     for shell, found in zip(constellation.shells, constellation.planes, strict=True) if constellation else ():
@@ -161,7 +153,8 @@ def _route_row(snapshot: Snapshot, at_s: float) -> dict[str, object]:
 
 
 def _quantile_ms(ascending_ns: IntArray, share: float) -> float | None:
-    """Return the nearest-rank quantile `share` of sorted delays, in ms, or None if there are none."""
+    """Return a quantile of sorted delays in ms, such as the median for `share` = 0.5. Return None without delays."""
+    # The quantile is the nearest rank.
     if not len(ascending_ns):
         return None
     return int(ascending_ns[max(0, int(np.ceil(share * len(ascending_ns))) - 1)]) / 1e6
@@ -191,9 +184,9 @@ class RouteHistory:
 def route_histories(
     plan: DelayMap, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
 ) -> list[RouteHistory]:
-    """Compute statistics of the route between each pair of endpoints, from the start to `until_ns`.
+    """Compute delay and handover statistics for the route between each pair of endpoints, up to `until_ns`.
 
-    Each of `pairs` holds two indices into the endpoints of the delay map `plan`.
+    `pairs` gives each (source, target) as indices into `plan.endpoints`.
     """
     times_ns = [0, *_sample_times_ns(plan, until_ns)]
     sources, targets = np.array(pairs, dtype=np.int64).T

@@ -18,9 +18,10 @@ LINK_COLUMNS: Final = ("start", "end", "status")
 
 
 def pass_table(topology: Topology, until_s: float, schedule: GroundSchedule | None) -> list[Sequence[object]]:
-    """Return a header and a row for each pass until `until_s`, in order of rise time.
+    """Return a table of the satellite passes over the ground stations until `until_s`: a header, then rows by rise
+    time.
 
-    `schedule` has the ground links of a store-and-forward network. With it, the rows also say which passes are used.
+    If a `schedule` of ground links is given, the rows also say which passes carry a link.
     """
     constellation, start_ns = topology.constellation, unix_ns(topology.constellation.start)
     passes = find_passes(constellation, topology.ground, until_s)
@@ -46,7 +47,10 @@ def _rounded_ns(time_s: float) -> int:
 def _with_links(
     passes: Iterable[Pass], served: Iterable[GroundWindow], topology: Topology
 ) -> Iterator[tuple[Pass, int, int, str]]:
-    """Yield (pass, start in ns, end in ns, status) for each period in which a link is up, and for each unused pass."""
+    """Match the ground links in `served` to satellite passes, and yield (pass, start in ns, end in ns, status).
+
+    Each link yields the period in which it is up, as `BOOKED`. A pass without a link is yielded whole, as `AVAILABLE`.
+    """
     by_link: dict[tuple[int, int], list[Pass]] = {}
     for each in passes:
         by_link.setdefault((each.station, each.satellite), []).append(each)

@@ -16,9 +16,9 @@ MOVING: Final = 14
 
 
 def watched_s(world: World, at_s: Sequence[float]) -> float:
-    """Return the duration over which satellite passes are counted, which is at least a day.
+    """Return for how many seconds satellite passes are counted: up to the latest time in `at_s`, but at least a day.
 
-    It ends at the latest time in `at_s`. Without a time after 0, it is the run's duration if that is not too much work.
+    If `at_s` has no time after 0, the whole run is covered, unless that is too much work.
     """
     duration_s = world.scenario.duration_s
     return max(DAY_S, max(at_s) or (duration_s if why_uncounted(world, duration_s) is None else 0))

@@ -33,8 +33,10 @@ ACCESS_PRESETS: Final = tuple(_PRESETS)
 
 
 def fill_in_access(tables: dict[str, object]) -> None:
-    """Fill in the missing ground-link delay keys of `[network]` from the preset that `access_preset` names,
-    if known."""
+    """Apply the preset of ground-link delays that `network.access_preset` names to the parsed scenario `tables`.
+
+    Keys that the scenario sets itself are kept. An unknown preset changes nothing.
+    """
     network = tables.get("network")
     if isinstance(network, dict) and isinstance(preset := network.get("access_preset"), str):
         for key, time_ms in _PRESETS.get(preset, {}).items():

@@ -51,10 +51,10 @@ Fields = dict[str, tuple[object, object]]
 
 
 def key_fields(declared: Mapping[str, Iterable[Key]], choice: str = "") -> Fields:
-    """Build the pydantic field definitions for the keys of a scenario table.
+    """Build the pydantic fields of a scenario table whose keys depend on an option, such as the kind of fault.
 
-    `declared` lists the keys by the option that they belong to, for example {"crash": [...], "outage": [...]}. `choice`
-    names the scenario key that selects the option, such as "kind". It is quoted in the fields' descriptions.
+    `choice` is the key that selects the option, such as "kind". `declared` lists the keys of each option, as in
+    {"crash": [...], "outage": [...]}.
     """
     found: dict[str, Key] = {}
     meanings: dict[str, list[str]] = {}

@@ -30,10 +30,10 @@ class Portable(NamedTuple):
 
     @classmethod
     def of(cls, scenario: Scenario, taken: Collection[str] = ()) -> Portable:
-        """Bundle a scenario with its data files. Raises OSError.
+        """Bundle a scenario with its data files and the user's own code. Raises OSError.
 
-        A data file is renamed if its name is in `taken`. The source of a user's protocol or application is included
-        only if it is already imported or was saved with a run.
+        `taken` lists file names that the bundle must avoid. Code is included only if it is already imported or was
+        saved with a run.
         """
         files: dict[str, bytes] = {}
         names: dict[Path, str] = {}
@@ -74,8 +74,10 @@ class Portable(NamedTuple):
 
 
 def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
-    """Return (folder, {relative path: content}) for the source files of a user's protocol, or None if there
-    are none."""
+    """Collect the source files of a user's protocol, or return None if there are none.
+
+    The result is their folder, and each file's content by relative path.
+    """
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):
         return folder, _kept_files(folder)
@@ -88,7 +90,10 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
 
 
 def _application_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
-    """Return (folder, {relative path: content}) for the source files of a user's application, if it has any."""
+    """Collect the source files of a user's application, or return None if there are none.
+
+    The result is their folder, and each file's content by relative path.
+    """
     table = scenario.application
     if table is None:
         return None
@@ -118,10 +123,10 @@ def input_files(scenario: Scenario) -> list[Path]:
 
 
 def _as_package(name: str) -> dict[str, bytes]:
-    """Build the metadata files that make a saved copy of the protocol `name` look like an installed Python package.
+    """Build package metadata for a saved copy of the protocol or application `name`, as {path: content}.
 
-    Return {path: content}. The files mark the protocol's source as a saved copy, and let Python find the protocol
-    without the original package.
+    The metadata marks the code as a saved copy. It also lets Python find the code when the original package is not
+    installed.
     """
     files = {f"{KEPT}/METADATA": b"Metadata-Version: 2.1\nName: quorbit-kept\nVersion: 0\n"}
     path = entry_point_of(name)

@@ -14,7 +14,7 @@ from quorbit.scenario.quantities import did_you_mean
 
 
 def check_application(places: Places) -> Iterator[Mistake]:
-    """Check that the scenario's application can be loaded, and that the protocol's commits are final."""
+    """Check that the scenario's application can be loaded, and that the protocol never reverts a committed block."""
     table = places.draft.application
     if table is None:
         return
@@ -62,7 +62,7 @@ def _check_abci(table: ApplicationTable, n: int) -> Iterator[Mistake]:
 
 
 def _check_class(table: ApplicationTable) -> Iterator[Mistake]:
-    """Check that the application's name refers to a complete class that accepts the given parameters."""
+    """Check that `application.name` refers to a loadable application class that accepts the given parameters."""
     name, path = table.name, ("application", "name")
     if name not in APPLICATIONS and not re.fullmatch(r"[\w.]+:\w+", name):
         names = ", ".join(f'"{known}"' for known in APPLICATIONS if known != ABCI)

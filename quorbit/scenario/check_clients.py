@@ -31,7 +31,8 @@ def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mist
 def check_workload(places: Places) -> Iterator[Mistake]:
     """Check that the `[workload]` table suits the scenario's clients.
 
-    With clients or an application, the table must not set a transaction rate. Otherwise it must not set mempool keys.
+    A scenario with clients or an application must not set a transaction rate there. A scenario with neither must not
+    set mempool keys.
     """
     workload = places.draft.workload
     has_clients = bool(places.draft.client) or places.draft.application is not None
@@ -66,7 +67,7 @@ def _check_exact_size(workload: Workload, has_clients: bool) -> Iterator[Mistake
 
 
 def check_batches(places: Places) -> Iterator[Mistake]:
-    """Check that the protocol, the other keys and the faults can be combined with `[workload.batches]`."""
+    """Check that transaction batches (`[workload.batches]`) are compatible with the rest of the scenario."""
     draft, path = places.draft, ("workload", "batches")
     workload, name = draft.workload, draft.consensus.protocol
     if workload.batches is None:

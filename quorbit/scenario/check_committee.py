@@ -175,7 +175,7 @@ def _check_compact(places: Places, block: CommitteeTable, path: KeyPath) -> Iter
 
 
 def check_centre(places: Places, near: str | None, path: KeyPath) -> Iterator[Mistake]:
-    """Check that `near`, the centre of a compact committee, is a ground station or a known city."""
+    """Check that `near`, the place above which replicas are to be clustered, is a ground station or a known city."""
     if near is None:
         yield Mistake(path, 'missing; select = "compact" needs a ground station or a city, such as "Frankfurt"')
     elif places.coordinates(near) is None:

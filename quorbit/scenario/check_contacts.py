@@ -15,7 +15,10 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 def check_contact_file(places: Places) -> Iterator[Mistake]:
-    """Check that the contact plan in `network.file` can be parsed, has the listed nodes, and overlaps the run."""
+    """Check the contact plan in `network.file`, which lists when each link exists.
+
+    The file must parse, contain every node in `network.nodes`, and overlap the run in time.
+    """
     network, start = places.draft.network, places.draft.start
     if network.nodes and network.model != "contacts":
         yield Mistake(("network", "nodes"), 'needs model = "contacts"', list(network.nodes))
@@ -43,7 +46,7 @@ def check_contact_file(places: Places) -> Iterator[Mistake]:
 
 
 def check_bookings(places: Places) -> Iterator[Mistake]:
-    """Check that the table in `network.bookings` can be parsed, and that nothing else chooses the ground links."""
+    """Check that the file of booked satellite passes (`network.bookings`) parses and suits the network settings."""
     network, path = places.draft.network, ("network", "bookings")
     if network.bookings is None:
         return
@@ -66,7 +69,7 @@ def check_bookings(places: Places) -> Iterator[Mistake]:
 
 
 def check_station(places: Places, station: GroundStationTable, path: KeyPath) -> Iterator[Mistake]:
-    """Check that the network uses a ground station's antennas, set-up time and horizon, if the station has them."""
+    """Check that a ground station sets `antennas`, `setup_s` and `horizon_deg` only where they have an effect."""
     network = places.draft.network
     given = [key for key in ("antennas", "setup_s", "horizon_deg") if getattr(station, key) is not None]
     if station.customer or network.laboratory or not places.draft.shell:

@@ -16,7 +16,7 @@ MAX_EPOCHS = 5_000
 
 
 def check_follower(places: Places, follower: Follower, path: KeyPath) -> Iterator[Mistake]:
-    """Check the location and selection of one `[[follower]]` table."""
+    """Check that one `[[follower]]` table, a group of non-voting hosts, selects valid endpoints."""
     if places.draft.network.model == "internet":
         yield Mistake(("network", "model"), "cannot be combined with [[follower]], which has no region", "internet")
     elif follower.select == "compact":
@@ -26,7 +26,7 @@ def check_follower(places: Places, follower: Follower, path: KeyPath) -> Iterato
 
 
 def check_epochs(places: Places) -> Iterator[Mistake]:
-    """Check that `[consensus.epochs]` suits the candidates, the protocol and the clients."""
+    """Check that the settings for changing committees (`[consensus.epochs]`) suit the rest of the scenario."""
     draft, epochs = places.draft, places.draft.consensus.epochs
     if epochs is None or not draft.committee:
         return
@@ -69,7 +69,10 @@ def _check_selection(places: Places, epochs: Epochs) -> Iterator[Mistake]:
 
 
 def check_membership(places: Places) -> Iterator[Mistake]:
-    """Check that a scenario with epochs or followers uses no feature that needs every host to vote."""
+    """Check that a scenario with non-voting hosts uses no feature that needs all hosts to vote.
+
+    Such hosts arise from changing committees (`[consensus.epochs]`) and from `[[follower]]` tables.
+    """
     draft, network = places.draft, places.draft.network
     epochs = draft.consensus.epochs is not None
     if not (epochs or draft.follower) or not draft.committee:

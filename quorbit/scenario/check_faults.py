@@ -26,7 +26,7 @@ for _kind in FAULTS.values():
 
 
 def check_fault(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check one fault against its kind, the run's duration and the scenario's endpoints."""
+    """Run all checks on one `[[fault]]` table, such as those of its keys, targets and time window."""
     yield from until_unreadable(_check_keys(fault, path))
     yield from until_unreadable(_check_behaviour(places, fault, path))
     yield from until_unreadable(_check_targets(places, fault, path))
@@ -127,7 +127,7 @@ def _check_window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mista
 def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Check a fault's `during` key, which ties the fault to an orbital condition such as an eclipse.
 
-    With `during`, the scenario must have satellites. The fault must not set keys of a condition that it does not use.
+    The key needs satellites. A setting that belongs to one condition is allowed only if `during` names that condition.
     """
     owners = {key.name: name for name, kind in CONDITIONS.items() for key in keys_of(kind)}
     if fault.during is None:

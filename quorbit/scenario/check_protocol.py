@@ -31,7 +31,10 @@ PARAMETERS: Final[KeyPath] = ("consensus", "parameters")
 
 
 def fill_in_code_folders(tables: dict[str, object], folder: Path) -> None:
-    """Default `consensus.protocol_folder` and `application.folder` to `folder`, if it has the module to import."""
+    """Record the scenario's `folder` as the place to import its protocol or application from, if the module is there.
+
+    This sets `consensus.protocol_folder` or `application.folder` in the parsed `tables`, unless already set.
+    """
     for table, name_key, key in (("consensus", "protocol", "protocol_folder"), ("application", "name", "folder")):
         keys = tables.get(table)
         if isinstance(keys, dict) and key not in keys:
@@ -53,7 +56,8 @@ def convert_integer_parameters(tables: dict[str, object], protocol: type[Replica
 
 
 def try_load_protocol(tables: Mapping[str, object], folder: Path) -> type[Replica] | None:
-    """Load the protocol class that the raw tables name. Return None if that fails; `check_protocol` reports why."""
+    """Load the protocol class of a scenario that is parsed but not yet validated. Return None if loading fails."""
+    # `check_protocol` reports the reason for a failure.
     consensus = tables.get("consensus")
     if not isinstance(consensus, dict) or not isinstance(name := consensus.get("protocol"), str):
         return None
@@ -68,8 +72,8 @@ def try_load_protocol(tables: Mapping[str, object], folder: Path) -> type[Replic
 def load_scenario_protocol(scenario: Scenario) -> type[Replica]:
     """Load and return a scenario's protocol class. Raises ScenarioError.
 
-    A user's protocol may be in the scenario's `protocol_folder`. Functions that take only a protocol's name do not
-    search that folder, so each process must call this function before them.
+    Each process must call this before it looks the protocol up by name alone. Such lookups do not search the scenario's
+    `protocol_folder`.
     """
     try:
         return protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
@@ -106,10 +110,11 @@ def _name_mistake(name: str, folder: Path | None) -> str | None:
 def check_parameters(
     owner: str, model: type[msgspec.Struct], parameters: Mapping[str, object], path: KeyPath
 ) -> Iterator[Mistake]:
-    """Validate the table of parameters at `path` against `model`, which the protocol or application `owner` declares.
+    """Validate the `parameters` of a protocol or an application against the struct `model` that declares them.
 
-    Each parameter is validated on its own, to find all mistakes, and then the valid ones together.
+    `owner` is the name of the protocol or application, and `path` is the table's key path. Both are for error messages.
     """
+    # Validate each parameter on its own, to find all mistakes, and then the valid ones together.
     fields = {field.name: field for field in msgspec.structs.fields(model)}
     right = {}
     for key, value in parameters.items():
@@ -185,7 +190,7 @@ def check_quorum(places: Places) -> Iterator[Mistake]:
 
 
 def check_leaders(places: Places) -> Iterator[Mistake]:
-    """Check that the protocol supports the chosen leader rotation, and that no fault's schedule fixes the leaders."""
+    """Check that the protocol supports the leader rotation in `consensus.leaders`, and no fault overrides it."""
     consensus = places.draft.consensus
     facts = facts_of(consensus.protocol)
     if consensus.leaders == "in_turn" or facts is None:

@@ -20,7 +20,7 @@ _NAMED_ONLY: Final = {"berlin": {"latitude_deg": 52.52, "longitude_deg": 13.405,
 
 @cache
 def cities() -> Mapping[str, Mapping[str, float]]:
-    """Read the built-in table of cities: name -> coordinates, with the keys of a `[[ground_station]]` table."""
+    """Return the coordinates of each built-in city by name, in the form of `[[ground_station]]` keys."""
     with (FOLDER / "data" / "cities.csv").open(encoding="utf-8", newline="") as file:
         rows = list(csv.DictReader(file))
     return {row["name"]: {key: float(value) for key, value in row.items() if key != "name"} for row in rows}
@@ -32,10 +32,8 @@ def find_city(name: str) -> Mapping[str, float] | None:
 
 
 def suggest_city(name: str) -> str:
-    """Return the hint `, did you mean …?` for an unknown city name, or "" if no city is similar.
-
-    The hint lists all cities that the name is a part of, or else the most similar city.
-    """
+    """Return the hint `, did you mean …?` for an unknown city name, or "" if no city is similar."""
+    # List all cities that the name is a part of, or else the most similar city.
     key = city_key(name)
     partial = [f'"{city}"' for city in cities() if len(key) > 1 and (city.startswith(key) or key in city.split("-"))]
     return f", did you mean {' or '.join(partial)}?" if partial else did_you_mean(key, tuple(cities()))

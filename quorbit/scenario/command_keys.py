@@ -28,7 +28,10 @@ _SCRIPTS: Final = (".js", ".mjs", ".cjs", ".ts", ".py", ".rb", ".lua", ".pl")
 
 @dataclass
 class ResolvedCommand:
-    """The outcome of resolving a scenario's command. `name` is None if there is no command, or if it is unusable."""
+    """The outcome of loading the external program that implements a scenario's protocol (`consensus.command`).
+
+    `name` is the protocol's name. It is None if the scenario has no such program, or if the program is unusable.
+    """
 
     name: CommandName | None = None
     failed: bool = False
@@ -36,7 +39,10 @@ class ResolvedCommand:
     warnings: list[str] = field(default_factory=list)
 
     def bind(self, scenario: Scenario) -> None:
-        """Attach the command to the protocol's name in `scenario`, where validation has left the name as plain text."""
+        """Link `scenario` to the external program that implements its protocol.
+
+        The plain text in `consensus.protocol` is replaced by a name object that also carries the program's command.
+        """
         if self.name is not None:
             scenario.consensus.__dict__["protocol"] = self.name
         elif self.failed:  # the checks that need the protocol are then skipped
@@ -44,10 +50,10 @@ class ResolvedCommand:
 
 
 def resolve_command(tables: dict[str, object], folder: Path, overridden: Collection[KeyPath]) -> ResolvedCommand:
-    """Start the program that a scenario's raw `tables` name, and fill in its name, folder and hash.
+    """Start the external program in `consensus.command` to learn which protocol it implements.
 
-    `folder` is the scenario's folder, and `overridden` lists the keys that were set by overrides. An override of
-    `protocol` replaces the file's `command`, and the other way round.
+    The protocol's name and the program's folder and hash are written into the parsed scenario `tables`. `folder` is the
+    scenario's folder, and `overridden` lists the keys that overrides have set.
     """
     keys = tables.get("consensus")
     if not isinstance(keys, dict):
@@ -80,7 +86,7 @@ def resolve_command(tables: dict[str, object], folder: Path, overridden: Collect
 
 
 def bind_stored_command(scenario: Scenario) -> None:
-    """Attach the command of a stored run to its protocol's name, without starting the program."""
+    """Link a finished run's scenario to the external program of its protocol, without starting the program."""
     consensus: Any = getattr(scenario, "consensus", None)
     if getattr(consensus, "command", None) is None:
         return
@@ -95,7 +101,11 @@ def bind_stored_command(scenario: Scenario) -> None:
 
 
 def _drop_replaced(keys: dict[str, Any], overridden: Collection[KeyPath]) -> None:
-    """Remove the file's command if an override names a Python protocol, or its protocol if one names a command."""
+    """Let an override switch between a Python protocol and an external program.
+
+    `keys` is the `[consensus]` table. Overriding `command` removes the file's `protocol` from it. Overriding `protocol`
+    with a Python protocol removes the file's `command`.
+    """
     if _COMMAND in overridden and _PROTOCOL not in overridden:
         for key in ("protocol", "command_hash"):
             keys.pop(key, None)
@@ -107,7 +117,10 @@ def _drop_replaced(keys: dict[str, Any], overridden: Collection[KeyPath]) -> Non
 
 
 def _read_command(keys: dict[str, Any], folder: Path, overridden: bool) -> Command | None:
-    """Build the command from the keys of `[consensus]`, without its hash. Return None if a key's value is invalid."""
+    """Build the `Command` for an external protocol from the `keys` of `[consensus]`. Return None if a value is invalid.
+
+    The program's files are not hashed yet.
+    """
     try:
         words = msgspec.convert(keys["command"], tuple[str, ...])
         patterns = msgspec.convert(keys.get("command_files", ()), tuple[str, ...])
@@ -130,7 +143,10 @@ def _own_files(words: tuple[str, ...], folder: Path) -> list[Path]:
 
 
 def _portable_word(word: str, folder: Path) -> str:
-    """Rewrite a word that names a file, so that it also works in a copy of the program's `folder`."""
+    """Rewrite a file path in a command line so that it still works after the program's `folder` is copied elsewhere.
+
+    A `word` that names no file is returned unchanged.
+    """
     for name in Command((word,), str(folder)).files():
         if os.path.isabs(name) != os.path.isabs(word):
             return os.path.join(os.curdir, name)
@@ -163,7 +179,7 @@ def _check_name(name: CommandName, keys: dict[str, Any]) -> Iterator[Mistake]:
 
 
 def _warn_of_files(command: Command, recorded_hash: object) -> Iterator[str]:
-    """Yield warnings if the program has changed since `recorded_hash`, or may have files that the hash misses."""
+    """Warn if an external program has changed since `recorded_hash`, or if its hash may miss some source files."""
     if recorded_hash not in (None, command.hash):
         yield f"the files of {command} have changed since consensus.command_hash was written; the current ones are used"
     files = () if command.patterns else command.files().values()

@@ -43,7 +43,7 @@ class NamedConstellation:
         ]
 
     def network_keys(self) -> dict[str, object]:
-        """Return the keys of `[network]` that the links of these shells need."""
+        """Return the `[network]` settings for inter-satellite links that this constellation needs."""
         network: Any = {} if self.example is None else Example(self.example).tables["network"]
         return {key: value for key, value in network.items() if key.startswith("isl_")}
 
@@ -87,14 +87,11 @@ CONSTELLATION_TITLES: Final = {
 
 
 def expand_constellation(tables: dict[str, object], name: object, lines: Mapping[KeyPath, int]) -> dict[KeyPath, int]:
-    """Write the `[[shell]]` tables of the built-in constellation `name`, such as "kuiper", into the parsed scenario
-    `tables`.
+    """Add the shells of a built-in constellation, such as "kuiper", to the parsed scenario `tables`.
 
-    If the scenario file has a `constellation` key, the file's own shells modify or extend the built-in shells.
-    Otherwise the built-in shells replace the file's shells.
-
-    `lines` maps each scenario key to its line number in the file. Return a copy of `lines` that fits the new shells.
+    `lines` maps each scenario key to its line number in the file. Returns a copy of `lines` that fits the new shells.
     """
+    # If the file has a `constellation` key, the file's own shells modify or extend the built-in shells.
     written = tables.get("shell", [])
     if not isinstance(name, str) or name not in CONSTELLATIONS or not _is_array_of_tables(written):
         # Leave an unknown name or malformed shells for validation to report.
@@ -135,12 +132,12 @@ def _is_array_of_tables(value: object) -> bool:
 
 
 def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -> int:
-    """Merge the user's `[[shell]]` table `written` into the list `shells`, and return the table's index in that list.
+    """Merge the user's `[[shell]]` table `written` into the list `shells`, and return its index there.
 
-    - A table with the name of a listed shell updates that shell.
-    - An unnamed table that does not fully define its orbits updates `shells[position]`.
-    - Any other table is appended.
+    The table either updates a shell or is appended. `position` is the table's index among the file's shells.
     """
+    # A table with the name of a listed shell updates that shell. An unnamed table that does not fully define its orbits
+    # updates `shells[position]`. Any other table is appended.
     names = [shell.get("name") for shell in shells]
     if "name" in written:
         index = names.index(written["name"]) if written["name"] in names else len(shells)
@@ -154,7 +151,10 @@ def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -
 
 
 def _renamed(shells: list[ShellTable], names: list[object]) -> list[ShellTable]:
-    """Copy shell tables, rename the first shells to `names`, and update `links_to` to match."""
+    """Return copies of the `[[shell]]` tables, renamed in order to `names`. Shells beyond that list keep their names.
+
+    References in `links_to` are renamed too.
+    """
     new = {shell["name"]: name for shell, name in zip(shells, names, strict=False)}
     copies = deepcopy(shells)
     for shell in copies:

@@ -38,9 +38,10 @@ _LIGHT_TIME: Final = Column("owlt_s", also=("owlt",), units=SECONDS)
 
 @dataclass(frozen=True)
 class ContactFile:
-    """The contacts of a file. Times count from 1970 if `absolute`, and otherwise from the start of the run.
+    """A parsed contact plan: the nodes of a network, and the periods (contacts) in which one can send to another.
 
-    `nodes` has the names of all nodes: ascending if they are numbers, and otherwise in order of first appearance.
+    Times count from 1970 if `absolute` is true, and otherwise from the start of the run. `nodes` is sorted if the names
+    are numbers, and otherwise keeps the file's order.
     """
 
     nodes: tuple[str, ...]
@@ -49,7 +50,7 @@ class ContactFile:
     warnings: tuple[str, ...]
 
     def ordered(self, first: Sequence[str]) -> list[str]:
-        """Return the names of all nodes, beginning with those in `first`. Node i of the result is lab/i."""
+        """Return the names of all nodes, with those in `first` moved to the front."""
         return list(dict.fromkeys((*first, *self.nodes)))
 
 
@@ -89,12 +90,15 @@ def _one_way_warning(path: Path, contacts: Sequence[ListedContact]) -> Iterator[
 
 
 def _is_hdtn(table: TableFile) -> bool:
-    """Return whether a table is a contact plan of HDTN: JSON with a list "contacts" of objects with a "startTime"."""
+    """Return whether a file is a JSON contact plan from HDTN, NASA's software for delay-tolerant networking."""
     return (1, ["contacts"]) in table.captions() and "startTime" in next(table.rows(), (1, []))[1]
 
 
 def _find_header(table: TableFile) -> tuple[Header, int, int, bool]:
-    """Return a contact table's header, the positions of a link's two ends, and whether a row means both directions."""
+    """Find the header row in a table of link contacts.
+
+    Returns (header, source column index, target column index, whether each row applies in both directions).
+    """
     # HDTN's former key "rate" is in Mbit/s. Elsewhere the unit of such a column is unknown.
     rate = replace(_RATE, fallbacks=("rate",), perhaps=()) if _is_hdtn(table) else _RATE
     others = (START, END, rate, _HDTN_RATE, _DELAY, _LIGHT_TIME, STATUS, Column("contact"), *PASS_DETAILS)
@@ -111,7 +115,7 @@ def _find_header(table: TableFile) -> tuple[Header, int, int, bool]:
 
 
 def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
-    """Return the contacts of a table, and whether their times count from 1970."""
+    """Parse a table of the periods in which links exist. Return (those contacts, whether the times count from 1970)."""
     header, source_at, target_at, two_way = _find_header(table)
     windows = WindowReader(table, header)
     contacts = list(_parse_rows(table, header, windows, source_at, target_at))
@@ -129,7 +133,11 @@ def _parse_table(table: TableFile) -> tuple[list[ListedContact], bool]:
 
 
 def _without_overlaps(table: TableFile, contacts: Sequence[ListedContact]) -> list[ListedContact]:
-    """Drop empty contacts, and start each contact only when the link's previous one has ended. Warn about both."""
+    """Clean up a list of contacts (periods in which a link exists), and add warnings about the changes to `table`.
+
+    Empty contacts are dropped. If two contacts of a link overlap, the later one is cut to start when the earlier one
+    ends.
+    """
     # HDTN accepts such contacts, and its own example plans have thousands of them.
     kept, empty, overlapping, free_ns = [], [], [], dict[tuple[str, str], int]()
     for each in sorted(contacts, key=attrgetter("begin_ns")):
@@ -188,7 +196,10 @@ def _parse_rows(
 
 
 def _parse_ns_per_byte(table: TableFile, line: int, cell: str, *, in_bits: bool) -> float:
-    """Parse a rate in Mbit/s, or HDTN's rate in bit/s, into the time to transmit one byte; 0 means no limit."""
+    """Convert the link rate in a table cell to the time in ns to transmit one byte. Return 0 for an unlimited rate.
+
+    The cell is in bit/s if `in_bits` is true, and otherwise in Mbit/s.
+    """
     try:
         rate_mbps = table.number(cell) / 1e6 if in_bits else table.quantity(cell, MEGABITS)
     except ValueError:

@@ -121,7 +121,7 @@ def check_duplicate_stations(places: Places) -> Iterator[Mistake]:
 
 
 def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
-    """Check that a Walker shell's phasing, epoch, orbit keys and link pattern fit its size and the scenario's start."""
+    """Check that the keys of a Walker shell agree with each other, and that its epoch is near the scenario's start."""
     if not isinstance(shell, Walker):
         return
     if shell.phasing >= shell.planes:
@@ -139,7 +139,10 @@ def check_walker(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistak
 
 
 def check_orbits(shell: Walker, path: KeyPath) -> Iterator[Mistake]:
-    """Check that a sun-synchronous shell is low enough, and that the keys for the ascending nodes are consistent."""
+    """Check that a Walker shell's orbits are possible and are not specified in conflicting ways.
+
+    For example, a sun-synchronous orbit has a maximum altitude.
+    """
     highest_km = max(shell.altitudes_km)
     if isinstance(shell.inclination_deg, str) and highest_km > HIGHEST_SUN_SYNCHRONOUS_KM:
         text = f"is impossible above {HIGHEST_SUN_SYNCHRONOUS_KM:,.0f} km, and this shell reaches {highest_km:,g} km"
@@ -184,7 +187,7 @@ def _as_written(value: object) -> object:
 
 
 def check_links_to(places: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
-    """Check that `links_to` names existing shells with a compatible `isl` policy."""
+    """Check that the shells to which `shell` links (`links_to`) exist and use a compatible link pattern."""
     names = tuple(getattr(other, "name", "") for other in places.draft.shell)
     for name in shell.links_to:
         if name == shell.name and shell.isl != STRIDES:
@@ -250,7 +253,10 @@ def check_reconfiguration_offset(places: Places) -> Iterator[Mistake]:
 
 
 def check_background_traffic(places: Places) -> Iterator[Mistake]:
-    """Check that `isl_busy` is used with satellites, and causes a mean wait of at most 1 s per link."""
+    """Check the background traffic on inter-satellite links (`isl_busy`).
+
+    It needs satellites, and must not delay a message by more than 1 s per link on average.
+    """
     network, shells = places.draft.network, places.draft.shell
     if network.isl_busy and not shells:
         yield Mistake(
@@ -299,7 +305,7 @@ def check_terrestrial(places: Places) -> Iterator[Mistake]:
 
 
 def check_customers(places: Places) -> Iterator[Mistake]:
-    """Check that each customer has fibre to the ground stations, and that the stations pass its traffic on."""
+    """Check that the network has the fibre by which customer sites, which have no antenna, reach the stations."""
     network = places.draft.network
     for number, station in enumerate(places.draft.ground_station):
         if station.customer and (network.terrestrial == "none" or (places.draft.shell and not network.hybrid)):
@@ -352,7 +358,10 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
 
 
 def check_transport(places: Places) -> Iterator[Mistake]:
-    """Check that a TCP or QUIC transport is not combined with store-and-forward or link-level dissemination."""
+    """Check that the network allows TCP or QUIC connections between replicas, if the scenario uses them.
+
+    Connections work neither with store-and-forward nor with broadcasts that are copied inside the network.
+    """
     network, path = places.draft.network, ("network", "transport", "kind")
     kind = network.transport.kind
     if kind == "none":

@@ -126,7 +126,7 @@ class DelayMatrix:
         return bool(self.jitter_ns.any()) or any(rows[:, 3].any() for _, rows in self.changes)
 
     def steps(self) -> Iterator[tuple[int, IntArray, IntArray]]:
-        """Yield (time in ns, delays, jitter) for the start and for each later time at which the matrices change."""
+        """Yield each version of the delays over time, as (start time in ns, delay matrix, jitter matrix)."""
         delay_ns, jitter_ns = self.delay_ns, self.jitter_ns
         yield 0, delay_ns, jitter_ns
         for at_ns, rows in self.changes:
@@ -140,7 +140,7 @@ class DelayMatrix:
         return rows | {label: row for row, label in enumerate(self.labels)}
 
     def label_of(self, *names: str | None) -> str | None:
-        """Return the first label that matches one of `names` in any spelling, or None."""
+        """Return the matrix's label for a location that may go by any of `names`, or None. Spelling may differ."""
         rows = (self._rows.get(name, self._rows.get(place_key(name))) for name in names if name is not None)
         return next((self.labels[row] for row in rows if row is not None), None)
 
@@ -214,8 +214,7 @@ def _parse_size_bytes(table: TableFile, cell: str) -> int:
 def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
     """Read a file of ground stations with the columns name, latitude_deg, longitude_deg and optional others.
 
-    Values are not validated here: a cell that is not a number stays a string. The columns in `unused` do not apply to
-    the scenario, and are reported as not read.
+    Values are not validated here. Columns named in `unused` are skipped with a warning.
     """
     table = TableFile(path)
     header = table.header([column for column in _STATION_COLUMNS if column.name not in unused], _STATION_LAYOUTS)
@@ -354,7 +353,7 @@ def _rate_mbps(table: TableFile, line: int, column: str, cell: str) -> float:
 
 
 def _latencies_to(region: str, table: TableFile, header: Header, rows: Sequence[Row]) -> tuple[float, ...]:
-    """Return each row's latency to `region` in ms, and mark that region's column as read in `table`."""
+    """Read the column for `region` from a table of latencies between regions, and return its values in ms."""
     places = [place for place, name in enumerate(header.names) if place_key(name) == place_key(region)]
     if not places:
         raise TableError(table.file, header.line, f"needs a column for each region, and has none for {region}")
@@ -440,9 +439,10 @@ def _read_matrix(path: Path, round_trips: bool) -> DelayMatrix:
 
 
 def _change_rows(found: TabledDelays, row: Mapping[str, int], *, mirrored: bool) -> Iterator[tuple[int, IntArray]]:
-    """Yield each later time of a delay table with its rows of (source index, target index, delay, jitter).
+    """Yield (time in ns, changes) for each time at which the parsed delays `found` change.
 
-    If `mirrored`, a pair that the table only ever gives in one direction applies to both.
+    A change is (source, target, delay, jitter), and `row` maps location names to those indices. With `mirrored`, a
+    delay that is given in only one direction applies to both.
     """
     listed = set(found.pairs).union(*found.changes.values()) if mirrored else set()
     for at_ns, pairs in found.changes.items():

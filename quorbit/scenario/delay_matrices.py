@@ -57,11 +57,12 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
 
 
 def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
-    """Return (whether a delay matrix holds round-trip times, the unit of its numbers).
+    """Decide how to read a delay matrix. Return (whether its numbers are round-trip times, their unit).
 
-    Both are read from the top left cell, such as "RTT (ms)". `corner` is that cell's line number and text. The defaults
-    are `round_trips` and ms. If the file's titles or layout contradict the result, add a warning to `table`.
+    `corner` is the line number and text of the top left cell, such as "RTT (ms)". Where that cell is silent,
+    `round_trips` and ms apply.
     """
+    # If the file's titles or layout contradict the result, a warning is added to `table`.
     line, label = corner
     stated_kind, stated_unit = _parse_kind_and_unit(label)
     round_trips, unit = round_trips if stated_kind is None else stated_kind, stated_unit or "ms"
@@ -85,7 +86,10 @@ def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row],
 
 
 def _parse_kind_and_unit(label: str) -> tuple[bool | None, str]:
-    """Parse a label such as "RTT (ms)" into (is a round-trip time, unit). The parts are None and "" if not stated."""
+    """Parse a label into (whether it means round-trip times, unit): "RTT (ms)" gives (True, "ms").
+
+    A label that states neither gives (None, "").
+    """
     text = re.sub(r"[-_\s]+", " ", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", label)).casefold()
     kind = False if _ONE_WAY.search(text) else not _HALVED.search(text) if _ROUND_TRIP.search(text) else None
     unit = _unit_in(label)
@@ -115,7 +119,10 @@ def _parse_cells(
 
 
 def _strip_titles_and_remarks(table: TableFile, rows: list[Row]) -> tuple[list[Row], list[Row]]:
-    """Split a matrix's rows into title rows and data rows. Move labels to the front, and drop remarks and totals."""
+    """Separate a delay matrix from the titles above it, and return (title rows, matrix rows).
+
+    Remarks and totals are dropped. If the labels are in the last column, the columns are reversed.
+    """
     width, top = max((len(cells) for _, cells in rows), default=0), 0
     while len(rows) - top > 2 and _is_title(table, rows[top][1], rows[top + 1][1], width):
         top += 1
@@ -160,10 +167,10 @@ def _is_extra_column(table: TableFile, column: Sequence[str], labels: Sequence[s
 def _split_labels(table: TableFile, rows: list[Row]) -> tuple[int, list[str], list[Row], bool]:
     """Separate a delay matrix's column labels from its data rows.
 
-    Return (header's line number, column labels, data rows, whether the file has labels). Each data row begins with its
-    label. A matrix of only numbers gets the labels 0, 1 and so on. If only the columns have labels, the rows get the
-    same ones.
+    Returns (header's line number, column labels, data rows, whether the file has labels). Each data row begins with its
+    label, which is filled in if the file has none.
     """
+    # A matrix of only numbers gets the labels 0, 1 and so on. If only the columns have labels, the rows get the same.
     (head, first), *below = rows
     numbers = [all(not cell or table.is_number(cell) for cell in cells) for _, cells in rows]
     if all(numbers) and len(first) == len(rows) and (first[0] or not all(map(str.isdecimal, first[1:]))):

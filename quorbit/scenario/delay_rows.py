@@ -93,13 +93,13 @@ class _Measured:
     jitter_ns: int = 0
 
     def add(self, count: int, least_ns: int, jitter_ns: int) -> None:
-        """Add `count` measurements, given the sums of their minimum delays and jitters."""
+        """Add `count` delay measurements, whose minimum delays sum to `least_ns` and jitters to `jitter_ns`."""
         self.count += count
         self.least_ns += least_ns
         self.jitter_ns += jitter_ns
 
     def mean(self) -> tuple[int, int]:
-        """Return the mean minimum delay and the mean jitter in ns. Without measurements the delay is `UNREACHABLE`."""
+        """Return the measurements' average (minimum delay, jitter) in ns, or (`UNREACHABLE`, 0) without any."""
         if not self.count:
             return UNREACHABLE, 0
         return (self.least_ns + self.count // 2) // self.count, (self.jitter_ns + self.count // 2) // self.count
@@ -137,10 +137,9 @@ def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) ->
 
 
 def _merge_spellings(table: TableFile, found: dict[tuple[str, str, str], _Measured], repeated: bool) -> TabledDelays:
-    """Average the measurements in `found`, keyed by (time as written, source, target), into one delay per key.
+    """Average a table's delay measurements, treating spellings such as "New York" and "new-york" as one location.
 
-    Spellings such as "New York" and "new-york" normally count as one location. If `repeated` is false, a pair that
-    occurs twice raises TableError.
+    `found` holds the measurements by (time, source, target). A duplicate raises TableError unless `repeated` is true.
     """
     names = list(dict.fromkeys(chain((source for _, source, _ in found), (target for _, _, target in found))))
     spelled = first_spellings(names)
@@ -167,7 +166,10 @@ def _merge_spellings(table: TableFile, found: dict[tuple[str, str, str], _Measur
 
 
 def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
-    """Yield a warning for each likely typo: a name that occurs on only one line and resembles another name."""
+    """Warn about likely typos in the location names `places`: names that occur only once and resemble another name.
+
+    `united` holds the table's measurements by (source, target).
+    """
     times = Counter(chain.from_iterable(united))
     alone = [place for place in places if times[place] == 1 and len(place) >= _TYPO_MIN_LENGTH]
     for place in alone if len(alone) <= _MAX_TYPOS else ():
@@ -247,10 +249,11 @@ def _check_units(table: TableFile, header: Header, names: Sequence[str]) -> None
 
 
 def _parse_times_ns(table: TableFile, first_lines: Mapping[str, int]) -> dict[str, int]:
-    """Convert the distinct cells of the column `at_s`, given with their first lines, to ns from the start.
+    """Convert the times in a delay table's column `at_s` to ns from the start of the run. The earliest becomes 0.
 
-    The earliest time becomes 0. If the cells are dates or Unix times, the others count from that one.
+    `first_lines` maps each cell's text to its line number, for error messages. The result has the same keys.
     """
+    # Dates and Unix times count from the earliest one. Other times, except the earliest, keep their values.
     if len(first_lines) == 1:
         return dict.fromkeys(first_lines, 0)
     times_ns = {}
@@ -267,7 +270,10 @@ def _parse_times_ns(table: TableFile, first_lines: Mapping[str, int]) -> dict[st
 
 
 def parse_delay_ns(table: TableFile, line: int, cell: str, scale: float) -> int:
-    """Parse the delay in a cell, and convert it from ms to ns by multiplying by `scale`. Raises TableError."""
+    """Parse a table cell with a delay in ms, and return it in ns. Raises TableError.
+
+    `scale` is the conversion factor from the cell's value to ns.
+    """
     try:
         milliseconds = table.quantity(cell, MILLISECONDS)
     except ValueError:

@@ -40,9 +40,9 @@ class ListedContact(NamedTuple):
 
 
 def parse_ion_plan(file: Path, text: str) -> tuple[list[str], list[ListedContact], bool, tuple[str, ...]]:
-    """Return the nodes of an ION plan, its contacts, whether their times count from 1970, and warnings.
+    """Parse a contact plan in the format of NASA's ION software. Raises TableError for a malformed command.
 
-    Raises TableError for a malformed command.
+    Returns (node names, contacts, whether times count from 1970, warnings).
     """
     plan, in_other_section = _IonPlan(file), False
     for line, written in enumerate(text.split("\n"), start=1):
@@ -105,7 +105,10 @@ class _IonPlan:
         self._entries[kind].setdefault(link, []).append(entry)
 
     def _revise(self, verb: str, kind: str, start: str, source: str, target: str, *values: str) -> None:
-        """Change the rate of a contact, or delete contacts or ranges. A `start` of * means all of the link's."""
+        """Apply an ION command that deletes entries of the link from `source` to `target`, or changes their rate.
+
+        `start` selects the entries by their start time, and "*" selects all.
+        """
         if start in ("-1", "0"):  # a registration or a hypothetical contact
             return
         entries = self._entries[kind].setdefault((self._node(source), self._node(target)), [])
@@ -120,7 +123,10 @@ class _IonPlan:
                 entries[index] = entries[index]._replace(ns_per_byte=self._ns_per_byte(*values))
 
     def contacts_with_delays(self) -> Iterator[ListedContact]:
-        """Yield the contacts with the delays of their ranges. A contact is divided where its range changes."""
+        """Yield each contact (a period in which a link exists) with the delay from ION's matching "range" command.
+
+        If the delay changes during a contact, the contact is split there.
+        """
         ranges = self._entries["range"]
         for same in ranges.values():
             check_overlaps(self._file, same, lambda _: 0, lambda each: f"range from {each.source} to {each.target}")
@@ -167,7 +173,7 @@ class _IonPlan:
         return time_ns
 
     def _parse_time(self, word: str) -> tuple[int, bool]:
-        """Return a time in ns, and whether it counts from 1970."""
+        """Parse an ION time such as "+60" or "2026/03/20-00:04:13" into (time in ns, whether it counts from 1970)."""
         try:
             if word[0] == "+":
                 time_ns, absolute = self._reference_ns + round(float(word) * 1e9), self._reference_is_absolute

@@ -154,7 +154,7 @@ def _adapter(hint: Any) -> TypeAdapter[object]:
 
 
 def _table_in_array(hint: object) -> object:
-    """Return X if the type hint is `tuple[X, ...]` and X is a table class or a union of them, else None."""
+    """Return the item type if a type hint describes an array of scenario tables (`tuple[X, ...]`), else None."""
     while get_origin(hint) is Annotated:
         hint = get_args(hint)[0]
     if get_origin(hint) is not tuple:
@@ -164,7 +164,7 @@ def _table_in_array(hint: object) -> object:
 
 
 def _single_table(hint: object) -> type[Table] | None:
-    """Return X if the type hint is a table class X or `X | None`, else None."""
+    """Return the table class if a type hint describes one (possibly optional) scenario table, else None."""
     kinds = [kind for kind in get_args(hint) or (hint,) if kind is not NoneType]
     return kinds[0] if len(kinds) == 1 and isinstance(kinds[0], type) and issubclass(kinds[0], Table) else None
 

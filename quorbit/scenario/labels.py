@@ -60,7 +60,7 @@ class Label:
 
     @property
     def heading(self) -> str:
-        """The label of an axis or a column of plain numbers: "Block interval (s)". Sizes carry their own units."""
+        """The heading for an axis or a column, such as "Block interval (s)". Headings of byte sizes have no unit."""
         return f"{self.text} ({self.unit})" if self.unit and self.unit != "B" else self.text
 
     @property
@@ -69,8 +69,7 @@ class Label:
         return self.text if self.text[1:2].isupper() else self.text[:1].lower() + self.text[1:]
 
     def number(self, value: float) -> str:
-        """Format a number for an axis or column whose heading states the unit: "0.5". Sizes keep their unit:
-        "10 MB"."""
+        """Format a number without its unit, for an axis or a column. Only byte sizes get a unit, as in "10 MB"."""
         if math.isinf(value):
             return "unlimited"
         if self.unit == "B":
@@ -140,8 +139,7 @@ def label_of_key(key: Key) -> Label:
 
 
 def declared_labels(table: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, Label | None]]:
-    """Yield (dotted key, label) for every value key of a table and its nested tables. The label is None if none is
-    declared."""
+    """Yield (dotted key, display label or None) for each key of a scenario table, including those of nested tables."""
     for name, key in table.model_fields.items():
         if inner := list(tables_in(key.annotation)):
             for each in inner:

@@ -78,9 +78,9 @@ def load_scenario(
 
 
 def stored_scenario(path: Path) -> Scenario:
-    """Load the scenario that was saved with a finished run, without applying today's limits.
+    """Load the scenario that was saved with a finished run, even if it would no longer pass validation.
 
-    Its data files and its protocol need not be available any more. Raises ScenarioError if the file is not valid TOML.
+    Its data files and its protocol may be missing. Raises ScenarioError if the file is not valid TOML.
     """
     try:
         tables = parse_toml(_read_text(path))
@@ -165,8 +165,8 @@ def _apply_settings(
 ) -> tuple[Mapping[KeyPath, int], dict[KeyPath, str], list[str]]:
     """Apply `key=value` overrides to the parsed scenario `tables`, in place.
 
-    `lines` maps each scenario key to its line number in the file. Return (the updated `lines`, the override's text for
-    each overridden key, error messages).
+    `lines` maps each key to its line number in the file. Returns the updated line numbers, the text of each override by
+    key, and error messages.
     """
     settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
     # Expand a named constellation and name all shells first, so that overrides can refer to `shell.s1`.
@@ -192,14 +192,15 @@ def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
 
 
 def station_warnings(scenario: Scenario) -> tuple[str, ...]:
-    """Return the warnings that were collected while loading the scenario's ground stations and its program."""
+    """Return the warnings from loading the scenario's station file and its external protocol program."""
     return scenario._sources.warnings
 
 
 def _fill_in_rates(tables: dict[str, object]) -> None:
-    """Remove the default transaction rate if transactions come from clients or blocks have an exact size.
+    """Adjust the `[workload]` defaults in the parsed scenario `tables` to the source of transactions.
 
-    With an application, also limit the mempools by default.
+    With clients, an application or a fixed block size, there is no default transaction rate. With an application,
+    mempools get a size limit.
     """
     fill_in_block_size(tables)
     if tables.get("client") or "application" in tables:
@@ -211,7 +212,10 @@ def _fill_in_rates(tables: dict[str, object]) -> None:
 
 
 def _fill_in_contact_defaults(tables: dict[str, object], folder: Path) -> None:
-    """Turn store-and-forward on for model = "contacts", and start at the first contact if the plan has dates."""
+    """Set the defaults for a scenario whose links come from a contact plan (model = "contacts").
+
+    Store-and-forward is turned on. If the plan has dates, the run starts at its first contact.
+    """
     network = tables.get("network")
     if not isinstance(network, dict) or network.get("model") != "contacts":
         return
@@ -234,10 +238,9 @@ def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:
 def _read_station_table(
     tables: dict[str, object], folder: Path
 ) -> tuple[dict[KeyPath, tuple[Path, int]], tuple[str, ...], list[Mistake]]:
-    """Load the file of ground stations that a scenario's key `ground_stations` names.
+    """Replace the key `ground_stations`, which names a file, by that file's stations in the parsed `tables`.
 
-    If the file is valid, its stations are appended to the `[[ground_station]]` tables, and the key is removed. Return
-    (each station's file and line number, warnings, mistakes).
+    Returns (each station's file and line number, warnings, mistakes). An invalid file leaves `tables` unchanged.
     """
     file = tables.get("ground_stations")
     stations = tables.get("ground_station", [])
@@ -268,7 +271,7 @@ def _unused_station_columns(tables: dict[str, object]) -> tuple[str, ...]:
 
 
 def _fill_in_masks(tables: dict[str, object]) -> None:
-    """Replace the default elevation mask by 0 degrees for each station that has a horizon."""
+    """Default the minimum elevation to 0 degrees for ground stations that describe their skyline in `horizon_deg`."""
     for station in _tables(tables, "ground_station"):
         if "horizon_deg" in station:
             station.setdefault("elevation_mask_deg", 0.0)
@@ -310,7 +313,7 @@ def _normalise_station_names(tables: dict[str, object]) -> None:
 
 
 def _tables(tables: dict[str, object], array: str) -> list[dict[str, object]]:
-    """Return the dictionaries in the named array of tables. Other entries are skipped; `Reader` reports them."""
+    """Return the entries of a TOML array of tables, such as "shell". Entries that are not dictionaries are skipped."""
     written = tables.get(array, [])
     return [table for table in written if isinstance(table, dict)] if isinstance(written, list) else []
 

@@ -29,7 +29,7 @@ class ScenarioError(Exception):
 
 @dataclass(frozen=True)
 class Mistake:
-    """A mistake in the value at `path`; `text` completes the sentence "shell[0].planes = 0: …"."""
+    """One error in a scenario. `path` identifies the key, and `text` says what is wrong with its value."""
 
     path: KeyPath
     text: str
@@ -44,7 +44,7 @@ class Mistake:
 
 
 def until_unreadable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
-    """Yield from the generator `mistakes`, and stop silently if it reads a scenario key already reported as invalid."""
+    """Yield the `mistakes` that a check finds. Stop silently if the check reads a key that is known to be invalid."""
     try:
         yield from mistakes
     except UnreadableError:

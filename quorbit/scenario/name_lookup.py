@@ -76,8 +76,7 @@ class Places:
     def shell(self, name: str) -> Shell | None:
         """Return the shell with this name, or None if there is none.
 
-        Raises UnreadableError instead of returning None if some shell's name failed validation, since that shell might
-        be the one meant.
+        Raises UnreadableError if the answer is unknown because another shell's name is invalid.
         """
         names = [getattr(shell, "name", None) for shell in self.draft.shell]
         if name in names:
@@ -118,7 +117,7 @@ class Places:
 
     @cached_property
     def _catalogue(self) -> dict[str, tuple[str, ...]]:
-        """The satellites' catalogue numbers as used in endpoint names, for each shell built from element sets."""
+        """The catalogue numbers of the satellites, by shell name. Only shells from orbital element sets have them."""
         return {shell.name: _catalogue_numbers(shell) for shell in self.draft.shell if isinstance(shell, Elements)}
 
     def satellites(self, shell: Shell) -> int:
@@ -128,8 +127,10 @@ class Places:
         return shell.all_planes * shell.satellites_per_plane
 
     def plane_sizes(self, shell: Elements) -> tuple[int, ...]:
-        """Return the number of satellites in each orbital plane detected in a shell's element sets at the
-        start time."""
+        """Return the number of satellites in each orbital plane of a shell that is loaded from orbital element sets.
+
+        The planes are detected from the orbits at the scenario's start time.
+        """
         from quorbit.network.space.usable_satellites import fleet_at  # brings Skyfield, which takes long to load
 
         files = [other.file for other in self.draft.shell if isinstance(other, Elements)]
@@ -144,8 +145,10 @@ class Places:
         return f"sat/{shell.name}/{self._catalogue[shell.name][0] if isinstance(shell, Elements) else '00/00'}"
 
     def suggest_endpoint(self, name: str) -> str | None:
-        """Return a hint such as `, did you mean "gs/Tokyo"?` if `name` is a station, a known city or a node of
-        the contact plan, else None."""
+        """Return a hint such as `, did you mean "gs/Tokyo"?` for a bare `name` such as "Tokyo", or None.
+
+        Stations, known cities and the nodes of a contact plan are recognised.
+        """
         if (endpoint := self.contact_endpoint(name)) is not None:
             return f', did you mean "{endpoint}"?'
         station = PlaceNames(self.station_names).find(name)
@@ -199,12 +202,12 @@ class Places:
 
     @cached_property
     def candidates(self) -> int:
-        """Number of replicas in the `[[committee]]` tables. With epochs, each epoch's voters are chosen among them."""
+        """The number of replicas that the `[[committee]]` tables define. Changing committees are chosen among these."""
         return sum(map(self.members, self.draft.committee))
 
     @cached_property
     def replicas(self) -> int:
-        """Size of the whole committee, n; with epochs, of each epoch's committee."""
+        """The committee size n: the number of replicas that vote at any one time."""
         epochs = getattr(getattr(self.draft, "consensus", None), "epochs", None)
         return self.candidates if epochs is None else min(epochs.count or DEFAULT_VOTERS, self.candidates)
 
@@ -236,8 +239,7 @@ class Places:
 
     @cached_property
     def contact_nodes(self) -> list[str]:
-        """The names of a contact plan's nodes, in the order of the endpoints lab/0, lab/1 and so on; empty if the
-        scenario has no such plan."""
+        """The node names in the scenario's contact plan, if it has one. Node i is the endpoint lab/i."""
         network = self.draft.network
         try:
             return [] if network.contact_file is None else read_contacts(network.contact_file).ordered(network.nodes)

@@ -327,7 +327,7 @@ class NetworkChoices(Table):
         return tuple(getattr(self, key.name) for key in MODELS[self.model].keys)
 
     def rules(self, kind: type[_Rules]) -> _Rules:
-        """Build a dissemination method's settings object from its table: `rules(GossipRules)` reads
+        """Return the settings of a broadcast method as an instance of `kind`: `rules(GossipRules)` reads
         `[network.gossip]`."""
         (name,) = (name for name, method in DISSEMINATIONS.items() if method.rules is kind)
         table = getattr(self, name)
@@ -502,7 +502,7 @@ class Network(_WithDeclared):
 
     @property
     def isl_wait_us(self) -> float:
-        """Mean time in µs that a message waits behind background traffic at an inter-satellite link of the default
+        """Mean queueing delay in µs that background traffic causes on an inter-satellite link with the default bit
         rate."""
         return self.isl_wait_us_at(self.isl_rate_gbps)
 
@@ -518,12 +518,12 @@ class Network(_WithDeclared):
 
     @property
     def contact_file(self) -> Path | None:
-        """The key `file` if it names a contact plan, otherwise None."""
+        """The path of the contact plan (`network.file`), or None unless model = "contacts"."""
         return self.file if self.model == "contacts" else None
 
     @property
     def delay_file(self) -> Path | None:
-        """The key `file` if it names a table of delays, otherwise None."""
+        """The path of the table of delays (`network.file`), or None if the network has no such table."""
         return None if self.model == "contacts" else self.file
 
     @property

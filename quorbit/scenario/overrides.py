@@ -71,11 +71,10 @@ def apply_overrides(
 ) -> tuple[dict[KeyPath, str], list[str]]:
     """Write each `key=value` override into the parsed scenario `tables`.
 
-    `arrays` names the top-level keys that hold lists of tables, such as "shell". An override can extend such a list: if
-    there is one shell, `shell.1.planes=4` adds a second.
-
-    Return (the override's text for each overridden key, an error message for each invalid override).
+    `arrays` names the keys that hold lists of tables, such as "shell". Returns the text of each applied override by
+    key, and an error message for each invalid one.
     """
+    # An override can extend a list: if there is one shell, `shell.1.planes=4` adds a second.
     placed: dict[KeyPath, str] = {}
     problems = []
     for each in overrides:
@@ -117,7 +116,10 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
 
 
 def _resolve_key_part(holder: object, name: str, path: KeyPath) -> str | int:
-    """Resolve one part of a dotted key to a table key or an array index. An array entry may be given by its `name`."""
+    """Convert `name`, one part of a dotted scenario key, to a key or index into the dictionary or list `holder`.
+
+    A list entry can be selected by its number or by its name.
+    """
     if isinstance(holder, dict):
         return name
     if not isinstance(holder, list):
@@ -132,9 +134,9 @@ def _resolve_key_part(holder: object, name: str, path: KeyPath) -> str | int:
 
 
 def _is_key(tables: list[object], name: str) -> bool:
-    """Return True if `name` is a key inside a table, rather than an index or a name that selects one of `tables`.
+    """Return True if `name` is neither an index into the list `tables` nor the name of one of its entries.
 
-    For example, "count" in `committee.count` is a key, but "0" in `committee.0.count` selects a table.
+    Such a name is taken as a key inside an entry, like "count" in `committee.count`.
     """
     return not name.isdecimal() and _index_named(tables, name) < 0
 

@@ -42,7 +42,7 @@ class PlaceNames:
 
     @cached_property
     def _alike(self) -> dict[str, str | None]:
-        """The original name for each normalised name; None where several names normalise alike."""
+        """A map from each normalised location name to its original spelling, or to None if that is ambiguous."""
         alike: dict[str, str | None] = {}
         for name in self._names:
             key = place_key(name)
@@ -58,7 +58,6 @@ class PlaceNames:
         return _STATION.sub(lambda found: f"{found[1]}/{self.find(found[2]) or self._find_city(found[2])}", endpoint)
 
     def _find_city(self, name: str) -> str:
-        """Return the one known name that denotes the same city as `name`. If there is not exactly one, return
-        `name`."""
+        """Return this set's name for the city `name`. If there is no unique match, return `name` unchanged."""
         same = [other for other in self._names if city_key(other) == city_key(name)]
         return same[0] if len(same) == 1 else name

@@ -182,9 +182,10 @@ class PathOr:
 
 
 def existing_file(path: Path, context: Mapping[str, Any] | None) -> Path:
-    """Resolve a path against `context["folder"]` (default: the working directory), and check that the file exists.
+    """Return the absolute path of a scenario's data file, and raise a validation error if the file does not exist.
 
-    The check is skipped if `context["stored"]` is true, because a finished run's files may be gone.
+    A relative path starts at `context["folder"]`, or else at the working directory. `context["stored"]` skips the
+    check, because a finished run's files may be gone.
     """
     context = context or {}
     absolute: Path = (context.get("folder", Path()) / path).absolute()

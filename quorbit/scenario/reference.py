@@ -98,8 +98,7 @@ def scenario_markdown() -> str:
 
 
 def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
-    """Yield the description in each of the JSON Schemas `tables` as Markdown. Several descriptions form a
-    bullet list."""
+    """Yield the descriptions of the JSON Schemas `tables` as Markdown, as a bullet list if there are several."""
     for table in tables:
         # Several schemas are the variants of `[[shell]]`. Each becomes a list item that begins with its `pattern`.
         pattern = table["properties"].get("pattern", {}).get("const")

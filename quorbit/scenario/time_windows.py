@@ -125,7 +125,7 @@ def _parse_month(text: str) -> int:
 
 
 def check_time_zone(table: TableFile) -> None:
-    """Raise TableError if a table's only column of start times is named for a time zone other than UTC."""
+    """Raise TableError if a table has no start times in UTC, but a column whose name states another time zone."""
     # The usual message would ask to rename the column, after which its times would be read as UTC.
     if table.find([START]) is None:
         for line, cells in islice(table.rows(), _HEADER_ROWS):
@@ -135,10 +135,10 @@ def check_time_zone(table: TableFile) -> None:
 
 
 class WindowReader:
-    """Reads the start and the end of each row of a table, in nanoseconds.
+    """Reads the start and end time from each row of a table, in nanoseconds.
 
-    All times of a table are of one kind. If `absolute` is true they count from 1970, and otherwise from the start of
-    the run. A number of seconds that is too large for a run is a Unix time, in seconds or milliseconds.
+    `absolute` says whether the table's times count from 1970 or from the start of the run. A table cannot mix the two.
+    Numbers that are too large for a run are read as Unix times, in seconds or ms.
     """
 
     def __init__(self, table: TableFile, header: Header) -> None:
@@ -161,7 +161,7 @@ class WindowReader:
         return begin_ns, end_ns
 
     def check_seconds(self, windows: Sequence[Window]) -> None:
-        """Raise TableError if the times that were read as seconds look like a spreadsheet's day numbers."""
+        """Raise TableError if the times look like dates that a spreadsheet exported as numbers of days."""
         low_ns, high_ns = (days * SECOND_NS for days in _SPREADSHEET_DAYS)
         if windows and all(low_ns < each.begin_ns < high_ns and each.end_ns - each.begin_ns < 1e8 for each in windows):
             text = "has times that look like a spreadsheet's day numbers; format them as 2026-03-20 00:04:13"
@@ -207,7 +207,7 @@ class WindowReader:
 
     @cached_property
     def _day_first(self) -> bool | None:
-        """Whether dates such as 03/04/2026 have the day first; None if no number above 12 in the table shows it."""
+        """True if the table's dates are day/month/year, False if month/day/year, and None if that is ambiguous."""
         for _, cells in self._table.rows():
             for slashed in filter(None, map(_SLASHED.match, cells)):
                 if max(int(slashed[1]), int(slashed[2])) > len(_MONTHS):
@@ -234,7 +234,8 @@ def check_overlaps(
 ) -> None:
     """Raise TableError if two time windows of the same link overlap.
 
-    `link` identifies the link of a window. `describe` names a window in the message, as in "contact from 1 to 2".
+    `link(window)` returns the link that a window belongs to. `describe(window)` returns text for the error message,
+    such as "contact from 1 to 2".
     """
     by_link: dict[Hashable, list[_Window]] = {}
     for window in windows:
@@ -250,7 +251,7 @@ def check_overlaps(
 
 
 def warning_on_lines(file: Path, lines: Sequence[int], text: str) -> str:
-    """Format a warning about the first of `lines` in a file, and list the other lines to which it applies."""
+    """Format one warning that applies to several lines of a file: `plan.csv:3: TEXT (also lines 5, 8)`."""
     first, *others = lines
     listed = ", ".join(map(str, others[:_MOST_LINES]))
     more = f" and {len(others) - _MOST_LINES:,} more" if len(others) > _MOST_LINES else ""

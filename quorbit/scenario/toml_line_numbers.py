@@ -118,8 +118,10 @@ class _Scanner:
         self.at += 1
 
     def descend(self, table: KeyPath, keys: list[str], begin: int) -> KeyPath:
-        """Return the path that dotted `keys` reach from `table`. An array of tables resolves to its most
-        recent table."""
+        """Append the parts of a dotted TOML key to the path `table`, and return the full path.
+
+        As in TOML, the name of an array of tables refers to its latest entry.
+        """
         for key in keys:
             table = self.latest((*table, key))
             self.note(table, begin)

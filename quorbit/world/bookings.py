@@ -32,7 +32,10 @@ _STK_CLASSES: Final = ("Facility/", "Place/", "Satellite/")
 
 @dataclass(frozen=True)
 class Bookings:
-    """The booked passes of a scenario, with times from its start, and warnings about rows that are not used."""
+    """The satellite passes that a scenario books at ground stations, and warnings about unused rows of the file.
+
+    Times count from the start of the run.
+    """
 
     windows: tuple[GroundWindow, ...]
     warnings: tuple[str, ...]
@@ -104,10 +107,11 @@ def _station_indices(scenario: Scenario, stations: Sequence[str]) -> dict[str, i
 
 
 def _satellite_indices(constellation: Constellation) -> dict[str, int]:
-    """Map each normalised name that belongs to exactly one satellite to the index of that satellite.
+    """Map the names by which a booking can refer to a satellite to that satellite's index.
 
-    A satellite is named by its endpoint, with or without "sat/" and the shell, or by the name in its element set.
+    Names are normalised, and ambiguous ones are left out.
     """
+    # A satellite is named by its endpoint, with or without "sat/" and the shell, or by the name in its element set.
     titles = {
         f"sat/{shell.name}/{number}": title
         for shell in constellation.shells
@@ -133,7 +137,10 @@ def _unknown_name(kind: str, name: str, stations: Sequence[str], constellation: 
 
 
 def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator[str]:
-    """Yield warnings about bookings with unknown names, outside the satellite's passes, or without a free antenna."""
+    """Yield warnings about booked satellite passes that cannot be used in full.
+
+    The causes are an unknown name, a satellite that is out of view, or a station without a free antenna.
+    """
     file = scenario.network.bookings
     if file is None or orbits is None:
         return
@@ -159,7 +166,11 @@ def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator
 def _losses(
     station: GroundStation, wanted_ns: int, in_view_ns: int, served_ns: int, tolerance_ns: int
 ) -> Iterator[tuple[str, str]]:
-    """Yield (kind of problem, description) for each reason why a booking gets less time than it asks for."""
+    """Yield (kind of problem, description) for each reason why a booked satellite pass is shortened or unused.
+
+    `wanted_ns` is the booked duration. The satellite is visible for `in_view_ns` of it, and has an antenna for
+    `served_ns`.
+    """
     mask = "the horizon" if station.horizon_deg else f"elevation_mask_deg = {station.elevation_mask_deg:g}"
     if not in_view_ns:
         yield "outside", f"is outside every pass above {mask}, and is not used"
@@ -172,7 +183,7 @@ def _losses(
 
 
 def _durations_ns(windows: Iterable[GroundWindow]) -> Mapping[int, int]:
-    """Add up the durations of the time windows that belong to each booking, by the booking's index."""
+    """Return the total duration in ns of each booking's time windows, keyed by the booking's index."""
     total_ns: Counter[int] = Counter()
     for window in windows:
         total_ns[window.booking] += window.end_ns - window.begin_ns

@@ -89,7 +89,7 @@ class World:
         return network_model_of(self.scenario, self.whole_plan)
 
     def over(self, plan: DelayMap) -> "World":
-        """Return a copy of this world with the delay map `plan`, a replica at each of its endpoints, and no clients."""
+        """Return a copy of this world that uses the delay map `plan`. Every endpoint of `plan` becomes a replica."""
         return replace(self, plan=plan, whole_plan=plan, membership=None)
 
     @property
@@ -138,7 +138,7 @@ class World:
 
     @cached_property
     def contact_nodes(self) -> dict[str, str]:
-        """The name that each endpoint, such as lab/4, has in the scenario's contact plan; empty without such a plan."""
+        """A map from endpoints, such as lab/4, to their node names in the contact plan, if there is one."""
         return {f"lab/{number}": name for number, name in enumerate(Places(self.scenario).contact_nodes)}
 
     def endpoint(self, name: str) -> str:
@@ -188,8 +188,8 @@ class World:
     def outage_effect(self, number: int) -> int | None:
         """Count the routes to replicas that the outage `scenario.fault[number]` cuts or changes.
 
-        In a store-and-forward network, count the interrupted contacts (periods in which a link exists) instead. Return
-        None if the outage targets only inter-satellite links that do not exist during the outage.
+        In a store-and-forward network, count the interrupted link periods instead. Return None if the outage targets
+        only inter-satellite links that are absent anyway.
         """
         if not self.episodes[number]:  # the fault's condition never held
             return 0
@@ -217,9 +217,9 @@ class World:
         return plan
 
     def _changes_ns(self, episodes: Episodes) -> list[int]:
-        """Return the times in ns at which to measure a fault's effect. `episodes` are the fault's active periods.
+        """Return the times in ns at which to measure a fault's effect, given the fault's active periods `episodes`.
 
-        The first time is the fault's start. The others are a sample of the network's changes during the episodes.
+        These are the fault's start, and some of the times at which the network changes while the fault is active.
         """
         duration_ns = round(self.scenario.duration_s * SECOND_NS)
         begins_ns = sorted({max(0, each.window.begin_ns) for each in episodes})
@@ -307,7 +307,11 @@ def build_world(
 def _checked_placement(
     scenario: Scenario, constellation: Constellation | None, link_mistakes: list[Mistake]
 ) -> tuple[Placement, list[Mistake]]:
-    """Place the hosts, and return them with the mistakes found. Raises ScenarioError if building cannot go on."""
+    """Choose the endpoints of all hosts, and return (placement, scenario mistakes).
+
+    `link_mistakes` are errors already found in the inter-satellite links. Raises ScenarioError if a mistake makes it
+    impossible to go on building the network.
+    """
     if link_mistakes and (scenario.consensus.epochs or any(table.near for table in scenario.committee)):
         raise scenario.error(link_mistakes)  # the selection of voters may need the links
     placement, wrong = place_hosts(scenario, constellation)
@@ -404,8 +408,10 @@ def with_drawn_targets(scenario: Scenario, directory: Directory) -> Scenario:
 
 
 def start_of(scenario: Scenario) -> datetime | None:
-    """Return the scenario's start time, taken from its element sets if not given; None without satellites. Raises
-    ScenarioError."""
+    """Return the date and time at which a scenario starts, or None if it has no satellites. Raises ScenarioError.
+
+    Without a `start` key, the time comes from the satellites' orbital elements.
+    """
     if scenario.start is not None or not scenario.shell:
         return scenario.start if scenario.shell else None
     constellation = constellation_of(scenario)
@@ -470,10 +476,9 @@ def _unreachable_client_warnings(scenario: Scenario, whole_plan: DelayMap, n: in
 
 
 def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake]:
-    """Yield a mistake for each fault that names a replica number beyond the run's `hosts`.
-
-    Only the geometry shows how many candidates ever vote, and how many followers share an endpoint with a replica.
-    """
+    """Yield a mistake for each fault that names a nonexistent replica, in a run with `hosts` hosts."""
+    # This cannot be checked earlier: only the geometry shows how many candidates ever vote, and how many followers
+    # share an endpoint with a replica.
     for number, fault in enumerate(scenario.fault):
         for key, names in (("target", fault.targets), ("victims", fault.victim_names or ())):
             for name in names:
@@ -483,7 +488,7 @@ def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake
 
 
 def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistake]:
-    """Yield a mistake for each fault whose target, count or victims cover nothing that the fault can affect."""
+    """Yield a mistake for each fault that cannot affect its target or victims, or whose `count` is too large."""
     for number, fault in enumerate(scenario.fault):
         replicas = len(directory.resolve(fault.targets).replicas)
         if fault.count is not None and fault.count > replicas:
@@ -540,7 +545,7 @@ def short_delta_warning(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
 
 
 def _delays_per_broadcast(network: Network) -> int:
-    """Return the number of consecutive one-way delays that a broadcast may take."""
+    """Return how many message delays in a row a broadcast may need to reach all replicas."""
     compact = network.compact
     lacking = compact.enabled and (compact.misses > 0 or any(kind.misses for kind in compact.receiver))
     return delays_needed(network.dissemination, lacking)

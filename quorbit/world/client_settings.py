@@ -70,9 +70,9 @@ def refuse_external_application(scenario: Scenario) -> None:
 def submission_rules_of(
     scenario: Scenario, facts: ProtocolFacts, censored_clients: tuple[int, ...]
 ) -> SubmissionRules | None:
-    """Build the settings for transaction submission under a protocol, if the scenario has any.
+    """Build the settings for clients, mempools and transaction batches.
 
-    Returns None without clients, batches and an application.
+    `facts` describes the protocol. Returns None if the scenario has no clients, no batches and no application.
     """
     batches = scenario.workload.batches
     if not scenario.client and batches is None and scenario.application is None:

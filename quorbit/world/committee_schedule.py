@@ -37,7 +37,7 @@ Selection = Callable[[int, Sequence[int]], Sequence[int]]
 
 @dataclass(frozen=True)
 class Placement:
-    """The hosts of a run: their endpoints, and which of them vote and follow."""
+    """The endpoint of each host in a run, and which hosts vote or only follow the chain."""
 
     hosts: list[str]
     tables: list[CommitteeTable]
@@ -47,7 +47,7 @@ class Placement:
 
 
 class Geometry:
-    """Answers the questions about satellites that selections ask, on a network without outages."""
+    """Computes the route delays and eclipses by which satellites are chosen as voters, ignoring outages."""
 
     def __init__(self, scenario: Scenario, constellation: Constellation, endpoints: Sequence[str]) -> None:
         self._scenario = scenario
@@ -62,7 +62,10 @@ class Geometry:
         return network_model_of(scenario, plan).mesh()
 
     def compact(self, among: IntArray, place: str, count: int, at_ns: int) -> list[int]:
-        """Return the candidate in `among` that is nearest to `place`, and those with the least route delay from it."""
+        """Choose `count` satellites from `among` that form a tight cluster above the station or city `place`.
+
+        The cluster is the satellite nearest to `place`, plus those with the shortest route delay from that satellite.
+        """
         # The nearest satellites in space would be twice as slow: ascending and descending ones are many hops apart.
         latitude_deg, longitude_deg = Places(self._scenario).coordinates(place) or (0.0, 0.0)
         ground_km = positions_itrs_km([GroundStation(place, latitude_deg, longitude_deg)])
@@ -76,14 +79,14 @@ class Geometry:
         return sorted(among[order[:count]].tolist())
 
     def eclipses(self, until_ns: int) -> IntArray:
-        """Return one row (candidate, begin in ns, end in ns) for each eclipse of a candidate before `until_ns`."""
+        """Return the satellites' eclipses before `until_ns`, as rows of (candidate index, begin in ns, end in ns)."""
         found = windows(Shadow(), self._constellation, self._satellites, 0, until_ns)
         rows = [(candidate, *window) for candidate, each in enumerate(found) for window in each]
         return np.array(rows, dtype=np.int64).reshape(-1, 3)
 
 
 def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tuple[Placement, list[Mistake]]:
-    """Place the replicas and followers of a scenario, and return them with the mistakes that the placement shows.
+    """Choose the endpoints of a scenario's replicas and non-voting followers. Return (placement, scenario mistakes).
 
     Raises `ScenarioError` if the voters of an epoch cannot be chosen.
     """
@@ -124,7 +127,10 @@ def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tupl
 def _schedule(
     scenario: Scenario, epochs: Epochs, constellation: Constellation | None, candidates: Sequence[str]
 ) -> list[list[int]]:
-    """Return the voters of each epoch that begins during the run, as indices into `candidates`, by seat."""
+    """Choose the committee of each epoch in the run. Each committee is a list of indices into `candidates`.
+
+    A voter that stays for the next epoch keeps its position in the list.
+    """
     count, length_ns = min(Places(scenario).replicas, len(candidates)), max(1, seconds(epochs.length_s))
     total = max(1, -(-seconds(scenario.duration_s) // length_ns))
     everyone = np.arange(len(candidates))
@@ -146,7 +152,7 @@ def _schedule(
 
 
 def _assign_seats(voters: Sequence[int], previous: Sequence[int]) -> list[int]:
-    """Order `voters` by seat: those of the `previous` committee keep their seats, and the others fill the free ones."""
+    """Order a new committee so that voters who were also in the `previous` committee keep their positions."""
     staying = set(voters).intersection(previous)
     new = iter(voter for voter in voters if voter not in staying)
     return [voter if voter in staying else next(new) for voter in previous] or list(voters)
@@ -157,7 +163,7 @@ def _sample(scenario: Scenario, epoch: int, among: IntArray, count: int) -> list
 
 
 class _OrbitSelection:
-    """The selections "compact" and "sunlit", which depend on where the satellites are during an epoch."""
+    """Chooses each epoch's voters by their orbits: satellites near one place ("compact") or in sunlight ("sunlit")."""
 
     def __init__(
         self, scenario: Scenario, epochs: Epochs, geometry: Geometry, candidates: IntArray, count: int, total: int
@@ -178,7 +184,10 @@ class _OrbitSelection:
         return [*staying.tolist(), *others]
 
     def _sunlit(self, epoch: int) -> IntArray:
-        """Return the candidates that may vote in `epoch`. Raises `ScenarioError` if too few stay in sunlight."""
+        """Return the candidate satellites that stay in sunlight during `epoch`, or all if sunlight is not required.
+
+        Raises `ScenarioError` if there are too few for a committee.
+        """
         if self._eclipses is None:
             return self._candidates
         begin_ns, end_ns = epoch * self._length_ns - self._lead_ns, (epoch + 1) * self._length_ns + self._lead_ns
@@ -194,7 +203,10 @@ class _OrbitSelection:
 
 
 def _read_committees(scenario: Scenario, file: Path, candidates: Sequence[str], count: int) -> list[list[int]]:
-    """Read one committee from each row of `file`, as indices into `candidates`. Raises `ScenarioError`."""
+    """Read a file that lists one committee of `count` voters per row. Raises `ScenarioError`.
+
+    Each committee is returned as a list of indices into `candidates`.
+    """
     try:
         rows = list(_committee_rows(scenario, file, candidates, count))
         if not rows:

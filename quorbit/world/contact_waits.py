@@ -44,27 +44,29 @@ def wait_horizon_ns(world: World) -> int:
 
 
 def always_linked(world: World, until_ns: int) -> bool:
-    """Return True if the replicas use network links, and no message between replicas waits for a link before
-    `until_ns`.
+    """Return True if no message between replicas has to wait for a link before `until_ns`.
 
-    Replicas that all share one endpoint use no links, so the result is then False.
+    Returns False if all replicas share one endpoint, because they then use no links at all.
     """
     plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
     return len(set(plan.members[:n])) > 1 and longest_delivery_ns(plan, n, until_ns) == 0
 
 
 def longest_wait_s(world: World) -> int | None:
-    """Return the longest delivery time between replicas, rounded up to seconds, or None if some pair has no route
-    within a month.
+    """Return an upper bound in whole seconds on the delivery time between replicas, including waits for links.
 
-    If the contacts come from a file, a message that is sent after its last route has closed does not count.
+    Returns None if some pair of replicas has no route within a month.
     """
+    # If the contacts come from a file, a message that is sent after its last route has closed does not count.
     found_ns = _search_waits(world)[1]
     return None if found_ns is None else ceil(found_ns / SECOND_NS) + 1
 
 
 def _search_waits(world: World) -> tuple[ContactPlan, int | None]:
-    """Extend the contact plan until it delivers all messages between replicas, and return it with the longest wait."""
+    """Find the longest delivery time between replicas, by looking ever further ahead in the schedule of links.
+
+    Returns (that schedule, the time in ns). The time is None if some message is never delivered.
+    """
     over_ns, days = wait_horizon_ns(world), 1
     while True:
         plan = contacts_until(world, over_ns + days * DAY_NS)
@@ -75,7 +77,7 @@ def _search_waits(world: World) -> tuple[ContactPlan, int | None]:
 
 
 def early_end_warning(world: World) -> Iterator[str]:
-    """Yield a warning if the contacts of a file leave a replica without any link well before the run ends."""
+    """Yield a warning if a replica's last link in a contact plan file ends well before the run does."""
     plan, longest_ns = _search_waits(world)
     if not plan.complete or longest_ns is None:
         return

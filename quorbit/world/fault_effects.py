@@ -23,7 +23,7 @@ Crashes = list[list[tuple[int, Window]]]
 
 @dataclass(frozen=True)
 class FaultEffect:
-    """A fault of the scenario, and the size of its effect on the run as `count` and `unit`."""
+    """One fault and how much it affected a run. `count` is the amount, and `unit` says what was counted."""
 
     kind: str
     target: tuple[str, ...]
@@ -47,7 +47,7 @@ class FaultEffect:
 
 
 def crashes_of(world: World) -> Crashes:
-    """Collect each replica's scheduled crashes from the episodes of all faults."""
+    """Return, for each host, its scheduled crashes as (fault index, time window)."""
     crashes: Crashes = [[] for _ in world.hosts]
     for number, (fault, episodes) in enumerate(zip(world.scenario.fault, world.episodes, strict=True)):
         if FAULTS[fault.kind].stops_nodes:
@@ -58,8 +58,10 @@ def crashes_of(world: World) -> Crashes:
 
 
 def windows_down(crashes: Iterable[tuple[int, Window]]) -> list[tuple[int, int | None]]:
-    """Merge one node's overlapping or adjacent crashes into sorted downtime intervals in ns. An end of None means for
-    ever."""
+    """Merge one node's crashes into sorted (begin, end) intervals of downtime in ns.
+
+    Each crash is (fault index, time window). An end of None means that the node never restarts.
+    """
     found = merge_intervals((window.begin_ns, _end_ns(window)) for _, window in crashes)
     return [(int(begin_ns), None if end_ns == math.inf else int(end_ns)) for begin_ns, end_ns in found]
 
@@ -107,11 +109,12 @@ def _unit(world: World, fault: Fault) -> str:
 
 
 def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
-    """Count, for each fault index, the crashes that added to one replica's downtime.
+    """Count how often each fault added to one replica's downtime. The result is keyed by fault index.
 
-    A crash adds nothing if other crashes keep the replica down for the same period anyway. `crashes` lists the
-    scheduled crashes as (fault index, time window). `crashes_ns` lists the times at which the replica really crashed.
+    `crashes` lists the scheduled crashes as (fault index, time window). `crashes_ns` has the times at which the replica
+    really crashed.
     """
+    # A crash adds nothing if other crashes keep the replica down for the same period anyway.
     found = Counter[int]()
     first_ns, before_ns = min(crashes_ns, default=math.inf), -math.inf
     ascending = sorted(crashes, key=lambda each: each[1].begin_ns)

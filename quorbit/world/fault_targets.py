@@ -40,10 +40,7 @@ class Target:
 
 
 def victims_of(behaviour: str, target: Target) -> frozenset[int]:
-    """Return the numbers of the victims in `target` that the Byzantine `behaviour` attacks.
-
-    The victims are the target's clients if the behaviour attacks clients. Otherwise they are the target's replicas.
-    """
+    """Return the clients in `target` if the Byzantine `behaviour` attacks clients, else the replicas in `target`."""
     return target.clients if BEHAVIOURS[behaviour].aims_at == "clients" else target.replicas
 
 
@@ -69,8 +66,11 @@ class Directory:
         hybrid: bool = False,
         operators: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
-        """Index the replicas and clients by endpoint. `operators` maps each operator to its shells (shell/NAME) and
-        stations. `relays` are further endpoints that forward messages."""
+        """Index a network's endpoints, so that fault targets can be looked up.
+
+        `members` and `clients` have the endpoint of each replica and client. `relays` are other endpoints that forward
+        messages. `operators` lists the shells and stations that each operator owns.
+        """
         self._operators = operators or {}
         self._hybrid = hybrid
         self._constellation = constellation
@@ -121,9 +121,9 @@ class Directory:
 
     @staticmethod
     def _located_at(everybody: Mapping[str, set[int]], places: Iterable[str]) -> frozenset[int]:
-        """Return the numbers of the replicas or clients at the endpoints `places`.
+        """Return the ids of the replicas or clients that are at any of the endpoints in `places`.
 
-        `everybody` maps each endpoint to the numbers of the replicas or clients located there.
+        `everybody` maps each endpoint to the ids located there.
         """
         return frozenset[int]().union(*(everybody.get(place, ()) for place in places))
 

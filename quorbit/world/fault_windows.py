@@ -127,10 +127,9 @@ def _target_by_satellite(
 def _condition_times(
     fault: Fault, constellation: Constellation, satellites: IntArray, begin_ns: int, end_ns: int
 ) -> list[_Times]:
-    """Return, for each satellite, the intervals in which an orbital condition, such as an eclipse, triggers `fault`.
+    """Return each satellite's intervals in which `fault` is triggered by its orbital condition, such as an eclipse.
 
-    Each interval begins once the condition has held for `fault.after_s`. Only times from `begin_ns` to `end_ns` are
-    covered.
+    The fault begins `fault.after_s` after the condition does. Intervals are clipped to `begin_ns` and `end_ns`.
     """
     assert fault.condition is not None, "a fault without a condition has one episode"
     after_s = min(fault.after_s or 0.0, _MAX_LOOKBACK_S)

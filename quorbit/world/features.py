@@ -69,7 +69,7 @@ class Feature(Enum):
 
 @dataclass(frozen=True)
 class Switch:
-    """Describes a scenario key that turns on an optional `feature` when the key's value is neither `off` nor None."""
+    """A scenario key that turns on an optional `feature`, unless the key's value is `off` or None."""
 
     feature: Feature
     off: object = 0
@@ -221,7 +221,7 @@ class Features:
         return any(use.feature is feature for use in self.uses)
 
     def outside(self, supported: Set[Feature]) -> list[FeatureUse]:
-        """Return one scenario setting for each feature that the run uses and that is not in `supported`.
+        """Find the features that this run uses and `supported` lacks, and return a scenario setting that turns each on.
 
         A sub-feature is left out if its parent feature is unsupported too.
         """
@@ -265,9 +265,9 @@ def _unclassified() -> list[tuple[str, Switch]]:
 
 
 def _values_at(value: object, names: list[str], path: KeyPath = ()) -> Iterator[tuple[KeyPath, object]]:
-    """Yield (key path, value) for each value that a dotted scenario key has within the object `value`.
+    """Follow the attributes `names` from the object `value`, through all list items, and yield each (key path, value).
 
-    `names` is the key split at its dots. For example, ["fault", "kind"] yields the kind of every fault in a scenario.
+    For example, ["fault", "kind"] yields the kind of every fault in a scenario.
     """
     if not names:
         yield path, value

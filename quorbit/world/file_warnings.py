@@ -31,7 +31,7 @@ _POSITION_TOLERANCE_KM: Final = 100.0
 
 
 def file_warnings(scenario: Scenario) -> Iterator[str]:
-    """Yield the warnings about all of a scenario's data files, except element sets, which the constellation reports."""
+    """Yield the warnings about a scenario's data files. Files of orbital elements are checked elsewhere."""
     network = scenario.network
     yield from station_warnings(scenario)
     if network.delay_file is not None:
@@ -54,7 +54,7 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
 
 
 def _placement_warning(scenario: Scenario, file: Path) -> Iterator[str]:
-    """Yield a warning if only the order of a contact plan's nodes decides which of them host the replicas."""
+    """Warn if replicas are placed on the first nodes of a contact plan because `network.nodes` names too few nodes."""
     places = Places(scenario)
     nodes, count = places.contact_nodes, places.laboratory_members
     if len(scenario.network.nodes) < count < len(nodes):
@@ -65,7 +65,7 @@ def _placement_warning(scenario: Scenario, file: Path) -> Iterator[str]:
 
 
 def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:
-    """Warn about stations missing from a table of round-trip times, and about times shorter than light needs
+    """Warn if a file of round-trip times lacks some ground stations, or has times that are faster than light
     in fibre."""
     labels = Places(scenario).labels_in(read_rtts(file))
     unlisted = [station.name for station in scenario.ground_station if station.name not in labels]

@@ -64,8 +64,8 @@ def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology) ->
 
 
 def _largest_connected_group(reachable: BoolArray) -> int:
-    """Estimate the size of the largest fully connected group, by repeatedly removing the replica with the most missing
-    routes."""
+    """Estimate the size of the largest group of replicas that can all reach each other."""
+    # Repeatedly remove the replica with the most missing routes.
     apart = ~(reachable & reachable.T)
     lacking = apart.sum(axis=1)
     left = len(lacking)
@@ -81,10 +81,10 @@ def _largest_connected_group(reachable: BoolArray) -> int:
 def isl_limit_warning(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> Iterator[str]:
-    """Yield a warning if a limit on inter-satellite links leaves some of the endpoints in `members` disconnected.
+    """Warn if the maximum range or minimum altitude of inter-satellite links disconnects some replicas.
 
-    The limits are a link's maximum range and its minimum altitude above the Earth. If `members` is empty, warn only if
-    a limit prevents all inter-satellite links.
+    `members` has the replicas' endpoints. Without replicas, warn only if these limits prevent all inter-satellite
+    links.
     """
     rules = topology.rules
     longer = replace(rules.isl_limits, max_range_km=inf)

@@ -120,8 +120,7 @@ def stations_of(scenario: Scenario) -> list[GroundStation]:
 
 
 def rates_of(scenario: Scenario, constellation: Constellation, stations: Sequence[GroundStation]) -> LinkRates:
-    """Build the link bit rates for all satellites and the given stations. A shell's or station's own rate overrides
-    that of `[network]`."""
+    """Collect the bit rates of all links. A rate that a shell or station sets overrides the one in `[network]`."""
     network = scenario.network
     gbps = [network.isl_rate_of(table) for table in scenario.shell]
     own = {table.name: table.gsl_rate_mbps for table in scenario.ground_station}
@@ -138,8 +137,8 @@ def rates_of(scenario: Scenario, constellation: Constellation, stations: Sequenc
 
 
 def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:
-    """Build the network model that delivers a scenario's messages over a delay map. No other code branches on the kind
-    of model."""
+    """Build the network model that delivers a scenario's messages, given the `delays` between its endpoints."""
+    # No other code branches on the kind of model.
     network, duration_ns = scenario.network, seconds(scenario.duration_s)
     if network.store_and_forward and isinstance(delays, OrbitDelays | ListedContacts):
         lifetime_ns = inf if network.message_lifetime_s >= MAX_TIME_S else seconds(network.message_lifetime_s)
@@ -182,9 +181,8 @@ def build_delay_map(
 ) -> DelayMap:
     """Build the map of network delays between the endpoints in `members`.
 
-    The delays are fixed if the scenario states them directly or uses only fibre. Otherwise they follow from routes over
-    `topology`, which must include all ground stations. Only the first `receivers` endpoints receive messages; by
-    default all do.
+    Satellite routes are computed over `topology`, which must include all ground stations. If `receivers` is a number n,
+    only the first n endpoints receive messages.
     """
     receivers = len(members) if receivers is None else receivers
     if scenario.network.contact_file is not None:
@@ -261,10 +259,8 @@ def _processing_ns(scenario: Scenario) -> int:
 
 
 def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
-    """Return the `count` by `count` matrix of delays in ns for a network without geometry or a delay matrix file.
-
-    Delays that vary from message to message are represented by their means.
-    """
+    """Return the matrix of mean delays in ns between `count` endpoints, for a synthetic model such as "fixed" or
+    "normal"."""
     network = scenario.network
     if network.regions_file is not None:
         regions = read_regions(network.regions_file)

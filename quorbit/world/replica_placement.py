@@ -27,11 +27,12 @@ ChooseCompact = Callable[[CommitteeTable, Sequence[str], int], list[int]]
 def choose_members(
     scenario: Scenario, constellation: Constellation | None, compact: ChooseCompact | None = None
 ) -> tuple[list[str], list[CommitteeTable], list[Mistake]]:
-    """Place the replicas. Return their endpoints, their `[[committee]]` tables, and the scenario mistakes found.
+    """Choose an endpoint for each replica, as the `[[committee]]` tables specify.
 
-    Replicas follow the order of the `[[committee]]` tables, and within a table the order of the endpoints. `compact`
-    is needed for tables with select = "compact".
+    Returns (each replica's endpoint, each replica's table, scenario mistakes). `compact` is the function that picks the
+    satellites for tables with select = "compact".
     """
+    # Replicas follow the order of the tables, and within a table the order of the endpoints.
     members: list[str] = []
     blocks: list[CommitteeTable] = []
     mistakes: list[Mistake] = []
@@ -51,9 +52,9 @@ def choose_members(
 def choose_followers(
     scenario: Scenario, constellation: Constellation | None, replicas: int
 ) -> tuple[dict[str, None], list[Mistake]]:
-    """Return the endpoints that the `[[follower]]` tables select, as an ordered set, and the scenario mistakes found.
+    """Choose the endpoints of the non-voting hosts (`[[follower]]`). Return (ordered set of endpoints, mistakes).
 
-    Without geometry, the followers' endpoints are numbered after those of the `replicas`.
+    `replicas` is the number of replicas. Synthetic endpoints (lab/N) are numbered from there.
     """
     endpoints: dict[str, None] = {}
     mistakes: list[Mistake] = []
@@ -104,10 +105,11 @@ def _select_endpoints(
     path: tuple[str, int],
     compact: ChooseCompact | None = None,
 ) -> tuple[list[str], list[Mistake]]:
-    """Select the endpoints for the table `block`, at the scenario's key `path`, and return them with any mistakes.
+    """Choose the satellites or stations for the `[[committee]]` table `block`. Return (endpoints, mistakes).
 
-    There may be fewer satellites than the file lists, because unusable element sets are dropped.
+    `path` is the table's key path, such as ("committee", 0).
     """
+    # There may be fewer satellites than the file lists, because unusable element sets are dropped.
     if block.on in (GROUND, TERRESTRIAL):
         prefix = "gs" if block.on == GROUND else "net"
         names: Sequence[str] = [f"{prefix}/{station.name}" for station in scenario.ground_station]
@@ -148,7 +150,10 @@ def _select_endpoints(
 
 
 def _select_indices(seed: int, stream: str, block: CommitteeTable, count: int, total: int) -> list[int]:
-    """Choose `count` sorted indices below `total` by the `select` rule of the `[[committee]]` table `block`."""
+    """Pick `count` of `total` endpoints, and return their sorted indices.
+
+    `block.select` says how: evenly spread, at random, or the first ones. `stream` names the random stream.
+    """
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
     if block.select == "random":

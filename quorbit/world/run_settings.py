@@ -99,7 +99,7 @@ class Setup:
         return self.config.hosts
 
     def view_name(self, view: int) -> str:
-        """Format a view (round) number for messages, in the protocol's own terminology."""
+        """Format a view number for messages, using the protocol's own word for a view."""
         return self.protocol.view_name(self.committee, view)
 
     def proposers(self, view: int) -> Collection[ReplicaId]:
@@ -143,7 +143,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
 
 
 def _sync_rules_of(scenario: Scenario, protocol: type[Replica]) -> SyncRules:
-    """Derive the timeouts and sizes with which hosts follow the chain and take over from the previous committee."""
+    """Compute the timeouts and sizes with which non-voting hosts fetch the chain and prepare to join a committee."""
     parameters, delta_ns = protocol_parameters(scenario, protocol), milliseconds(scenario.consensus.delta_ms)
     interval_ms = sum(getattr(parameters, name, 0) for name in ("block_interval_ms", "timeout_commit_ms"))
     # A healthy chain grows at least once per block interval and view timeout, and a proof takes 2 Δ to arrive.
@@ -214,8 +214,8 @@ def committee_of(world: World, protocol: type[Replica]) -> Committee:
 def planes_of(world: World, size: int | None = None) -> Planes:
     """Group the replicas by orbital plane. A replica outside any plane forms a group of its own.
 
-    If `size` is given, group consecutive replicas by that size instead. Return an empty tuple if there is only one
-    group, or every group has one replica.
+    If `size` is given, each group is that many consecutive replicas instead. The result is empty if the grouping is
+    trivial: one group, or one replica per group.
     """
     sky = world.constellation
 
@@ -239,7 +239,7 @@ def protocol_parameters(scenario: Scenario, protocol: type[Replica]) -> Any:
 
 
 def epoch_length_ns(scenario: Scenario, facts: ProtocolFacts) -> int | None:
-    """Return the epoch length in ns of a protocol whose epochs follow a fixed clock, or None for other protocols."""
+    """Return the length of a protocol's epochs in ns, or None unless the protocol advances on a fixed clock."""
     if not isinstance(facts.shape, Lockstep):
         return None
     timeout_ms = scenario.consensus.timeout_ms
@@ -250,7 +250,7 @@ def epoch_length_ns(scenario: Scenario, facts: ProtocolFacts) -> int | None:
 
 
 def conditions_of(world: World) -> ChannelConfig:
-    """Build the channel configuration from the scenario's message loss, network faults and crashes."""
+    """Collect the scenario's message loss, network faults and crashes into the settings for message delivery."""
     scenario = world.scenario
     faults = [
         _fault_spec(world, number, fault) for number, fault in enumerate(scenario.fault) if fault.kind in NETWORK_FAULTS
@@ -260,8 +260,8 @@ def conditions_of(world: World) -> ChannelConfig:
 
 
 def _transport_of(world: World) -> TransportConfig | None:
-    """Build the configuration of TCP or QUIC connections between replicas, or return None. `quorbit emulate` does not
-    use it."""
+    """Build the settings for TCP or QUIC connections between replicas, or return None without connections."""
+    # `quorbit emulate` does not use these settings.
     rules = world.scenario.network.transport.rules
     if rules is None:
         return None

@@ -41,10 +41,9 @@ def committee_with(
 
 
 def _integer_votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fraction]:
-    """Scale stakes to integers, and return those with the scale factor: (0.5, 1.5) gives (1, 3) and the factor 2.
+    """Scale stakes to integers, and return (integers, scale factor). For example, (0.5, 1.5) gives ((1, 3), 2).
 
-    The smallest integer factor that works is used. If the total would exceed `MAX_VOTES`, the factor is reduced and the
-    results are rounded.
+    If the total would exceed `MAX_VOTES`, the stakes are scaled down and rounded.
     """
     exact = [Fraction(Decimal(repr(weight))) for weight in weights]
     scale = min(Fraction(lcm(*(each.denominator for each in exact))), MAX_VOTES / sum(exact, Fraction()))
@@ -52,8 +51,7 @@ def _integer_votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fractio
 
 
 def format_stake(votes: int, committee: Committee) -> str:
-    """Format an amount of voting power, converted from the committee's integer `votes` to the scenario's unit
-    of stake."""
+    """Format a number of `votes` as the stake that it represents, in the unit in which the scenario gives stakes."""
     scale = 1.0 if committee.stakes is None else sum(committee.weights) / committee.total
     return f"{votes * scale:,.15g}"
 
