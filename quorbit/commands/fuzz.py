@@ -107,7 +107,10 @@ def _protocol_of_scenario(file: Path) -> str:
 
 
 def _check_length(minutes: float | None, counts: Mapping[str, int | None]) -> None:
-    """Reject numbers of runs or schedules so large that fuzzing would take weeks, unless `minutes` sets a limit."""
+    """Raise BadParameter if the requested fuzzing would take weeks.
+
+    `counts` maps options such as "--runs" to their values. Any count is accepted if `minutes` sets a time limit.
+    """
     if minutes is not None:
         if math.isnan(minutes):
             raise typer.BadParameter("nan: must be a number", param_hint="--minutes")
@@ -168,7 +171,10 @@ def _fuzz_protocol(
 
 
 def _report_nondeterminism(protocol: str, sentence: str, as_json: bool) -> int:
-    """Report that a replica program is not deterministic, and return the exit code of a failure."""
+    """Print that a protocol's external program is not deterministic, and return a failing exit code.
+
+    `sentence` describes the evidence.
+    """
     if as_json:
         print_json({"protocol": protocol, "failure": {"checks": ["determinism"], "sentences": [sentence]}})
     print(f"{protocol} FAILED: {sentence}", file=sys.stderr)
@@ -212,7 +218,7 @@ def _fuzz_engine(
 
 
 def _exit_code(campaign: "Campaign") -> int:
-    """Return the exit code of a campaign without failures, and print a note if Ctrl-C interrupted it."""
+    """Return the exit code for a fuzzing session that found no failure. Prints a note if Ctrl-C stopped the session."""
     if not campaign.interrupted:
         return DONE
     print("stopped by Ctrl-C; what was tried until then is in the table", file=sys.stderr)
@@ -251,7 +257,10 @@ def _show_progress(runs: int | None, minutes: float | None) -> "Iterator[Callabl
 
 
 def format_progress(campaign: "Campaign", runs: int | None, minutes: float | None, passed_s: float) -> str:
-    """Format a campaign's progress line, such as `5,200 Twins schedules   12 / 150 scenarios   96 blocks   1.2 min`."""
+    """Format the status line of a fuzzing session, such as `12 / 150 scenarios   96 blocks   1.2 min`.
+
+    `runs` and `minutes` are the session's limits, if any. `passed_s` is the elapsed time.
+    """
     schedules = campaign.twins.schedules + campaign.aimed.schedules if campaign.twins.schedules else 0
     parts = [
         *([f"{campaign.steps.schedules:,} step schedules"] if campaign.steps.schedules else []),

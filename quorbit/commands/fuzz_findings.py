@@ -37,8 +37,7 @@ _SHORT_LIST: Final = re.compile(r"\[\n\s+((?:[^\[\]{}]|\[[^\[\]{}\n]*\])*?),?\n\
 
 
 class Failure(TypedDict):
-    """A failure that the fuzzer found: its number in the campaign, the failed checks, and the file that
-    reproduces it."""
+    """A description of one failure that the fuzzer found, including the path of a file that reproduces it."""
 
     number: int
     checks: list[str]
@@ -97,7 +96,11 @@ def _script_failure(campaign: Campaign, out: Path) -> Failure:
 
 
 def write_failure(campaign: Campaign, file: Path, number: int, tables: Tables, trial: Trial) -> Failure:
-    """Write a failing scenario, given as its TOML `tables`, to `file`. Returns a description of the failure."""
+    """Save a scenario that failed during fuzzing to `file`, and return a description of the failure.
+
+    `tables` is the scenario as parsed TOML, and `trial` holds the checks that failed. `number` identifies the scenario
+    within the fuzzing session.
+    """
     file.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(file, _scenario_text(campaign, tables, trial))
     return {
@@ -121,7 +124,7 @@ def _scenario_text(campaign: Campaign, tables: Tables, trial: Trial) -> str:
 
 
 def protocol_report(campaign: Campaign) -> dict[str, object]:
-    """Return the counts of a protocol's campaign as a dictionary for JSON output."""
+    """Return the statistics of fuzzing a protocol, such as the number of scenarios tried, for JSON output."""
     return {
         "protocol": campaign.protocol,
         **engine_report(campaign),
@@ -139,7 +142,7 @@ def protocol_report(campaign: Campaign) -> dict[str, object]:
 
 
 def engine_report(campaign: Campaign) -> dict[str, object]:
-    """Return the counts of a campaign that fuzzed Quorbit itself, as a dictionary for JSON output."""
+    """Return the statistics of fuzzing Quorbit itself, such as the number of scenarios tried, for JSON output."""
     return {
         "seed": campaign.seed,
         "scenarios": campaign.runs,
@@ -159,10 +162,8 @@ def _of_schedules(played: Enumeration, rounds: int) -> dict[str, object]:
 
 
 def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "Group":
-    """Build the terminal summary of a campaign.
-
-    It lists how much each strategy tried, so that a short campaign without failures is not mistaken for a thorough one.
-    """
+    """Build the terminal summary of a fuzzing session, which shows how many cases each strategy tried."""
+    # The counts keep a short session without failures from being mistaken for a thorough one.
     from rich.console import Group
     from rich.text import Text
 
@@ -182,8 +183,10 @@ def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "G
 
 
 def _inapplicable(name: str) -> dict[str, str]:
-    """Return the attacks that cannot apply to the replica program `name`, each with the reason. The result is empty for
-    a protocol in Python."""
+    """Return {attack: reason} for the attacks that the fuzzer cannot use against the protocol `name`.
+
+    Only protocols that run as external programs are examined. A protocol written in Python gives {}.
+    """
     if command_of(name) is None:
         return {}
     protocol = load_protocol(name)

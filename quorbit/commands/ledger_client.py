@@ -75,7 +75,10 @@ def balance(
 
 
 def _query_number(node: str, path: str, account: str) -> tuple[int, str]:
-    """Return an account's balance or next nonce, and the height of the state that the node read."""
+    """Ask a node for a number about an account, and return the number and the block height at which it was read.
+
+    `path` selects the number: the account's balance or its next nonce.
+    """
     if not account:
         raise typer.BadParameter("an account needs a name, such as alice")
     response = _call(node, "abci_query", path=path, data=address_of(account).hex().encode().hex())["response"]

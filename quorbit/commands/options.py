@@ -39,7 +39,10 @@ def complete_run(typed: str) -> list[str]:
 
 
 def tell_hidden_example(scenario: Path) -> Path:
-    """Print a note on stderr if a local file shadows a different example of the same name. Returns `scenario`."""
+    """Warn on stderr if `scenario` names both a bundled example and a local file with different content.
+
+    The local file takes precedence. Returns `scenario` unchanged.
+    """
     from quorbit.example_menu import Example, example_names
 
     if scenario.as_posix() in example_names():

@@ -137,7 +137,10 @@ def virtual_text(progress: "Progress | NodesProgress") -> str:
 
 
 def eta_text(passed_s: float, share: float) -> str:
-    """Format the estimated time left, as `ETA 0:08`, given that the fraction `share` of the work took `passed_s`."""
+    """Format the estimated time left, such as `ETA 0:08`.
+
+    `share` is the fraction of the work that is done, and `passed_s` is the elapsed time.
+    """
     return f"ETA {clock_text(passed_s * (1 / share - 1))}"
 
 
@@ -169,7 +172,7 @@ class NodesTable:
 
 
 def nodes_table(progress: "NodesProgress") -> "RenderableType":
-    """Build a table with a row for each node: state, view, height, deliveries, lateness and restarts."""
+    """Build the live status table of a run on real processes, with one row per node."""
     from rich.table import Table
 
     ready = sum(node.ready for node in progress.nodes)

@@ -68,11 +68,12 @@ def _select_names(ids: Sequence[str]) -> Sequence[str]:
 
 
 def _measure(experiment: "Experiment", workers: int | None) -> tuple["Estimate", list[float | None]]:
-    """Simulate a published experiment, and return the measured mean (with its interval) and a list of errors.
+    """Simulate a published experiment, and return Quorbit's mean value and its deviations from the publication.
 
-    If the publication gives a table, the list has each cell's error in percent. Stored runs are reused. A warning is
-    printed for each run that gave no value.
+    The deviations are percentages, one per cell of the published table. The list is empty if only one number was
+    published.
     """
+    # `collect_rows` reuses stored runs.
     rows = collect_rows(experiment.name, [[job] for job in experiment.list_jobs()], workers)
     warn(
         [

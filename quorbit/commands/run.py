@@ -63,8 +63,9 @@ _Processes = Annotated[
 
 
 class _NodeOptions(NamedTuple):
-    """The options of `quorbit run` that say where and how real nodes run, and that are not keys of the scenario."""
+    """Command-line options of `quorbit run` that control where and how node processes are started."""
 
+    # These options have no equivalent key in the scenario.
     processes: int | None
     by_hand: list[int]
     password_file: Path | None
@@ -132,7 +133,10 @@ def run(
 
 
 def _check_bus(bus: str, broker: str | None, save_lines: Path | None, **for_mqtt: object) -> None:
-    """Raise BadParameter if the value of `--bus` or `--broker` is invalid, or if an option is for the other bus."""
+    """Raise BadParameter if `--bus` or `--broker` is invalid, or if another option conflicts with `--bus`.
+
+    `for_mqtt` holds the options that work only with `--bus mqtt`.
+    """
     if bus not in ("virtual", "mqtt"):
         raise typer.BadParameter(f"{bus}: must be virtual or mqtt", param_hint="--bus")
     if bus == "mqtt" and (why := why_no_nodes()) is not None:
@@ -168,7 +172,7 @@ def _check_broker(broker: str) -> None:
 
 
 def _refuse_mqtt(**given: object) -> None:
-    """Raise BadParameter if the user set an option that needs `--bus mqtt`. `given` holds those options, by name."""
+    """Raise BadParameter if any of the `given` options is set, because these options need `--bus mqtt`."""
     for name, value in given.items():
         if value not in (None, []):
             raise typer.BadParameter("goes with --bus mqtt", param_hint=f"--{name.replace('_', '-')}")
@@ -214,7 +218,10 @@ def _write_report(result: "Result", folder: Path) -> None:
 
 
 def start_live_view(cleanup: ExitStack, world: "World", *, open_ended: bool = False) -> "LiveView":
-    """Start the live view, print its URL and open a browser. The view runs until `cleanup` is closed."""
+    """Start the web server that shows a run live on a globe, print its URL and open a browser.
+
+    The server stops when the exit stack `cleanup` is closed. Set `open_ended` for a run that lasts until Ctrl-C.
+    """
     from quorbit.report.globe.live import LiveView
 
     try:

@@ -33,10 +33,11 @@ LATEST_RUN: Final = RUNS / LATEST
 
 
 def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
-    """Return the default folder of a run, `runs/NAME-seedN-HASH`.
+    """Return the default output folder of a run: `runs/NAME-seedN-HASH`.
 
-    The eight-digit hash covers the resolved scenario, the files that it refers to, the code that it names and the bus.
+    HASH has eight digits and identifies the run's inputs.
     """
+    # The hash covers the resolved scenario, the files that it refers to, the code that it names, and the bus.
     from quorbit.scenario.bundle_files import input_files
 
     contents = [file.read_bytes() for file in input_files(scenario)]

@@ -13,9 +13,9 @@ from quorbit.escaping import command_line
 
 @contextmanager
 def saving_lines(folder: Path | None, protocol: str) -> Iterator[None]:
-    """Within this context, write the input and output of the program of `protocol` to two files in `folder`.
+    """Context manager that records the input and output of a protocol's external program, as two files in `folder`.
 
-    Does nothing if `folder` is None. Raises BadParameter if the protocol is not a program.
+    Does nothing if `folder` is None. Raises BadParameter if `protocol` is written in Python and so has no such program.
     """
     if folder is None:
         yield

@@ -81,7 +81,10 @@ def serve(
 
 
 def _load_to_serve(file: Path, settings: "tuple[str, ...]", location: str | None) -> "Scenario":
-    """Load a scenario with an open end and no simulated clients. A city in `location` becomes a ground station."""
+    """Load a scenario for `quorbit serve`, which runs until Ctrl-C and has no simulated clients.
+
+    If `location` names a city, a ground station is added there.
+    """
     from quorbit.scenario import load_scenario
     from quorbit.scenario.load import with_cities
     from quorbit.scenario.mistakes import Mistake
@@ -98,7 +101,10 @@ def _load_to_serve(file: Path, settings: "tuple[str, ...]", location: str | None
 
 
 def _choose_serving(world: "World", first_port: int, location: str | None) -> "Serving":
-    """Resolve `--port` and `--from` to a port for each replica and an endpoint."""
+    """Choose an RPC port for each replica, and the place from which the user's requests enter the network.
+
+    `first_port` is the value of `--port`, and `location` is the value of `--from`.
+    """
     from quorbit.launch.serving import Serving, claim_ports
     from quorbit.node.rpc.settings import PORT_STEP
     from quorbit.scenario.cities import suggest_city

@@ -129,10 +129,10 @@ def _show_network(
     graph: Path | None,
     as_json: bool,
 ) -> None:
-    """Print the satellites, links and routes at the times `at_s`.
+    """Print a scenario's satellites, links and routes at the times `at_s`.
 
-    If `between` names endpoints, print instead how the routes between those endpoints change over time. `delays` is an
-    optional CSV file to write the delays to. `graph` is an optional GraphML file to write the links to.
+    If `between` lists endpoints, only the routes between them are printed. `delays` and `graph` are optional output
+    files, for the delays (CSV) and the links (GraphML).
     """
     from quorbit.analysis.network_statistics import span_s, survey
     from quorbit.analysis.station_coverage import watched_s, why_uncounted
@@ -180,9 +180,9 @@ def _show_network(
 
 
 def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
-    """Raise an error if computing the network from time 0 to `until_s` would be too much work.
+    """Raise an error if computing the network from time 0 to `until_s` would be too expensive.
 
-    Set `delays` if the caller will compute the delays too, and not only which links exist.
+    If `delays` is set, the cost of computing the delays is included.
     """
     from quorbit.world.resource_estimate import LIFT_LIMIT_HINT, LIMITS_VARIABLE, change_needs, require_resources
 
@@ -209,13 +209,13 @@ def _contacts(world: "World") -> dict[str, object]:
 
 
 def times_until(until_s: float) -> tuple[float, ...]:
-    """Return about a dozen evenly spaced, round times from 0 to `until_s`."""
+    """Return about a dozen evenly spaced times from 0 to `until_s`, with a convenient spacing such as 10 s."""
     step_s = next((step_s for step_s in _STEPS_S if until_s <= step_s * _MOST_STEPS), until_s / _MOST_STEPS)
     return tuple(float(step * step_s) for step in range(int(until_s / step_s) + 1))
 
 
 def _usual_plan(world: "World") -> "DelayMap":
-    """Return the map of delays between the replicas. If there are no replicas, use the ground stations instead."""
+    """Return the delays between all replicas, or between all ground stations if the scenario has no replicas."""
     return world.plan if world.plan.endpoints else world.plan_between(world.stations)
 
 
@@ -267,10 +267,9 @@ def _show_arrivals(scenario: "Scenario", at_s: Sequence[float], places: Sequence
 
 
 def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> None:
-    """Print the delays between replicas in the format `form` of another testbed, such as netem.
+    """Print the delays between replicas as input for another testbed. `form` names that testbed, such as "netem".
 
-    The output covers the period from the first to the last time in `at_s`. With fewer than two times, the period lasts
-    until the end of the run.
+    `at_s` gives the start and the end of the period to export. The end defaults to the end of the run.
     """
     from quorbit.report.exports.testbed_delays import TESTBEDS
     from quorbit.world.build import build_world

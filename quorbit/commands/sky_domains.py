@@ -30,9 +30,10 @@ def show_domains(
 ) -> None:
     """Print how many failures the scenario's network survives at time `at_s`.
 
-    - `domains`: if true, print how many groups of nodes, such as orbital planes, must fail to stop the chain.
-    - `data`: an erasure code such as "64/128". If given, print how many planes can fail without losing data.
-    - `again`: the command line that runs the scenario, used to print a command that demonstrates the stop.
+    If `domains` is set, print how many groups of nodes, such as orbital planes, must fail to stop the chain. If `data`
+    gives an erasure code such as "64/128", print how many orbital planes can fail without data loss.
+
+    `again` is the command line that runs the scenario. The output uses it to suggest a run in which the chain stops.
     """
     coding = _coding_of(data)
     found: dict[str, Any] = {}
@@ -97,9 +98,10 @@ def _coding_of(written: str | None) -> Coding:
 
 
 def _command_with_cut(world: World, row: Mapping[str, Any], at_s: float, again: Sequence[object]) -> str:
-    """Return the command line `again`, extended by an outage that leaves no quorum connected.
+    """Return a command line that demonstrates how an outage stops the chain.
 
-    The outage starts at `at_s`, and disables the failure domains, such as orbital planes, listed in `row["cut"]`.
+    `again` is the command line that runs the scenario. An option is appended that takes down everything listed in
+    `row["cut"]` at time `at_s`.
     """
     targets = ", ".join(json.dumps(name, ensure_ascii=False) for name in row["cut"])
     window_s = ", ".join(f"{time_s:.12g}" for time_s in (at_s, row["cut_until_s"]) if time_s is not None)

@@ -38,7 +38,7 @@ def delay_rows(plan: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
 
 
 def write_delays(file: Path, rows: Iterable[DelayRow]) -> None:
-    """Write delay rows as a CSV file that `model = "matrix"` can replay."""
+    """Write the delays between endpoints to a CSV file, which a scenario can read with `model = "matrix"`."""
     with (
         report_write_errors(file, "--delays"),
         atomic_file(file) as unfinished,

@@ -26,9 +26,10 @@ ION_ENDINGS: Final = (".ionrc", ".rc", ".ion")
 
 
 def write_passes(file: Path, scenario: Scenario, at_s: Sequence[float]) -> None:
-    """Write the passes as CSV, or the contacts as ION commands if `file` has one of `ION_ENDINGS`.
+    """Write the satellites' passes over ground stations to `file`, up to the last time in `at_s`.
 
-    The file ends at the last time in `at_s`. Without such a time it covers all that a run needs, and at least a day.
+    The format is CSV, unless a suffix such as `.ionrc` asks for a contact plan for NASA's ION software. If `at_s` is
+    empty, the file covers the whole run, and at least one day.
     """
     as_ion = file.suffix.lower() in ION_ENDINGS
     if file.suffix.lower() in (".json", ".xlsx"):

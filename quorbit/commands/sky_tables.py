@@ -56,7 +56,10 @@ def sky_tables(found: Mapping[str, Any]) -> Group:
 
 
 def _describe_contacts(contacts: Mapping[str, Any]) -> str:
-    """Describe a store-and-forward network in sentences: its contacts, the longest wait and the derived timeouts."""
+    """Describe in a few sentences how often links come up in a store-and-forward network, and how long delivery takes.
+
+    The text also gives the protocol's timeouts in this network.
+    """
     times = {
         "Δ is {}": contacts["delta_s"],
         "the first view lasts {}": contacts["first_view_s"],
@@ -98,7 +101,10 @@ def _stations_table(rows: Sequence[Mapping[str, Any]]) -> Table:
 
 
 def route_tables(found: Mapping[str, Any]) -> Group:
-    """Build a table of the route over time for each pair of endpoints, followed by a summary sentence."""
+    """Build a table for each pair of endpoints that shows how their route changes over time.
+
+    `found` holds the routes and delays that `quorbit sky --between` computed.
+    """
     routes: dict[str, list[dict[str, object]]] = {}
     for delay in found["delays"]:
         routes.setdefault(f"{delay['source']} to {delay['target']}", []).append(_route_row(delay))
@@ -138,7 +144,7 @@ def _describe_route_history(history: Mapping[str, Any]) -> str:
 
 
 def arrival_tables(rows: Sequence[Mapping[str, Any]]) -> Group:
-    """Build a table of block propagation times for each source, with a summary sentence if there are several times."""
+    """Build tables of how long a block takes to reach the satellites, one table per place that sends the block."""
     parts: list[RenderableType] = []
     for source in dict.fromkeys(row["source"] for row in rows):
         own = [row for row in rows if row["source"] == source]
@@ -168,7 +174,7 @@ def _span_sentence(rows: Sequence[Mapping[str, Any]]) -> str:
 
 
 def domain_table(rows: Sequence[Mapping[str, Any]]) -> Table:
-    """Build the table that shows, for each kind of failure domain, how many must fail to stop the chain."""
+    """Build a table of how many failure domains, such as orbital planes, must fail before the chain stops."""
     shown = [
         {
             "failure domain": row["domains"],
@@ -194,7 +200,10 @@ def in_short(names: Sequence[str]) -> str:
 
 
 def data_tables(found: Mapping[str, Any]) -> Group:
-    """Format the data-availability results: tolerated failures, the confidence of sampling, and its latency."""
+    """Format the output of `quorbit sky --data`, which analyses erasure-coded data stored on satellites.
+
+    The output says how many failures the data survives, and how reliably and quickly clients can check it by sampling.
+    """
     samples = [
         {
             "samples": row["samples"],
@@ -214,7 +223,10 @@ def data_tables(found: Mapping[str, Any]) -> Group:
 
 
 def _survival(found: Mapping[str, Any]) -> str:
-    """Return a sentence on how many planes can fail before coded data is lost."""
+    """Return a sentence that says how many orbital planes can fail before erasure-coded data is lost.
+
+    `found` holds the results of `quorbit sky --data`.
+    """
     needed, columns, left = found["needed"], found["columns"], found["columns_left"]
     rebuild = f"Any {needed:,} of {counted(columns, 'column')} rebuild the data"
     if left < needed:

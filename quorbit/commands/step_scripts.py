@@ -41,10 +41,10 @@ def run_script(file: Path, out: Path | None, as_json: bool, save_lines: Path | N
 
 
 def play_script(file: Path, save_lines: Path | None = None, **unused: object) -> "tuple[Excerpt, Trial]":
-    """Replay the fuzzer's script in `file`, and return the event log and the outcome of the checks.
+    """Replay a script that the fuzzer saved, and return the event log and the outcome of the checks.
 
-    `save_lines` is a folder for the lines of a replica program. `unused` holds the command-line options that do not
-    apply to scripts. Raises BadParameter if any of them is set.
+    If the protocol is an external program, its input and output can be recorded in the folder `save_lines`. `unused`
+    holds command-line options that scripts do not support, and setting one raises BadParameter.
     """
     from quorbit.fuzz.steps.cluster import check_script
     from quorbit.fuzz.steps.replay import describe

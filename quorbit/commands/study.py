@@ -227,7 +227,10 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], option
 
 
 def _print_differences(found: "Mapping[str, Sequence[str]]", form: str) -> None:
-    """Print the settings in which the scenarios differ, unless the output format is meant for other programs."""
+    """Print the settings in which the compared scenarios differ. Prints nothing unless `form` is "table".
+
+    `found` maps each such setting to its value in each scenario.
+    """
     if form == "table":
         lines = [f"  {key}: {' | '.join(values)}" for key, values in found.items()]
         print_table("\n".join(["", "They differ in", *lines] if lines else ["", "Their settings are equal."]))

@@ -130,9 +130,9 @@ def collect_rows(name: str, groups: "Sequence[Sequence[Job]]", workers: int | No
 
 
 def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
-    """Search for each variant's maximum sustainable load, and return a study plan with loads around that maximum.
+    """Find the highest load that each variant sustains, and return a study plan that tests loads near that limit.
 
-    The plan is returned unchanged unless the study is a saturation study (`--saturate`).
+    This applies only to studies run with `--saturate`. Any other plan is returned unchanged.
     """
     from quorbit.study.sweep import run_missing_jobs
 
@@ -184,9 +184,9 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
 
 
 def _repetition_counts(study: "Study") -> Iterator[int]:
-    """Yield the total number of repetitions to reach in each stage of a study.
+    """Yield growing targets for a study's total number of repetitions, starting with `study.repeat`.
 
-    The first stage has `study.repeat` repetitions. Further stages exist only if `--until` asks for a target precision.
+    Larger targets follow only if `--until` asks to repeat the runs until the results are precise enough.
     """
     yield study.repeat
     if study.until is not None:

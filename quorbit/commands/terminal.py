@@ -126,7 +126,10 @@ def print_page(file: Path, show: bool) -> None:
 
 
 def print_table(renderable: "RenderableType") -> None:
-    """Print a rich table or other renderable on stdout, and flush. Files and pipes get a fixed width of `WIDE`."""
+    """Print a rich table or other renderable on stdout, and flush.
+
+    If stdout is a file or a pipe, the output is laid out for a width of `WIDE` characters.
+    """
     from quorbit.commands.literal_console import LiteralConsole
 
     stdout = _RESULTS.get() or sys.stdout
@@ -170,7 +173,10 @@ def uninterrupted() -> Iterator[None]:
 
 @contextmanager
 def report_scheduler_errors() -> Iterator[None]:
-    """Report a missing Dask, or a ValueError from connecting to a cluster, as a mistake in `--scheduler`."""
+    """Context manager that turns errors from connecting to a Dask cluster into a BadParameter for `--scheduler`.
+
+    It catches ValueError, and the ModuleNotFoundError that occurs if Dask is not installed.
+    """
     try:
         yield
     except ModuleNotFoundError:

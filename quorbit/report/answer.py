@@ -83,12 +83,12 @@ def answer(result: Result) -> Answer:
 
 
 def _describe_run(result: Result) -> Answer:
-    """Summarise a run by its main measurement and the effect of any faults.
+    """Summarise a run in words: its most relevant measurement, and the effect of any faults.
 
-    The main measurement is the time until confirmation or the transaction latency if there are clients, the stale rate
-    for a longest-chain protocol, and finality otherwise. If the run violated a check or is invalid, the summary reports
-    that instead.
+    If the run violated a check or is invalid, the summary says so instead.
     """
+    # The most relevant measurement is the time until confirmation or the transaction latency if there are clients, the
+    # stale rate for a longest-chain protocol, and finality otherwise.
     consensus = result.consensus
     if result.safety.first_violation is not None:
         return _describe_violation(result.safety.first_violation)
@@ -132,16 +132,20 @@ def describe_propagation(result: Result) -> str:
 
 
 def other_violations(result: Result) -> list[str]:
-    """Return the distinct violations of a run, except the first one, which is in the headline."""
+    """Return the texts of a run's violated checks, without duplicates.
+
+    The first violation is left out, because the summary's headline already reports it.
+    """
     first = result.safety.first_violation
     shown = "" if first is None else f"{first.check}: {first.sentence}"
     return [violation_text(sentence) for sentence in dict.fromkeys(result.safety.violations) if sentence != shown]
 
 
 def violation_text(violation: str) -> str:
-    """Format a violation for display. `violation` has the form "check name: sentence".
+    """Format a violation of the form "check name: sentence" for display.
 
-    The name is dropped for the checks in `UNNAMED_CHECKS`, because names such as "no double vote" would mislead.
+    The name is dropped for checks in `UNNAMED_CHECKS`. A prefix such as "no double vote" would read as if nothing had
+    gone wrong.
     """
     check, _, sentence = violation.partition(": ")
     return sentence if check in UNNAMED_CHECKS else violation
@@ -205,10 +209,9 @@ def _describe_no_transaction(result: Result) -> Answer:
 
 
 def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
-    """Return a sentence on the fraction of transactions that were still pending or dropped when a run ended.
+    """Return a sentence on how many transactions were dropped or still pending when a run ended, or "" if few were.
 
-    Returns "" if the fraction is negligible. Even a healthy run ends with some transactions in flight. Those are
-    mentioned only if `also_in_flight` is set.
+    A small backlog at the end is normal, so it is mentioned only if `also_in_flight` is set.
     """
     # A normal backlog is at most the transactions submitted within the longest latency, plus three standard deviations.
     workload, latency_ms = result.workload, result.consensus.transaction_latency_ms
@@ -262,10 +265,8 @@ def _compare_with_bound(result: Result) -> str:
 
 
 def _ratio_to_bound(result: Result) -> float | None:
-    """Return the ratio of finality to its lower bound, as the median over all blocks.
-
-    If the run has no per-block bounds, the ratio of the two means is returned.
-    """
+    """Return how many times longer finality took than its theoretical minimum, as the median over all blocks."""
+    # If the blocks have no lower bounds of their own, the ratio of mean finality to mean lower bound is used.
     took, bound = (result.blocks[name].to_numpy().astype(np.float64) for name in ("finality_ns", "bound_ns"))
     ratios = took[bound > 0] / bound[bound > 0]
     known = ratios[~np.isnan(ratios)]

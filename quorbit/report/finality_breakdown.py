@@ -80,11 +80,12 @@ def split_finality(result: Result) -> FinalityParts | None:
 
 
 def _blocks_with_valid_bounds(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
-    """Return the finality and the lower bound in ns of each final block whose lower bound is valid.
+    """Return two arrays in ns: the finality time of each block, and the theoretical lower bound on that time.
 
-    Lower bounds ignore faults that drop or delay messages. If `apart_from_faults` is set, blocks that overlap such
-    faults in time are omitted, unless that would omit every block.
+    Blocks that are not final or have no valid bound are skipped. `apart_from_faults` also skips blocks that overlap a
+    fault that drops or delays messages, unless no block would remain.
     """
+    # Lower bounds take no account of faults that drop or delay messages.
     blocks = result.blocks
     known = pc.and_(blocks["finality_ns"].is_valid(), blocks["bound_ns"].is_valid())
     blocks = blocks.filter(pc.and_(known, blocks["bound_lifted_by"].is_null()))
@@ -122,9 +123,9 @@ def _without_transport(scenario: Scenario) -> Scenario:
 
 
 def _share_saved(result: Result, free: Scenario) -> float:
-    """Return the fraction of a run's avoidable delay that is due to one cause, such as CPU time.
+    """Measure how much one cause, such as CPU time, slows a run's finality, by simulating again without that cause.
 
-    Avoidable delay is the finality time minus its lower bound. `free` is the run's scenario with that cause removed.
+    `free` is the scenario without the cause. Returns the fraction of the delay above the lower bound that disappears.
     """
     # The first blocks of `free` are simulated and compared with the first blocks of `result`.
     made = 0
@@ -149,7 +150,7 @@ def _share_saved(result: Result, free: Scenario) -> float:
 
 
 def _share_of_queues(result: Result) -> float:
-    """Return queueing's share of the time that messages spent queued or being transmitted; 0 if none were queued."""
+    """Return queueing time / (queueing time + transmission time) for a run's messages, or 0 if nothing was queued."""
     delays = result.network.delays_ms
     if delays is None or not delays.queueing:
         return 0.0

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def membership_rows(result: Result) -> Iterator[tuple[str, str]]:
-    """Yield (heading, text) for the handovers and for the followers, if the run has them."""
+    """Yield (heading, text) report rows about a run's committee changes and its non-voting followers, if it has any."""
     if result.epochs is not None:
         yield "Handovers", _describe_handovers(result.epochs, result.committee_size)
     if result.followers is not None:
@@ -22,7 +22,7 @@ def membership_rows(result: Result) -> Iterator[tuple[str, str]]:
 
 
 def epoch_starts_s(result: Result) -> list[float]:
-    """Return the time at which each epoch began, up to the last one that the chain reached; [0] without epochs."""
+    """Return the start time in seconds of each epoch that a run reached. A run without epochs gives [0]."""
     if result.epochs is None:
         return [0.0]
     return [each.began_s for each in result.epochs.schedule if each.began_s is not None]

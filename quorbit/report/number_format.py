@@ -39,11 +39,12 @@ def number(value: object, width: float = 0.0) -> str:
 
 
 def known_decimals(value: float, width: float) -> int:
-    """Return how many decimals to print for `value`, given the `width` of its confidence interval.
+    """Return how many decimals of `value` are worth printing, given the `width` of its confidence interval.
 
-    The last printed digit is the first uncertain one, but at least two significant digits are kept. An exact value
-    (width 0) keeps four. A negative result means rounding to tens, hundreds and so on.
+    A negative result means rounding to tens, hundreds and so on.
     """
+    # The last printed digit is the first uncertain one, but at least two significant digits are kept. An exact value
+    # (width 0) keeps four.
     if not value:
         return 6
     magnitude = math.floor(math.log10(abs(value)))
@@ -56,10 +57,8 @@ def format_rate(count: float | None) -> str:
 
 
 def time_text(time_ms: float) -> str:
-    """Format a time for a sentence, in a suitable unit: `140 ms`, `57.5 min`.
-
-    Milliseconds are rounded to integers, keeping at least two digits. Other units get three significant digits.
-    """
+    """Format a time for a sentence, in a suitable unit: `140 ms`, `57.5 min`."""
+    # Milliseconds are rounded to integers, keeping at least two digits. Other units get three significant digits.
     unit = unit_of(time_ms)
     if unit is MILLISECONDS:
         return f"{number(time_ms, 1.0)} ms"
@@ -81,7 +80,10 @@ def format_precise_time(time_ms: float | None) -> str:
 
 
 def format_time_range(least_ms: float, most_ms: float) -> str:
-    """Format a range of times: `140 to 350 ms`, `20 min to 11.3 h`. Ends that format equally give a single time."""
+    """Format a range of times, such as `140 to 350 ms` or `20 min to 11.3 h`.
+
+    If both ends round to the same text, only one time is shown.
+    """
     least, most = time_text(least_ms), time_text(most_ms)
     digits, unit = least.split(" ")
     return most if least == most else f"{digits if most.endswith(f' {unit}') else least} to {most}"
@@ -111,9 +113,9 @@ def megabytes(size_bytes: float) -> str:
 
 
 def format_targets(targets: Sequence[str], during: str | None) -> str:
-    """Format a fault's targets as a comma-separated list.
+    """Format the names of the nodes or links that a fault affects, as a comma-separated list.
 
-    `during` is the part of the orbit in which the fault applies, if any. It is appended, as in "all, in the shadow".
+    `during` optionally names a part of the orbit. For example, "shadow" appends ", in the shadow".
     """
     return ", ".join((*targets, *(() if during is None else (f"in the {during}",))))
 
@@ -130,10 +132,11 @@ def format_percent_interval(value: float, low: float, high: float) -> str:
 
 
 def describe_rate(found: Rate, of: str) -> str:
-    """Format a measured rate with its counts, its 95 % interval and any prediction. `of` names the counted things.
+    """Format the measured rate `found`, such as "4.5 % (45 of 1,000 blocks; 95 % interval 3.4 to 6.0 %)".
 
-    A rate of 0 or 100 % is given as a one-sided limit, such as "below 3 %".
+    `of` is the noun for the counted things, here "blocks". A predicted rate is appended if there is one.
     """
+    # A rate of 0 or 100 % is given as a one-sided limit, such as "below 3 %".
     if found.value is None or found.low is None or found.high is None:
         return "–"
     width = 100 * (found.high - found.low)

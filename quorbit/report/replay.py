@@ -110,11 +110,12 @@ class RunReplayer:
 
 
 def same_run(stored: Result, repeated: Result) -> bool:
-    """Return True if a rerun matches the stored run, up to the end of the shorter one.
+    """Return True if rerunning a stored run gave the same outcome.
 
-    Complete runs are compared by digest, partial runs by the times at which blocks were proposed, received and
-    committed.
+    If either run was stopped early, only the period that both cover is compared.
     """
+    # Complete runs are compared by digest. Otherwise, the times at which blocks were proposed, received and committed
+    # are compared.
     if not stored.partial and not repeated.partial:
         return stored.digest == repeated.digest
     end_ns = round(min(stored.engine.virtual_s, repeated.engine.virtual_s) * 1e9)

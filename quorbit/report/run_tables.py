@@ -65,9 +65,9 @@ _BOUND_ROWS = {
 
 
 def bound_table(found: ScenarioBound) -> RenderableType:
-    """Build the two tables that `quorbit bound` prints.
+    """Format a scenario's predicted lower bounds (`found`) as the tables that `quorbit bound` prints.
 
-    The first lists single values. The second gives statistics of the lower bound over the possible leaders.
+    One table lists plain values. A second shows how the bounds vary with the choice of leader.
     """
     reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings")]
     summaries = [(_BOUND_ROWS.get(key, key), value) for key, value in reported if isinstance(value, Summary)]
@@ -86,7 +86,7 @@ def bound_table(found: ScenarioBound) -> RenderableType:
 
 
 def _single(key: str, value: object) -> tuple[str, str]:
-    """Return a table label and a formatted value for the result entry `key`. A time's label includes its unit."""
+    """Format one result entry as a table row of (label, value). For a time, the unit goes into the label."""
     ms_in_unit = next((unit.ms for unit in (MILLISECONDS, SECONDS) if key.endswith(f"_{unit.name}")), None)
     if isinstance(value, float) and ms_in_unit is not None:
         unit = unit_of(ms_in_unit * value)
@@ -158,10 +158,10 @@ def describe_pending(result: Result) -> str:
 
 
 def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -> Iterator[tuple[str, Summary]]:
-    """Yield the (label, statistics) pairs in `rows`, adding a note such as "(12 blocks only)" to some labels.
+    """Yield the (label, statistics) pairs in `rows`, and flag the statistics that are based on unusually few blocks.
 
-    A label gets the note if its statistics cover notably fewer blocks than `reference` does. Missing statistics (None)
-    are skipped.
+    A flagged label gets a note such as "(12 blocks only)". `reference` supplies the expected number of blocks. Entries
+    that are None are skipped.
     """
     expected = 0 if reference is None else reference.count
     for label, values in rows.items():
@@ -242,9 +242,9 @@ def _add_blocks(table: Table, result: Result) -> None:
 
 
 def _describe_most_stale_replica(result: Result) -> str | None:
-    """Return a text that names the honest replica that lost the largest fraction of its proposed blocks to forks.
+    """Name the honest replica that suffered most from forks, as in "replica 3: 2 of its 10 blocks are final".
 
-    Returns None if all replicas are honest, or if no honest replica's block went stale.
+    Returns None unless the run has a Byzantine replica and some honest replica lost a block.
     """
     honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
     height, final = (result.blocks[name].to_numpy(zero_copy_only=False) for name in ("height", "final"))
@@ -306,7 +306,7 @@ def describe_throughput(result: Result) -> str:
 
 
 def describe_application(found: ApplicationMetrics) -> str:
-    """Format the number of transactions that the application executed, and its final state root."""
+    """Format the application's metrics as one line: how many transactions it executed, and its final state root."""
     others = {"failed": sum(found.failed.values()), "skipped as duplicates": found.duplicates}
     counts = "".join(f", {number(count)} {what}" for what, count in others.items() if count)
     state = f"state root {found.state_root[:8] or '(empty)'} at position {number(found.position)}"
@@ -409,7 +409,10 @@ def _of_all_sent(share: float | None) -> str:
 
 
 def _add_load(table: Table, network: NetworkMetrics) -> None:
-    """Add table rows for the components of the one-way delay, the busiest link and gossip, if the run measured them."""
+    """Add rows about network load to a run's table: the breakdown of message delay, the busiest link, and gossip.
+
+    A row is omitted if the run did not measure it.
+    """
     if network.delays_ms is not None:
         delays = network.delays_ms
         unit = unit_of(delays.one_way or 0.0)

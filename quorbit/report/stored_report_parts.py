@@ -42,8 +42,9 @@ The quorum is counted in replicas of average stake. It is None for a longest cha
 
 
 class ProtocolNotes(msgspec.Struct, frozen=True, kw_only=True):
-    """Precomputed report data for a run of a user's own protocol, stored in `NOTES_FILE`."""
+    """Report data that is saved with a run, so that the report can be built without executing the user's protocol."""
 
+    # The notes are stored in `NOTES_FILE`.
     digest: str
     """Digest of the run that the notes belong to."""
     quorum: float | None = None
@@ -103,8 +104,8 @@ def failure_excerpt(result: Result, progress: Callable[[Progress], None] | None 
 def voting_of(world: World, notes: ProtocolNotes | None = None) -> Voting:
     """Return a protocol's quorum size, and a function that turns a view number into a display name.
 
-    Both come from `notes`, the data stored with a run, if that is given. Otherwise they come from the protocol of
-    `world`. The quorum size is None if the protocol is unavailable or is a longest-chain protocol.
+    Pass the `notes` saved with a run to get both without loading the protocol. The quorum size is None for a
+    longest-chain protocol, or if the protocol is unavailable.
     """
     if notes is not None:
         names = notes.view_names

@@ -42,7 +42,10 @@ def render_summary(result: Result, *, verbose: bool = False) -> RenderableType:
 
 
 def summary_table(result: Result) -> Table:
-    """Build the short table: the main measurements, the effect of each fault, and the lateness of real nodes."""
+    """Build the short table of a run's summary, with the main measurements and the effect of each fault.
+
+    For a run on real processes, the table also shows how far message deliveries fell behind schedule.
+    """
     table = Table(show_header=False, box=None)
     if result.consensus.committed_blocks:
         for name, text in _measurements(result):

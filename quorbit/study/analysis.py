@@ -36,12 +36,13 @@ def analyse(
     x: str = "",
     notes: Sequence[Caveat] = (),
 ) -> Findings:
-    """Compare a study's variants and return the findings. Each of `rows` is the summary of one run.
+    """Compare a study's variants by `metric`, and return the findings.
 
-    `metric` is the main metric, and `columns` maps table headings to further metrics. `over` names the random inputs
-    that the repetitions vary. `notes` are extra caveats that cannot be derived from the runs.
-
-    `x` chooses the x-axis. Raises ValueError if `x` is neither a varied scenario key nor a metric.
+    - `rows`: one summary per run.
+    - `over`: the inputs that were randomised between repetitions, such as the start time.
+    - `columns`: further metrics to show, keyed by table heading.
+    - `x`: the varied scenario key or the metric for the x-axis. Anything else raises ValueError.
+    - `notes`: extra caveats to include.
     """
     design = design or Design.of_names(row.variant for row in rows)
     x_metric = x if is_metric(x) and all(factor.key != x for factor in design.factors) else ""
@@ -69,7 +70,7 @@ def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = ()
 
 
 def name_columns(metrics: Sequence[str]) -> dict[str, str]:
-    """Map column headings to metrics. The result is empty for a single metric, which needs no column of its own."""
+    """Return {column heading: metric key} for a table that shows several metrics. A single metric gives {}."""
     return {_heading(Metric(key)): key for key in metrics} if len(metrics) > 1 else {}
 
 

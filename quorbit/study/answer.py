@@ -57,7 +57,7 @@ class _Writer:
         return DisplayUnit.of(self.metric.label.unit, [each.mean for each in self.estimates.values() if each.count])
 
     def _value(self, name: str, *, interval: bool = True) -> str:
-        """Format a variant's mean with its unit, and with its interval if wanted."""
+        """Format the mean of the variant `name` with its unit and, optionally, its confidence interval."""
         found, unit = self.estimates[name], self.unit
         mean, low, high = (value / unit.size for value in (found.mean, found.low, found.high))
         half = (high - low) / 2
@@ -147,9 +147,10 @@ class _Writer:
     # Categories at each level of the other factors
 
     def _compare_across(self, factor: int) -> Iterator[str]:
-        """Yield sentences that say which value of one varied setting is best while all other settings are fixed.
+        """Yield sentences that say which value of one varied setting, such as the protocol, performs best.
 
-        `factor` is the index of that setting in the study's design. Results with caveats are left out.
+        `factor` is the index of that setting. Only variants that agree in all other settings are compared, and doubtful
+        results are left out.
         """
         design = self.design
         groups = [
@@ -245,9 +246,9 @@ class _Writer:
         return f"{self._format_ratios(name, [contender.ratio])} {interval}{', but fails more often' if better else ''}"
 
     def _mention_waiting(self) -> Iterator[str]:
-        """Yield a remark if the variant that finalises blocks fastest is clearly not the fastest for transactions.
+        """Yield a remark if the fastest variant for blocks is clearly not the fastest for transactions.
 
-        This can happen because a transaction must first wait to be included in a block.
+        The two can differ because a transaction must first wait to be included in a block.
         """
         rows = [row for rows in self.comparison.runs.values() for row in rows]
         if not self.metric.key.startswith("consensus.finality") or not any(

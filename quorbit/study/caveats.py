@@ -88,9 +88,10 @@ class _Progress:
 
 
 def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
-    """Measure what fraction of blocks or transactions finished in the runs `rows`, and what fraction had time to.
+    """Measure what fraction of the blocks or transactions finished, and what fraction should have finished.
 
-    `key` names the count of finished items, and `among.key` the count of all items. Returns None if nothing finished.
+    `rows` are run summaries. `key` is the metric that counts finished items, and `among.key` is the metric that counts
+    all items. Returns None if nothing finished.
     """
     rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
     if not rows:
@@ -104,8 +105,8 @@ def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress 
 def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
     """Estimate how many of a run's blocks or transactions started early enough to finish before the run ended.
 
-    `numbers` holds the run's metrics by name. `key` names the count of finished items, and `among.key` the count of all
-    items.
+    `numbers` maps metric names to the run's values. `key` is the metric that counts finished items, and `among.key` is
+    the metric that counts all items.
     """
     if among.things == "transactions":  # a transaction waits for a block, then for its finality
         pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
@@ -136,11 +137,9 @@ def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Ite
 
 
 def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
-    """Yield (variant name, stop time in seconds) for each variant that stopped finalising blocks in all its runs.
-
-    The stop time is the median time of the last final block. A stall in only some runs does not count, because it may
-    be a mere pause, for example while the next leaders are down.
-    """
+    """Yield (variant name, stop time in seconds) for each variant that stopped finalising blocks in all its runs."""
+    # The stop time is the median time of the last final block. A stall in only some runs does not count, because it may
+    # be a mere pause, for example while the next leaders are down.
     made = {name: [row for row in rows if row.last_final_s] for name, rows in runs.items()}
     furthest: dict[int, float] = {}
     for row in chain.from_iterable(made.values()):
@@ -151,9 +150,10 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
 
 
 def _has_stopped(row: Row, furthest: float) -> bool:
-    """Return True if the run `row` stopped finalising blocks early, while another run of the study kept going.
+    """Return True if a run stopped finalising blocks early, while another run of the study kept going.
 
-    `furthest` is the time of the study's latest final block, as a fraction of a run's duration.
+    `row` is the run's summary. `furthest` says how long the most persistent run kept finalising, as a fraction of its
+    duration.
     """
     # Another variant must have finalised a block in the second half of this run's final stall.
     silence = 1 - _last_final_share(row)
@@ -195,7 +195,7 @@ def _is_partitioned(numbers: Numbers) -> bool:
 
 
 def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
-    """Yield caveats for the variants that lack a value of `metric` in some repetitions, one caveat per cause."""
+    """Yield caveats about runs that failed or gave no value for `metric`. Runs with the same cause share one caveat."""
     reasons: dict[str, dict[str, int]] = {}
     repetitions = len({row.repetition for rows in runs.values() for row in rows})
     for name, rows in runs.items():
@@ -299,7 +299,7 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
 
 
 def _normalise_warning(text: str) -> str:
-    """Strip a sentence of numbers, endpoints, units and list words, so that similar warnings compare equal."""
+    """Strip the numbers, units and endpoint names from a warning, so that similar warnings compare equal."""
     words = (word.strip(",;:()") for word in text.split() if not re.search(r"[\d/]", word))
     return " ".join(
         word.removesuffix("s") for word in words if word not in ("to", "and", "more", "ms", "s", "min", "h")

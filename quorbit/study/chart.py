@@ -95,9 +95,9 @@ def chart(
 
 
 def _legend_entries(findings: Findings, width_in: float, *, curves: bool) -> dict[str, Line2D]:
-    """Return the legend as a sample line per label: one for each data series, and one for the theoretical prediction.
+    """Return the legend of a study's figure, as {label: line that shows the style}.
 
-    A figure with a single entry gets no legend.
+    Each data series has an entry, as does any theoretical prediction. Returns {} if there would be only one entry.
     """
     design, entries = findings.design, {}
     labels = [design.label(group[0], design.others) or "measured" for group in design.groups()]

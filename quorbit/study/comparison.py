@@ -24,7 +24,7 @@ LEAST_IN_GRID: Final = 6
 
 
 def default_metric(*, mined: bool) -> str:
-    """Return the metric to use if the user names none: the stale rate for longest chains, otherwise median finality."""
+    """Return the default metric of a study: the stale-block rate if blocks are `mined`, otherwise median finality."""
     return "consensus.stale_rate.value" if mined else "consensus.finality_ms.p50"
 
 
@@ -49,10 +49,10 @@ class Comparison:
 
     @classmethod
     def of(cls, rows: Sequence[Row], metric: str, over: Sequence[str], design: Design | None = None) -> Comparison:
-        """Compare a study's variants by `metric`. Each of `rows` is the summary of one run.
+        """Compare a study's variants by `metric`, given one summary per run in `rows`.
 
-        `over` names the random inputs that the repetitions vary. If `design` is None, each variant name in `rows` is
-        treated as a category.
+        `over` names the inputs that were randomised between repetitions. `design` says which settings distinguish the
+        variants. Without it, the variants are known only by name.
         """
         design = design or Design.of_names(row.variant for row in rows)
         runs: dict[str, list[Row]] = {name: [] for name in design.variants}
@@ -100,7 +100,10 @@ class Comparison:
         return disjoint | find_differences({name: self.values[name] for name in names})
 
     def within(self, share: float) -> bool:
-        """Return True if the half-width of each variant's confidence interval is at most `share` times the mean."""
+        """Return True if every variant's mean is known to the relative precision `share`, such as 0.02 for ±2 %.
+
+        The precision is taken from the confidence intervals.
+        """
         return all(found.half <= share * abs(found.mean) for found in self.estimates.values() if found.count)
 
     def points(self) -> list[Point]:
@@ -137,10 +140,12 @@ class Comparison:
         return fmean(values) if values else None
 
     def _pool_shares(self, contender: Contender) -> Contender:
-        """Re-estimate a variant's rate, such as its fork rate, from the counts summed over all repetitions.
+        """Recompute a variant's rate, such as its fork rate, from all its runs together.
 
-        A single repetition may have too few events for a good estimate. Metrics that are not rates are left unchanged.
+        Returns an updated copy of `contender`, the variant's result. Metrics that are not rates are left unchanged.
         """
+        # The counts are summed over all repetitions, because one repetition may have too few events for a good
+        # estimate.
         if not self.metric.is_share:
             return contender
         keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]
@@ -149,7 +154,10 @@ class Comparison:
         return replace(contender, estimate=pool_rate(hits, of)) if len(of) else contender
 
     def _clip_intervals(self, contender: Contender, best: Estimate) -> Contender:
-        """Clip a variant's confidence intervals to the range that the metric can take in its runs."""
+        """Limit a variant's confidence intervals to possible values. For example, a rate cannot exceed 100 %.
+
+        Returns an updated copy of `contender`, the variant's result. `best` is the estimate for the best variant.
+        """
         metric, found = self.metric, contender.estimate
         if not math.isfinite(found.half):
             return contender

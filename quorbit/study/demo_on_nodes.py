@@ -42,7 +42,10 @@ def compare_on_nodes(plan: Plan) -> str:
 
 
 def short_variant(plan: Plan) -> Scenario:
-    """Return the demo's scenario in orbit over tuned TCP, shortened to `DURATION_S` and with more frequent blocks."""
+    """Return a short version of the demo's in-orbit scenario, to be run on real node processes.
+
+    It uses tuned TCP, lasts `DURATION_S` seconds, and produces blocks more often.
+    """
     committees, transports = plan.design.factors
     name = next(
         name
@@ -55,7 +58,7 @@ def short_variant(plan: Plan) -> Scenario:
 
 
 def describe_comparison(real: Result, virtual: Result) -> str:
-    """Return a sentence with the median finality of a run on `real` nodes, beside that of its `virtual` run."""
+    """Return a sentence that compares the median finality of a run on real nodes with that of its simulation."""
     what = f"the first {DURATION_S:g} s in orbit over tuned TCP"
     ours, theirs = real.consensus.finality_ms, virtual.consensus.finality_ms
     if real.invalid is not None or ours is None or theirs is None:

@@ -84,13 +84,13 @@ class Design(msgspec.Struct, frozen=True):
         return [index for index in range(len(self.factors)) if index != self.main]
 
     def with_main(self, key: str = "") -> Design:
-        """Return a copy of the design in which the varied setting named `key` forms the x-axis.
+        """Return a copy of this study design that puts the varied setting `key` on the x-axis.
 
-        `key` may be a scenario key, the last part of a scenario key, or the setting's label. Raises ValueError unless
-        exactly one setting matches.
-
-        If `key` is empty, the x-axis is chosen automatically, preferring the numeric setting with the most values.
+        An empty `key` chooses a setting automatically. Otherwise, ValueError is raised unless exactly one setting
+        matches.
         """
+        # `key` may be a scenario key, the last part of a scenario key, or the setting's label. The automatic choice
+        # prefers the numeric setting with the most values.
         if key:
             found = [
                 index
@@ -117,10 +117,10 @@ class Design(msgspec.Struct, frozen=True):
         return self.factors[factor].levels[self.variants[variant][factor]]
 
     def groups(self, along: int | None = None) -> list[list[str]]:
-        """Group the names of the variants that differ in only one varied setting.
+        """Group the variants' names so that only one setting varies within each group, as along one curve of a plot.
 
-        `along` is the index of that setting. It defaults to the setting on the x-axis, so that each group is one curve.
-        Groups and their members are sorted in the order of the settings' values.
+        `along` is the index of that setting, by default the one on the x-axis. The names are sorted by their settings'
+        values.
         """
         along = self.main if along is None else along
         found: dict[tuple[int, ...], list[str]] = {}
@@ -151,7 +151,7 @@ class Design(msgspec.Struct, frozen=True):
         return f"{len(names)} of {len(self.variants)} variants"
 
     def capitalise(self, text: str) -> str:
-        """Begin a sentence with a capital, unless it begins with a name that the user chose."""
+        """Capitalise the first letter of `text`, unless the text begins with a variant name that the user chose."""
         own = (level.phrase for factor in self.factors if factor.named for level in factor.levels)
         if text.startswith(tuple(own)) or not text.partition(" ")[0].rstrip(",:").isalpha():
             return text
@@ -165,10 +165,10 @@ class Design(msgspec.Struct, frozen=True):
         return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
-        """Return a copy of this study design with one more varied setting, titled `heading`.
+        """Return a copy of this study design with one more varied setting, called `heading`.
 
-        `variants` maps each new variant's name to the variant that it extends and its value of the new setting, as in
-        {"pbft in orbit": ("pbft", "orbit")}.
+        `variants` maps each new variant's name to (original variant, value of the new setting). An example is {"pbft in
+        orbit": ("pbft", "orbit")}.
         """
         factor = Factor.of_names(heading, (level for _, level in variants.values()))
         texts = [level.text for level in factor.levels]
@@ -178,7 +178,10 @@ class Design(msgspec.Struct, frozen=True):
 
 
 def list_levels(factor: Factor, indices: Sequence[int]) -> str:
-    """Format the values at `indices` of a varied setting: "1 and 10 MB", "4 to 128 replicas", "PBFT and Raft"."""
+    """Format some values of a varied setting (`factor`) as a phrase, such as "1 and 10 MB" or "4 to 128 replicas".
+
+    `indices` selects the values.
+    """
     phrases = [factor.levels[index].phrase for index in indices]
     if not factor.numeric:
         return join_words(phrases) if len(phrases) <= MOST_NAMED else f"{phrases[0]} and {len(phrases) - 1} others"

@@ -166,7 +166,7 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def shown(self) -> dict[str, Measure]:
-        """The metrics that tables and figures show, by the names of their columns."""
+        """The metrics that the study's tables and figures show, keyed by column name."""
         return self.columns or {self.label: self}
 
     @property
@@ -185,10 +185,10 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def level_order(self) -> list[int]:
-        """The order in which to display the values of the study's main varied setting, as indices.
+        """The display order of the values on the study's main axis, as a list of indices.
 
-        Numbers are in ascending order. Variants that the user named keep the user's order. Other values are sorted best
-        first.
+        Numeric values ascend, and variants named by the user keep the user's order. Other values are sorted from best
+        to worst result.
         """
         design = self.design
         if design.axis.numeric or (design.axis.named and any(design.values.values())):

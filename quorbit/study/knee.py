@@ -56,7 +56,10 @@ class Knee:
 
 
 def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:
-    """Return a scenario with this offered load and run length. Without a rate, all blocks are full."""
+    """Return a copy of `scenario` that runs for `duration_s` with a load of `rate` transactions per second.
+
+    If `rate` is None, every block is filled to its maximum size.
+    """
     workload = scenario.workload
     full_bytes = workload.block_max_bytes - workload.block_max_bytes % workload.transaction_bytes
     load = {"transactions_per_s": rate, "block_bytes": None}
@@ -100,9 +103,9 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
 
 
 def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
-    """Rerun a scenario with full blocks, longer each time, until it commits enough blocks for a steady state.
+    """Lengthen a run with full blocks until its throughput is steady. Returns (duration in seconds, throughput).
 
-    Returns the duration in seconds and the throughput of the last run.
+    This generator yields up to three scenarios. The caller runs each one and sends back the run's summary.
     """
     duration_s = scenario.duration_s
     for attempts_left in (2, 1, 0):
@@ -116,13 +119,12 @@ def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
 
 
 def _startup_s(row: Row, duration_s: float) -> float:
-    """Estimate how many seconds a run with full blocks took to reach its steady throughput.
+    """Estimate how many seconds a run took to reach its steady throughput, given the run's summary `row`.
 
-    `row` is the run's summary. The estimate is used to choose the warm-up time of later runs, and is never below the
-    median finality.
+    The run must have had full blocks. The estimate is at least the median finality time.
     """
-    # The estimate is the time lost before throughput is steady, as with cold connections. At 70 % load, the start-up
-    # backlog is gone after 3.3 times that time, so the warm-up must last that long.
+    # The estimate is the time lost before throughput is steady, as with cold connections. It sets the warm-up of later
+    # runs: at 70 % load, the start-up backlog is gone after 3.3 times the lost time.
     steady = _throughput(row)
     lost_s = duration_s * (1 - row.numbers["consensus.transactions_per_s"] / steady) if steady else 0.0
     return max(lost_s, row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3)
@@ -148,7 +150,10 @@ def _double_each_resource(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
 
 
 def _scale(table: _Table, factors: Mapping[str, float]) -> _Table:
-    """Return a copy of a scenario table in which each key of `factors` is multiplied by its factor, at any depth."""
+    """Return a copy of a scenario's settings `table` with some values multiplied, including those in nested tables.
+
+    `factors` maps setting names to their multipliers.
+    """
 
     def scaled(name: str, value: Any) -> object:
         if isinstance(value, Table):

@@ -54,13 +54,13 @@ class Metric:
 
     @property
     def has_direction(self) -> bool:
-        """True if either lower or higher values are better, so that a variant can be called "ahead"."""
+        """True if the metric can rank variants, because either lower or higher values are defined as better."""
         return self._definition.better in (LESS.which, MORE.which)
 
     def most(self, numbers: Numbers) -> float | None:
-        """Return the largest value that the metric can take in one run, or None if there is no known limit.
+        """Return the largest value that this metric could have in a run, or None if no maximum is known.
 
-        `numbers` holds that run's metrics by key, because the limit may depend on them.
+        The maximum may depend on the run's other metrics, which `numbers` holds by key.
         """
         limit = self._definition.limit
         if limit is None:
@@ -79,10 +79,10 @@ class Metric:
 
     @property
     def among(self) -> tuple[tuple[str, OutOf], ...]:
-        """The result keys that tell how many blocks or transactions this metric covers, and out of how many.
+        """The keys of the counts that show how complete this metric's sample is.
 
-        A latency, for example, covers only the items that became final. Each entry is a pair: the key of the number
-        covered, and an `OutOf` with the key of the total.
+        For example, a latency covers only the blocks that became final, out of all proposed blocks. Each entry pairs
+        the key of the covered count with an `OutOf` that names the total count.
         """
         own = f"{self.key.rpartition('.')[0]}.count"
         return tuple((each.got or own, each) for each in self._definition.among)

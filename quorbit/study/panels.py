@@ -56,7 +56,10 @@ def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class Panel:
-    """One subplot of a study's figure. It shows the metric `measure`, whose table column is called `name`."""
+    """One subplot of a study's figure, which shows one metric.
+
+    `measure` holds the metric's value in each variant, and `name` is the metric's heading.
+    """
 
     axes: Axes
     findings: Findings
@@ -64,9 +67,9 @@ class Panel:
     measure: Measure
 
     def draw_curves(self, x_scale: AxisScale, y_scale: AxisScale) -> None:
-        """Draw the panel's metric as one curve per data series.
+        """Plot this panel's metric on the y-axis, with one curve per data series.
 
-        The x-axis shows the metric `findings.x` if that is set, and otherwise the study's main varied setting.
+        The x-axis shows the setting that the study mainly varies, unless the study chose another metric for that axis.
         """
         axes, design, points = self.axes, self.findings.design, self.measure.points
         heading, unit = self.measure.display(self.name)
@@ -86,8 +89,10 @@ class Panel:
         _thin_marks(axes)
 
     def draw_categories(self, names: Sequence[str], scale: AxisScale) -> None:
-        """Draw a dot plot with a row for each value of the study's main varied setting, and a dot for each
-        data series."""
+        """Draw this panel's metric as a horizontal dot plot, with one row per category.
+
+        `names` are the row labels. Each row has one dot per data series.
+        """
         axes, design, order = self.axes, self.findings.design, self.findings.level_order
         heading, unit = self.measure.display(self.name)
         xs, groups = _read_places(self.measure, unit.size), design.groups()
@@ -145,7 +150,8 @@ class Panel:
 
 
 def _thin_marks(axes: Axes) -> None:
-    """Remove footnote marks that would overlap an equal mark. Their points stay hollow."""
+    """Remove footnote symbols from a plot where identical ones would overlap."""
+    # The points that lose their symbol are still drawn hollow.
     kept: list[tuple[str, Sequence[float]]] = []
     for mark in [each for each in axes.texts if isinstance(each, Annotation)]:
         at = (axes.transScale + axes.transLimits).transform(mark.xy).tolist()
@@ -170,7 +176,10 @@ def _read_places(measure: Measure, size: float) -> dict[str, Place]:
 
 
 def _scale_values(axes: Axes, which: str, places: Sequence[Place], scale: AxisScale) -> None:
-    """Scale an axis for measured values. A linear axis includes 0. Very wide intervals run off the axis."""
+    """Set the scale and limits of the axis `which` ("x" or "y") to fit the values in `places`.
+
+    Each value is (mean, low, high). A linear axis always includes 0. Very wide confidence intervals are cut off.
+    """
     if not places:
         return
     means, lows, highs = zip(*places, strict=True)

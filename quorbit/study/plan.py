@@ -74,8 +74,10 @@ class Plan:
         return findings if self.knees is None else add_knees(findings, self.knees, rows)
 
     def with_determinism_checked(self) -> Plan:
-        """Run each replica program of the study twice, and return a plan with a caveat for each that is not
-        deterministic."""
+        """Check that the study's external protocol programs are deterministic, by running each twice.
+
+        Returns a copy of this plan with a caveat for each program that fails the check.
+        """
         programs: dict[Command, dict[str, Scenario]] = {}
         for scenario in self.sweep.variants.values():
             if (command := command_of(scenario.consensus.protocol)) is not None:

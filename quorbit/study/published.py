@@ -35,7 +35,7 @@ class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A measurement from a publication, the tolerance within which Quorbit should match it, and Quorbit's own value."""
+    """A number from a publication that Quorbit tries to reproduce, with the tolerance and Quorbit's recorded result."""
 
     source: str
     """Where the number was published, and what it measures."""
@@ -59,7 +59,10 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """The largest allowed difference between a new mean and `ours`."""
 
     def has_moved(self, mean: float) -> bool:
-        """Return True if `mean` is NaN, or differs by more than the tolerance from this release's recorded value."""
+        """Return True if a newly measured `mean` no longer matches the result recorded for this release of Quorbit.
+
+        The tolerance is `ours_within_percent`. NaN never matches.
+        """
         return not abs(mean / self.ours - 1) <= self.ours_within_percent / 100
 
     def is_hit(self, mean: float) -> bool:
@@ -108,10 +111,10 @@ class Experiment:
         return row.numbers.get(self.published.statistic or self.study.metric, math.nan) if row.ok else math.nan
 
     def summarise(self, rows: Sequence[Row]) -> tuple[Estimate, list[float | None]]:
-        """Return the mean value that Quorbit measured, and a list of its percentage errors against the publication.
+        """Return Quorbit's mean value for this experiment, and a list of deviations from the published values.
 
-        `rows` has the runs' results in the order of `list_jobs`. The list has one error per cell of the published
-        table, and is empty if only a single number was published.
+        `rows` has one result per job of `list_jobs`, in the same order. The deviations are percentages, one per cell of
+        the published table. The list is empty if only one number was published.
         """
         # The mean over repetitions of a positive metric is geometric, as in every study. Other means are arithmetic.
         values = np.array([self.read_value(row) for row in rows])

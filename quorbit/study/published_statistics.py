@@ -44,10 +44,8 @@ class _Commits(Observer):
         self.committed_ns: defaultdict[tuple[int, int, int], list[int]] = defaultdict(list)
 
     def key(self, block: Block) -> tuple[int, int, int]:
-        """Return a key that identifies a block both when it is proposed and when it is committed.
-
-        For DAG protocols the key ignores the height, because they assign the height only at the commit.
-        """
+        """Return an identifier for `block` that stays the same from its proposal to its commit."""
+        # DAG protocols assign the height only at the commit, so their key ignores the height.
         return block.proposer, block.view, 0 if self._is_dag else block.height
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
@@ -70,12 +68,13 @@ class Probe(msgspec.Struct, frozen=True):
     window_s: tuple[float, float]
 
     def run(self, scenario: Scenario, world: World) -> tuple[Result, float]:
-        """Run a scenario, and return its result and the latency statistic in ms.
+        """Simulate a scenario, and return its result and this probe's latency statistic in ms.
 
-        The statistic is NaN if any block in the time window is not committed, because omitting slow blocks would bias
-        it. The `pair_*` statistics cover all (transaction, replica) pairs. They require that every replica commits, and
-        that the scenario has no clients and no batches.
+        The statistic is NaN if any measured block was never committed. Statistics named `pair_*` need a scenario
+        without clients or batches, in which every replica commits.
         """
+        # Omitting uncommitted blocks would bias the statistic. The `pair_*` statistics cover all (transaction, replica)
+        # pairs.
         setup = Setup(world, load_protocol(scenario.consensus.protocol))
         commits = _Commits(isinstance(setup.facts.shape, Dag))
         result = simulate(scenario, sky=world, observers=[commits])

@@ -48,19 +48,18 @@ class Estimate:
 
 @dataclass(frozen=True)
 class Contender:
-    """One variant's standing relative to the best variant.
-
-    `ratio` is its value divided by the best variant's, and `low` and `high` are the paired 95 % interval of that ratio.
-    All three are NaN if the best value is 0 or the two variants have no repetition in common.
-    """
+    """The result of one variant of a study, compared with the best variant."""
 
     name: str
     estimate: Estimate
     failures: int
     """Number of repetitions without a value, because nothing was committed or the run failed."""
     ratio: float
+    """This variant's value divided by the best variant's. NaN if the best value is 0 or they share no repetition."""
     low: float
+    """The lower end of the paired 95 % interval of `ratio`; NaN if `ratio` is."""
     high: float
+    """The upper end of that interval."""
     compared: bool
     """True if this variant and the best one both have values in at least two repetitions."""
     ties: bool
@@ -68,8 +67,7 @@ class Contender:
 
     @property
     def unsure(self) -> bool:
-        """True if this variant's tie with the best variant is inconclusive, because the confidence interval is very
-        wide."""
+        """True if this variant ties with the best one, but with a confidence interval too wide to trust the tie."""
         return self.ties and (self.low < 1 / UNSURE_FACTOR or self.high > UNSURE_FACTOR)
 
 
@@ -85,11 +83,12 @@ def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
 
 
 def pool_rate(hits: FloatArray, of: FloatArray) -> Estimate:
-    """Combine the counts of all repetitions into one rate, sum(hits) / sum(of), with its Wilson confidence interval.
+    """Estimate a rate and its confidence interval from the counts of all repetitions.
 
-    `hits` counts the events in each repetition, and `of` counts the trials. The interval is widened if the repetitions
-    vary more than binomial sampling explains (Rao & Scott, Biometrics 1992).
+    In repetition i, the event occurred `hits[i]` times in `of[i]` trials.
     """
+    # This is a Wilson interval. It is widened if the repetitions vary more than binomial sampling explains (Rao &
+    # Scott, Biometrics 1992).
     share = hits.sum() / of.sum()
     spread = 1.0
     if 0 < share < 1 and len(of) > 1:
@@ -104,11 +103,12 @@ def rank_variants(
     higher_is_better: bool = False,
     unranked: Collection[str] = (),
 ) -> list[Contender]:
-    """Rank variants, best first. `values` has each variant's value in each repetition, or None where it is missing.
+    """Rank a study's variants, best first.
 
-    The best variant has the best mean among those with the fewest failures. Variants in `unranked` come last and are
-    not compared. At least one variant must be ranked.
+    `values` maps each variant to its result in each repetition, with None for a failed run. Variants named in
+    `unranked` are placed last, and at least one other variant must remain.
     """
+    # The best variant has the best mean among those with the fewest failures. Unranked variants are not compared.
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
     failures = {name: int(np.isnan(row).sum()) for name, row in arrays.items()}
@@ -149,7 +149,11 @@ def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozen
 
 
 def _significant_pairs(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[frozenset[str]]:
-    """Return the pairs of variants that differ significantly and by more than `NEGLIGIBLE`, using Holm's procedure."""
+    """Return the pairs of variants whose difference is statistically significant and larger than `NEGLIGIBLE`.
+
+    `arrays` maps each variant to its values, one per repetition. Set `logarithms` if these values are logarithms.
+    """
+    # Holm's procedure corrects for the number of pairs.
     p_values = {}
     for one, other in combinations(arrays, 2):
         differences = _paired_differences(arrays[one], arrays[other])
@@ -195,9 +199,9 @@ def _geometric_mean_interval(logarithms: FloatArray) -> tuple[float, float, floa
 
 
 def _ratio_interval(differences: FloatArray, mean: float, best: float) -> tuple[float, float, float]:
-    """Return the ratio `mean / best` and the two ends of its confidence interval.
+    """Return (ratio, low, high): a variant's `mean` divided by the `best` variant's mean, with a confidence interval.
 
-    `differences` are the two variants' differences in each repetition. All three results are NaN if `best` is 0 or
+    `differences` holds the gap between the two variants in each repetition. The results are NaN if `best` is 0 or
     `differences` is empty.
     """
     if not best or not len(differences):

@@ -27,16 +27,17 @@ only for days."""
 
 
 def check_over(names: Iterable[str]) -> None:
-    """Raise ValueError if a name is not one of the inputs that repetitions can vary."""
+    """Raise ValueError unless all `names` are inputs that a study can randomise, such as "start" or "leader"."""
     for name in names:
         if name not in CAN_VARY:
             raise ValueError(f"{name}: must be some of {', '.join(CAN_VARY)}")
 
 
 def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
-    """Return the scenario with `start` as the orbital epoch of every Walker shell that has no epoch.
+    """Return a copy of the scenario whose Walker constellations use `start` as the reference time of their orbits.
 
-    With a fixed epoch, a repetition that starts later finds the satellites further along their orbits.
+    A repetition that starts later then finds the satellites further along their orbits. A reference time (`epoch`) that
+    is already set is kept.
     """
     shells = tuple(
         shell.model_copy(update={"epoch": start}) if isinstance(shell, Walker) and shell.epoch is None else shell
@@ -46,11 +47,12 @@ def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
 
 
 def repetition(scenario: Scenario, number: int, start: datetime | None, over: tuple[str, ...], seed: int) -> Scenario:
-    """Return repetition `number` of a scenario, with the inputs named in `over` drawn from the study's `seed`.
+    """Return a randomised copy of `scenario` for repetition `number` of a study.
 
-    `start` is the scenario's resolved start time, which may come from its element sets. It is None if the scenario has
-    no satellites.
+    `over` names the inputs to randomise, such as "start" or "leader", and `seed` is the study's random seed. `start` is
+    the scenario's original start time, or None if it has no satellites.
     """
+    # `start` is the resolved start time, which may come from the scenario's element sets.
 
     def draw(what: str, below: int) -> int:
         return python_random(seed, f"repetition/{number}/{what}").randrange(below)

@@ -58,9 +58,9 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade a run summary from release 0.1.0 by adding the field `outside`, derived from the error text.
+    """Upgrade the stored run summary `found` from release 0.1.0, by adding the missing field `outside`.
 
-    That field is True if the machine caused the failure, for example by running out of memory.
+    That field is True if the error text shows that the machine caused the failure, as with lack of memory.
     """
     error = found.get("error", "")
     causes = (PROCESS_DIED, "MemoryError", "Unable to allocate ", " of memory, and ")
@@ -89,11 +89,12 @@ class Job(msgspec.Struct, frozen=True):
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:
-    """Append rows to a file in a single write, so that several processes can share it. Raises OSError if the disk is
-    full.
+    """Append run summaries to a JSON Lines file that several processes may share.
 
-    Each row starts with a newline, so a row truncated by a killed process cannot corrupt the next one.
+    Raises OSError if the disk is full.
     """
+    # A single write keeps processes from interleaving their rows. Each row starts with a newline, so a row truncated by
+    # a killed process cannot corrupt the next one.
     head = {"schema": ROW.name, "quorbit": version("quorbit")}
     lines = b"".join(b"\n" + msgspec.json.encode(head | msgspec.structs.asdict(row)) for row in rows) + b"\n"
     with file.open("ab", buffering=0) as stream:
@@ -195,10 +196,11 @@ def _last_final_s(result: Result) -> float:
 
 
 def _numbers(found: Mapping[str, Any], above: str = "") -> Iterator[tuple[str, float]]:
-    """Yield the dotted key and value of every finite number in a result's nested dictionaries, except the scenario.
+    """Flatten the nested result dictionary `found`, and yield (dotted key, value) for each finite number.
 
-    Faults are keyed by their index, as in `faults.0.recovery.level_ms`.
+    `above` is the key prefix during recursion. The scenario's own settings are skipped.
     """
+    # Faults are keyed by their index, as in `faults.0.recovery.level_ms`.
     for key, value in found.items():
         whole = f"{above}{key}"
         if whole == "faults":

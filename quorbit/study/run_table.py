@@ -20,7 +20,10 @@ _FIELDS: Final = (
 
 
 def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> pa.Table:
-    """Build the table for `runs.parquet` from a study's rows. `jobs` must include the job of every row."""
+    """Build the table for `runs.parquet`, which lists the settings and metrics of each run in a study.
+
+    `rows` are the run summaries. `jobs` supplies the runs' scenarios, and must cover every run.
+    """
     scenarios = {job.key: job.scenario for job in jobs}
     drawn = [scenarios[row.key] for row in rows]
     columns: dict[str, Any] = {name: [getattr(row, name) for row in rows] for name in _FIELDS}
@@ -34,9 +37,9 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
 
 
 def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Array]:
-    """Return a table column for each setting that a study varies, with that setting's value in each of `variants`.
+    """Return one table column for each setting that a study varies.
 
-    A value is null if the variant does not use the setting.
+    Each column has one value per name in `variants`. The value is null if that variant does not use the setting.
     """
     # Values keep their type, except that lists, tables and columns of mixed types become TOML text. A set of named
     # variants gives a column of their names.
@@ -55,7 +58,7 @@ def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Ar
 
 
 def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
-    """Convert a `runs.parquet` table of any release back to rows."""
+    """Convert the table in a study's `runs.parquet` back to run summaries. Tables from older releases work too."""
     varied = {key for values in design.values.values() for key in values}
     metrics = [name for name in table.column_names if name not in varied and is_metric(name)]
     return [

@@ -36,10 +36,10 @@ is added."""
 
 
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
-    """Raise ScenarioError or ValueError if a study cannot be run with `--saturate`, the search for maximum throughput.
+    """Check that a study can be run with `--saturate`, which searches for the maximum throughput.
 
-    The search controls the load, so the study must not vary the load or have clients. The x-axis `x` must be empty or
-    the throughput.
+    The search controls the load, so the study must not vary the load or have clients. `x`, the requested x-axis, must
+    be the throughput or "". Raises ScenarioError or ValueError otherwise.
     """
     if x not in ("", THROUGHPUT):
         raise ValueError(f"x = {x}: a saturation study has the throughput on its x axis; leave x out")
@@ -56,10 +56,9 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
 
 
 def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
-    """Extend a study so that each variant runs at several loads around its maximum sustainable load.
+    """Extend a study so that each variant runs at several loads near the highest load that it sustains.
 
-    `knees` holds that maximum for each variant, and `old` is the study's current design. Returns the new sweep and
-    design.
+    `knees` gives that highest load for each variant. Returns extended versions of `sweep` and of the design `old`.
     """
     label = Label("Load", PERCENT)
     levels = [Level(label.value(share), f"{label.value(share)} of the knee", share) for share in LOADS]
@@ -82,10 +81,11 @@ def _name_load(variant: str, share: float) -> str:
 
 
 def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> dict[str, Knee]:
-    """Find each variant's maximum sustainable load, using the first repetition. `run` executes jobs.
+    """Find the highest load that each variant of a study sustains.
 
-    The searches advance in lockstep, so that their runs can execute in parallel.
+    `run` executes a batch of jobs and returns their results.
     """
+    # The searches use the first repetition. They advance in lockstep, so that their runs can execute in parallel.
     searches = {name: search_knee(scenario) for name, scenario in sweep.variants.items()}
     waiting = {name: next(search) for name, search in searches.items()}
     found: dict[str, Knee] = {}
@@ -100,9 +100,10 @@ def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> d
 
 
 def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]) -> Findings:
-    """Return a copy of `findings` that states each variant's maximum throughput.
+    """Return a copy of a study's `findings` with each variant's maximum throughput added.
 
-    Results measured at or above that maximum get a caveat, because a backlog builds up there.
+    `knees` gives the highest load that each variant sustains. Results at or above that load get a caveat, because a
+    backlog builds up.
     """
     design = findings.design
     points = {point.name: point for point in Comparison.of(rows, THROUGHPUT, findings.over, design).points()}

@@ -15,10 +15,8 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 
 
 def differences(scenarios: Mapping[str, Scenario]) -> dict[str, list[str]]:
-    """Return each key in which the scenarios differ, with a shortened value for each scenario.
-
-    Lists of tables that differ in length are summarised by their lengths.
-    """
+    """Return the settings in which the scenarios differ, as {key: [short text of each scenario's value]}."""
+    # Lists of tables that differ in length are summarised by their lengths.
     tables = [scenario.resolved() for scenario in scenarios.values()]
     for each in tables:
         for key in ("title", "question", "expectation"):  # descriptive text

@@ -33,7 +33,11 @@ PAGE_FILE: Final = "report.html"
 
 
 def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade a study stored in the format of 18 December 2026, by converting interval half-widths to interval ends."""
+    """Upgrade the parsed `study.json` in `found` from an old format, which stored intervals as mean and half-width.
+
+    Each confidence interval gains its lower and upper end.
+    """
+    # The old format is that of 18 December 2026.
     variants = []
     for variant in found["variants"]:
         mean, half = variant["mean"], variant["half"]
@@ -133,12 +137,12 @@ def has_mismatched_runs(folder: Path, study: Findings) -> bool:
 
 
 def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str]) -> Path | None:
-    """Write a study's findings, its table of runs, and scenario files to `folder`. Raises OSError.
+    """Save a study's findings and its table of runs in `folder`. Raises OSError if writing fails.
 
-    `scenarios` maps file names to TOML text. Older files of the same study are replaced, and an outdated HTML report is
-    deleted. If the folder holds a different study, that study is moved to a subfolder, and the subfolder's path is
-    returned.
+    `scenarios` holds extra files to write, as {file name: TOML text}. If `folder` holds a different study, that study
+    is backed up and the backup's path is returned.
     """
+    # Older files of the same study are replaced, and an outdated HTML report is deleted.
     from pyarrow import parquet
 
     digest = digest_of(runs.select(["key", "digest", "error"]).to_pydict())
@@ -168,10 +172,10 @@ def _layout_keys(findings: Findings) -> dict[str, Any]:
 
 
 def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
-    """Prepare `folder` for writing `study`: if the folder holds a different study, back that one up.
+    """Back up the study in `folder` if it is a different one from `study`, which is about to replace it.
 
-    The old HTML report is deleted unless the results are unchanged. Returns the path of the backup, or None if no
-    backup was needed.
+    The backup goes into the staging folder `unfinished`. Returns the backup's final path, or None if no backup was
+    needed. An outdated HTML report is deleted.
     """
     try:
         stored = read_stored_study(folder)

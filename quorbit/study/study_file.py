@@ -59,7 +59,7 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     @property
     def named_variants(self) -> dict[str, dict[str, tuple[str, ...]]]:
-        """The sets of named variants, by heading."""
+        """The variants that the study file lists by name, as {group heading: {variant name: settings}}."""
         loose = {name: entry for name, entry in self.variants.items() if isinstance(entry, tuple)}
         sets = {heading: dict(entry) for heading, entry in self.variants.items() if not isinstance(entry, tuple)}
         return {heading: variants for heading, variants in ({VARIANT: loose} | sets).items() if variants}

@@ -95,7 +95,8 @@ class MergedStudy:
     def unused(self, given: Mapping[str, Any], over: Sequence[str]) -> Iterator[str]:
         """Yield a warning for each command-line option or study setting that has no effect.
 
-        `over` names the random inputs that each repetition draws anew, overwriting any setting for them.
+        `given` holds the command-line options. `over` names the inputs that are randomised in each repetition, so that
+        setting them is pointless.
         """
         variants, varied = self.variants(), _flatten(self.study.vary)
         for each in given.get("settings", ()):
@@ -115,9 +116,9 @@ def _flatten(varied: Sequence[Varied]) -> list[str]:
 
 
 def _has(value: object, key: Key) -> bool:
-    """Return True if the nested tables and lists in `value` contain the path `key`.
+    """Return True if the path `key` exists in `value`, a structure of nested dictionaries and lists.
 
-    The path refers to list entries in the same way as `--set` does.
+    A path may select a list entry by its index or by its name. It may also skip a list that has only one entry.
     """
     if not key:
         return True
@@ -130,10 +131,9 @@ def _has(value: object, key: Key) -> bool:
 
 
 def _drawn_as(key: Key, *, varied: bool) -> str | None:
-    """Return the name of the random input that overwrites the scenario key `key` in each repetition, or None.
+    """Return the `--over` choice that would randomise the scenario key `key`, or None if there is none.
 
-    For example, `consensus.first_leader` is overwritten by the input "leader". `varied` is True if the study varies
-    `key`.
+    For example, `consensus.first_leader` gives "leader". `varied` says whether the study itself varies `key`.
     """
     # A seed that is not varied is not overwritten: it is used to draw the repetitions.
     match key:
@@ -147,17 +147,17 @@ def _drawn_as(key: Key, *, varied: bool) -> str | None:
 
 
 def _tables(scenario: str, settings: Sequence[Setting]) -> Mapping[str, Any]:
-    """Load a scenario's resolved tables, to look up list entries by name. Returns {} if the base scenario is
-    invalid."""
+    """Load a scenario with `settings` applied, and return it as nested dictionaries. Returns {} if it is invalid."""
     with suppress(ScenarioError):
         return load_scenario(scenario, settings).resolved()
     return {}
 
 
 def _key(written: str, tables: Mapping[str, Any]) -> Key:
-    """Return the key of the setting `key=value` in canonical form.
+    """Return the key of the setting `written` ("key=value") as a normalised path.
 
-    For example, shell.planes, shell[0].planes and shell.s1.planes all become the path shell.0.planes.
+    For example, shell.planes and shell[0].planes both become ("shell", "0", "planes"). `tables` is the loaded scenario,
+    which is needed to turn names of list entries into indices.
     """
     first, *rest = written.partition("=")[0].strip().replace("[", ".").replace("]", "").split(".")
     entries = tables.get(first)

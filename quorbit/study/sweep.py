@@ -30,16 +30,15 @@ It yields periodically so that the caller can show progress.
 
 @dataclass(frozen=True)
 class Sweep:
-    """The scenarios that a study runs, from which the jobs of each repetition are generated.
-
-    `variants` maps variant names to scenarios. `over` names the random inputs, such as the start time, that each
-    repetition draws anew. `finish` optionally has a function per variant that adjusts the scenario after the draw, for
-    changes that depend on the satellites' positions.
-    """
+    """The scenarios of a study's variants, from which the runs of each repetition are generated."""
 
     variants: dict[str, Scenario]
+    """The scenario of each variant, by name."""
     over: tuple[str, ...]
+    """The random inputs, such as the start time, that each repetition draws anew."""
     finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None
+    """A function per variant that adjusts the scenario after the draw, for changes that depend on satellite
+    positions."""
 
     @classmethod
     def of(
@@ -79,12 +78,13 @@ def _is_variable(what: str, scenario: Scenario) -> bool:
 
 
 class Rows:
-    """The run results stored in a study's `runs.jsonl`, indexed by cache key. Truncated lines are skipped.
+    """A cache of a study's finished runs, read from its `runs.jsonl` file.
 
-    Earlier runs that failed for an external reason, such as a killed process, are ignored so that they are retried.
-    Raises `NewerFormatError` if a later release wrote the file, and ValueError if the file is of another kind.
+    Raises `NewerFormatError` if a later release wrote the file, and ValueError if the file does not hold run results.
     """
 
+    # Results are indexed by cache key, and truncated lines are skipped. Earlier runs that failed for an external
+    # reason, such as a killed process, are ignored so that they are retried.
     def __init__(self, file: Path) -> None:
         self.file = file
         self._rows: dict[str, Row] = {}
@@ -111,10 +111,8 @@ class Rows:
         return key in self._rows
 
     def of(self, jobs: Sequence[Job]) -> list[Row]:
-        """Return the stored result of each job in `jobs` that has finished.
-
-        If several variants have identical runs, each gets a copy of the one result, labelled with its own variant name.
-        """
+        """Return the stored results of `jobs`, skipping the jobs that have not finished."""
+        # If several variants have identical runs, each gets a copy of the one result, labelled with its own name.
         return [
             msgspec.structs.replace(self._rows[job.key], variant=job.variant, repetition=job.repetition)
             for job in jobs

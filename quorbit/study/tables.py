@@ -79,10 +79,9 @@ def _tabulate_knees(findings: Findings) -> Table:
 
 
 def _tabulate_variants(findings: Findings) -> list[Table]:
-    """Build the tables that compare a study's variants.
+    """Build the tables that compare a study's variants. Normally there is one table, with a row per variant.
 
-    Normally this is one table with a row per variant. If several varied settings form a suitable grid, each metric gets
-    its own table instead, with a row per x-axis value and a column per curve.
+    A study that varies several settings may instead get one table per metric, laid out as a grid of those settings.
     """
     design, shown = findings.design, findings.shown
     if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):
@@ -124,7 +123,10 @@ def _tabulate_series(findings: Findings, name: str, measure: Measure) -> Table:
 
 
 def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str, dict[str, Cell]]:
-    """Return the heading of a metric, and the cell of each variant. All cells have the same decimals."""
+    """Format one metric (`measure`) as the table column called `name`.
+
+    Returns the column's heading and {variant name: cell}. All cells show the same number of decimals.
+    """
     heading, unit = measure.display(name)
     scaled = {
         point.name: [None if value is None else value / unit.size for value in (point.mean, point.start, point.end)]

@@ -23,8 +23,10 @@ class DisplayUnit(NamedTuple):
 
     @classmethod
     def of(cls, unit: str, values: Iterable[float]) -> DisplayUnit:
-        """Choose one display unit for all values: percent for shares, a larger unit for long times, a prefix
-        for bytes."""
+        """Choose a readable unit for displaying `values`, which are stored in `unit`.
+
+        For example, long times switch from ms to s, and large sizes from B to MB. Fractions are shown in percent.
+        """
         known = [value for value in values if 0 < value < math.inf]
         if unit == PERCENT:
             return cls(0.01, unit)
@@ -48,10 +50,9 @@ class DisplayUnit(NamedTuple):
 
 
 def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
-    """Switch a label to a larger time unit, such as from ms to s, if all `values` are round numbers in that unit.
+    """Switch an axis label to a larger time unit if `values` stay short in it, as when 20,000 ms becomes 20 s.
 
-    Returns the label and the divisor that converts `values` to the label's unit. The divisor is 1 if the unit is
-    unchanged.
+    Returns the label, and the number by which to divide `values`. That number is 1 if the unit is unchanged.
     """
     unit = DisplayUnit.of(label.unit, values) if label.unit in _MS_PER else DisplayUnit(1.0, label.unit)
     if unit.size > 1 and all(round(value / unit.size, 1) == value / unit.size for value in values):
@@ -60,10 +61,11 @@ def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
 
 
 def count_decimals(means: Sequence[float], halves: Sequence[float] = ()) -> int:
-    """Return the number of decimals for a column: about three significant digits, fewer if the intervals are wide.
+    """Choose how many decimals to print in a column of `means`, aiming at three significant digits.
 
-    The smallest mean keeps at least one digit. `halves` are the half-widths of the intervals.
+    `halves` are the half-widths of the means' confidence intervals. Wide intervals lead to fewer decimals.
     """
+    # The smallest mean keeps at least one digit.
     sizes = sorted(abs(mean) for mean in means if mean)
     known = [half for half in halves if 0 < half < math.inf]
     if not sizes or (not known and all(math.isclose(size, round(size), rel_tol=1e-9) for size in sizes)):

@@ -43,9 +43,10 @@ class Variant(NamedTuple):
 
 
 def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyType({})) -> list[Variant]:
-    """Return a study's variants: one for every combination of the varied values and the named variants.
+    """Return all variants of a study, by forming every combination of the values that it varies.
 
-    `varied` holds settings such as "key=a,b,c". Raises ValueError with a message that lists every mistake.
+    `varied` holds settings such as "key=a,b,c". `named` holds groups of hand-written variants, and each combination
+    takes one variant from each group. Raises ValueError with a list of all mistakes.
     """
     factors, mistakes = [], []
     for written in varied:
@@ -99,9 +100,10 @@ def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingPr
 
 
 def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple[Factor, list[str]]:
-    """Build the `Factor` that describes a varied scenario key and its values, which are given as `texts`.
+    """Build the `Factor` (one dimension of a study) for a scenario `key` that takes the values written in `texts`.
 
-    Also returns `texts` in the order that the factor uses, which is ascending for numbers.
+    `own_label` optionally overrides the key's display name. Returns the factor, and `texts` in display order, which is
+    ascending for numbers.
     """
     label = replace(label_of(key), text=own_label) if own_label else label_of(key)
     values = {text: parse_value(text) for text in texts}
@@ -120,11 +122,11 @@ def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple
 
 
 def _read_levels(together: Sequence[str]) -> list[Variant]:
-    """Parse `key=a,b,c` settings whose values change together, and return the resulting variants.
+    """Parse settings of the form "key=a,b,c" that vary in step, and return one variant per step.
 
-    For example, "x=1,2" and "y=3,4" give two variants: x=1 with y=3, and x=2 with y=4. Each variant is named after its
-    value of the first key.
+    For example, ["x=1,2", "y=3,4"] gives two variants: x=1 with y=3, and x=2 with y=4.
     """
+    # Each variant is named after its value of the first key.
     lists = [[(key, value) for value in values] for key, values in map(_read_values, together)]
     if len(set(map(len, lists))) != 1:
         raise ValueError("keys that vary together need the same number of values")

@@ -15,12 +15,12 @@ from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, ru
 
 
 def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | None = None) -> Iterator[None]:
-    """Run groups of jobs in worker processes, and yield about once per second so that the caller can show progress.
+    """Run groups of jobs in local worker processes, and append each run's result to `file` as soon as it ends.
 
-    Each row is appended to `file` as soon as its run ends, so killing the study loses only the runs in progress. If a
-    worker dies, for example from lack of memory, the affected jobs are retried one by one. A job that kills its worker
-    again gets an error row.
+    This generator yields about once per second, so that the caller can show progress.
     """
+    # Killing the study loses only the runs in progress. If a worker dies, for example from lack of memory, the affected
+    # jobs are retried one by one. A job that kills its worker again is recorded as an error.
     suspects: list[Sequence[Job]] = []
     count = min(pool_size(workers), len(groups) or 1)
     with _pool(count) as pool:

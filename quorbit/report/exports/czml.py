@@ -98,7 +98,10 @@ def _samples(times_s: FloatArray, position_m: FloatArray) -> list[float]:
 
 
 def _stations(world: World) -> Iterator[Packet]:
-    """Yield a point packet for each ground station endpoint: gs/NAME for radio, net/NAME for fibre."""
+    """Yield a CZML packet that draws each ground station as a point.
+
+    A station may have two points: gs/NAME for its radio links and net/NAME for its fibre links.
+    """
     wired = {endpoint for endpoint in world.plan.endpoints if endpoint.startswith("net/")}
     for station in stations_of(world.scenario):
         for endpoint in (f"gs/{station.name}", f"net/{station.name}"):
@@ -157,7 +160,11 @@ def _newest_blocks(result: Result) -> list[list[tuple[int, int]]]:
 
 
 def _colour_steps(news: list[tuple[int, int]]) -> list[float]:
-    """Return CZML colour samples (time, red, green, blue, alpha, …) that change abruptly with each new block."""
+    """Return the CZML colour animation of a replica, whose colour changes whenever it receives a new block.
+
+    `news` lists (time in ns, block number) for these receptions. The result is a flat list: time, red, green, blue,
+    alpha, time, and so on.
+    """
     colour = _EMPTY
     colours = {0.0: colour}
     for at_ns, block in news:
@@ -168,7 +175,10 @@ def _colour_steps(news: list[tuple[int, int]]) -> list[float]:
 
 
 def _links(result: Result, places: Mapping[str, Packet], start: datetime) -> Iterator[Packet]:
-    """Yield a line packet for each link. It is visible while the link carries traffic, and thicker for more bytes."""
+    """Yield CZML packets that draw the busiest network links as lines.
+
+    A line is visible only while its link carries traffic. Busier links are drawn thicker.
+    """
     if not len(result.loads):  # as in a run that ended before its first message
         return
     ends, row_of = _pairs(result)
@@ -192,7 +202,10 @@ def _links(result: Result, places: Mapping[str, Packet], start: datetime) -> Ite
 
 
 def _line_geometry(one: Packet, other: Packet) -> Packet:
-    """Return the geometry of a line that follows its two ends. Between two ground stations it is a static geodesic."""
+    """Return the CZML geometry of a line between two satellites or stations, given as their CZML packets.
+
+    A line between two ground stations follows the Earth's surface. Any other line is straight and moves with its ends.
+    """
     ends = [end["position"].get("cartographicDegrees") for end in (one, other)]
     if all(ends):
         return {"positions": {"cartographicDegrees": [*ends[0], *ends[1]]}, "arcType": "GEODESIC"}
@@ -203,9 +216,10 @@ def _line_geometry(one: Packet, other: Packet) -> Packet:
 
 
 def _pairs(result: Result) -> tuple[list[tuple[str, str]], IntArray]:
-    """Merge the two directions of each link in `result.links`.
+    """Merge the two directions of each network link into one undirected link.
 
-    Returns the list of undirected endpoint pairs, and an array that gives each directed link's index in that list.
+    Returns the undirected links as endpoint pairs. Also returns an array that maps each row of `result.links` to an
+    index in that list.
     """
     numbers: dict[tuple[str, str], int] = {}
     both = zip(result.links["from"].to_pylist(), result.links["to"].to_pylist(), strict=True)
@@ -214,7 +228,10 @@ def _pairs(result: Result) -> tuple[list[tuple[str, str]], IntArray]:
 
 
 def _windows_in_use(result: Result, row_of: IntArray) -> dict[int, list[tuple[float, float]]]:
-    """Return the (start, end) intervals in seconds in which each undirected link carried traffic."""
+    """Return the periods in which each link carried traffic, as {link index: [(start, end), ...]} in seconds.
+
+    `row_of` maps each row of `result.links` to a link index. Both directions of a link have the same index.
+    """
     begin_ns = result.loads["begin_ns"].to_numpy()
     window_ns = load_window_ns(result.loads)
     used = np.unique(np.stack((row_of[result.loads["link"].to_numpy()], begin_ns // window_ns)), axis=1)

@@ -26,7 +26,10 @@ CSV_TABLES: Final = tuple(name for name in TABLES if name != "records")
 
 
 class Export(NamedTuple):
-    """An export format: its purpose, and a function from a result and the file's stem to the file's content."""
+    """A file format to which a run can be exported.
+
+    `content` takes a run's result and the file name without its suffix, and returns the bytes to write.
+    """
 
     purpose: str
     content: Callable[[Result, str], bytes]
@@ -44,11 +47,12 @@ def export_run(result: Result, file: Path) -> None:
 
 
 def loaded_graph(result: Result) -> nx.Graph:
-    """Return the network graph at the start of a run, with the run's total traffic on each link.
+    """Return a graph of the network at the start of a run, with each link's total traffic over the run.
 
-    The attributes `messages` and `bytes` sum both directions. Links that were set up later have no length or delay.
-    Endpoints have no position if the network is defined only by delays.
+    The traffic is in the edge attributes `messages` and `bytes`, summed over both directions.
     """
+    # Links that were set up later are added without a length or delay. Endpoints have no position if the network is
+    # defined only by delays.
     import networkx as nx
 
     from quorbit.analysis.link_graph import link_graph

@@ -14,10 +14,11 @@ UNLIMITED_BYTES_PER_S: Final = 10**15
 
 
 def ion_commands(plan: ContactPlan, start: datetime | None) -> Iterator[str]:
-    """Yield the lines of an ION contact plan. Times are seconds after `start`, if the scenario has one.
+    """Yield the lines of a contact plan for ION, NASA's software for delay-tolerant networks.
 
-    Nodes are numbered from 1: first those of the replicas and clients, in order, then the relays.
+    Times are in seconds from the start of the run. `start` is the date and time of that start, if known.
     """
+    # Nodes are numbered from 1: first those that host replicas and clients, in order, then the relays.
     used = sorted({node for contact in plan.contacts for node in contact[:2]})
     numbers = {node: number for number, node in enumerate(dict.fromkeys((*plan.members, *used)), start=1)}
     yield "# Contact plan for ionadmin. Rates are in bytes per second, and ranges in light seconds."

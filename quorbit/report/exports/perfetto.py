@@ -57,9 +57,9 @@ def trace_of(result: Result) -> dict[str, Any]:
 
 
 def _block_slices(result: Result, names: list[str]) -> Mapping[int, list[Slice]]:
-    """Return, for each replica, a time interval per block that lasts from the block's reception to its commit.
+    """Return the time intervals in which each replica held a block but had not yet committed it, keyed by replica.
 
-    A block that the replica never committed gets a marker instead.
+    `names` has a label for each block. If a replica never committed a block, the interval has zero length.
     """
     about = [
         {"view": view, "proposer": proposer, "transactions": transactions}
@@ -75,9 +75,9 @@ def _block_slices(result: Result, names: list[str]) -> Mapping[int, list[Slice]]
 
 
 def _marks(result: Result) -> Mapping[int, list[Slice]]:
-    """Return the trace markers for a run's events, such as view changes and crashes, keyed by replica number.
+    """Return trace markers for events such as view changes and crashes, keyed by replica number.
 
-    Events without a replica, such as link changes, use the number after the last replica.
+    Events that belong to no replica, such as link changes, are stored under one extra key: the number of replicas.
     """
     found = defaultdict[int, list[Slice]](list)
     for at_ns, event, replica, view, links in _rows(result.events, "at_ns", "event", "replica", "view", "count"):

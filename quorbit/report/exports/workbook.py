@@ -89,7 +89,10 @@ def _flatten(key: str, value: object, unit: str, meaning: str) -> Iterator[Row]:
 
 
 def _fill(sheet: Worksheet, rows: Sequence[Row], largest: int) -> None:
-    """Write rows to a sheet and freeze the header row. Non-finite floats and integers above `largest` become text."""
+    """Write `rows` to a spreadsheet, and keep the header row visible when scrolling.
+
+    Numbers that a cell cannot hold are written as text: NaN, infinity, and integers beyond ±`largest`.
+    """
     sheet.freeze_panes(1, 0)
     for place in range(len(rows[0])):
         widest = max(len(str(row[place])) for row in rows[:100] if place < len(row))

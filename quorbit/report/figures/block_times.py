@@ -16,19 +16,18 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, eq=False)
 class BlockTimes:
-    """Proposal, reception and commit times of a run's blocks.
+    """The times at which a run's blocks were proposed, received and committed.
 
-    `proposed_ns` has the proposal time of each block. The other arrays have a row per block and a column per voter:
-
-        base          True if the replica counts for the block, because it is honest and was up at the proposal
-        held_ms       time from proposal to reception; infinite if the block never arrived
-        committed_ms  time from proposal to commit; infinite if the block was never committed
+    All arrays have one row per block. All except `proposed_ns` have one column per voting replica.
     """
 
     proposed_ns: IntArray
     base: BoolArray
+    """True where the replica counts in the block's statistics, because it is honest and was up at the proposal."""
     held_ms: FloatArray
+    """Time from proposal to reception; infinite if the block never arrived."""
     committed_ms: FloatArray
+    """Time from proposal to commit; infinite if the block was never committed."""
 
 
 def block_times(result: Result) -> BlockTimes:
@@ -62,8 +61,8 @@ def _counted_replicas(result: Result, proposed_ns: IntArray) -> BoolArray:
 def times_to_reach_shares(times_ms: FloatArray, base: BoolArray, shares: FloatArray) -> FloatArray:
     """Return how long each block took to reach given fractions of the replicas, such as `shares` = [0.5, 0.9].
 
-    `times_ms` holds arrival times, with a row per block and a column per replica. Entries are ignored where the mask
-    `base` is False. The result has a row per block and a column per fraction.
+    `times_ms[block, replica]` is an arrival time, which counts only where the mask `base` is True. The result is
+    indexed by [block, fraction].
     """
     # If m replicas count for a block, the time for a share is the ⌈share·m⌉-th smallest.
     ascending = np.sort(np.where(base, times_ms, np.inf), axis=1)

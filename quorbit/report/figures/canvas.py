@@ -153,9 +153,9 @@ def new_figure(width_in: float, height_in: float, *, left_in: float = _MARGINS_I
 
 
 def shorten_labels(names: Sequence[str], width_in: float) -> tuple[list[str], float]:
-    """Shorten labels to fit left of the axes. Returns the labels and the width of the longest in inches.
+    """Shorten y-axis labels to fit a figure that is `width_in` inches wide, by replacing their middles with "…".
 
-    A label that is too long has its middle replaced by an ellipsis.
+    Returns the labels, and the width of the longest one in inches.
     """
     most = int(MAX_LABEL_SHARE * width_in / LETTER_IN)
     lines = [" ".join(name.splitlines()) for name in names]
@@ -175,10 +175,12 @@ def set_axes_title(axes: Axes, text: str, *, from_edge: bool = False, **more: An
 
 
 def label_faults(axes: Axes, faults: Sequence[FaultReport], end_s: float, unit_s: float, height: float) -> None:
-    """Label each fault at its start time, at `height` (a fraction of the axes' height).
+    """Write each fault's name on a time plot, at the time when the fault starts.
 
-    A label that would extend past the end of the run is moved left. Overlapping labels are merged.
+    `end_s` is the run's duration, and `unit_s` is the number of seconds per x-axis unit. `height` is the vertical
+    position, from 0 (bottom) to 1 (top).
     """
+    # A label that would extend past the end of the run is moved left. Overlapping labels are merged.
     figure = axes.get_figure()
     assert isinstance(figure, Figure)
     letter_s = LETTER_IN * end_s / (axes.get_position().width * figure.get_figwidth())
@@ -264,7 +266,10 @@ def _widen_x_axis(axes: Axes) -> None:
 
 
 def _place_labels(axes: Axes, texts: Sequence[Text], tracks: Sequence[FloatArray]) -> bool:
-    """Move each label to the best free position near its line. Returns False if any label covers something."""
+    """Move each label in `texts` to a free spot next to its plotted line.
+
+    `tracks` holds the points of each line, in pixels. Returns False if some label found no free spot.
+    """
     taken = [axes.get_window_extent()]
     worst = 0.0
     for text, track in zip(texts, tracks, strict=True):
@@ -294,13 +299,11 @@ def _steps(line: Line2D) -> FloatArray:
 def _best_place(
     text: Text, track: FloatArray, boxes: Sequence[Bbox], tracks: Sequence[FloatArray]
 ) -> tuple[float, Bbox]:
-    """Find the best position for the label `text` beside a plotted line. Returns a cost and the label's bounding box.
+    """Find the best position for the label `text` next to the plotted line whose points are `track`.
 
-    A cost of 1 or more means that the label covers something or leaves the axes.
+    The label should avoid all lines (`tracks`). `boxes` holds the frame of the axes, followed by other labels to avoid.
 
-        track   points along the line to be labelled
-        boxes   the frame of the axes, followed by the labels already placed
-        tracks  the points of every line in the plot
+    Returns a cost and the label's bounding box. A cost below 1 means that the position is free.
     """
     figure = text.get_figure()
     assert figure is not None
@@ -326,10 +329,11 @@ def _inside(box: Bbox, track: FloatArray) -> bool:
 
 
 def segments(*ends: Any) -> tuple[FloatArray, FloatArray]:
-    """Join the segments `x0, y0, x1, y1` into the coordinates of one line, with a NaN gap after each segment.
+    """Combine many line segments into one pair of x and y arrays, so that they can be plotted as a single line.
 
-    One such line takes a tenth of the file size of separate lines.
+    `ends` is four arrays: x0, y0, x1 and y1. In the result, NaN values separate the segments.
     """
+    # One such line takes a tenth of the file size of separate lines.
     x0, y0, x1, y1 = (np.asarray(each, dtype=np.float64) for each in ends)
     gap = np.full(len(x0), np.nan)
     return np.column_stack((x0, x1, gap)).ravel(), np.column_stack((y0, y1, gap)).ravel()

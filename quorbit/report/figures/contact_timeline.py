@@ -64,7 +64,10 @@ Rows = Mapping[int, int]
 
 @styled
 def timeline(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw a row for each station and satellite, with its passes, the routes of blocks, and the faults."""
+    """Draw the timeline of a store-and-forward run, with one row per ground station or satellite.
+
+    The figure shows when links were up, how blocks travelled over them, and when faults were active.
+    """
     contacts, until_ns = result.sky.network.contacts, round(result.engine.virtual_s * SECOND_NS)
     assert contacts is not None, "the figure applies only to store-and-forward runs"
     plan, clock = contacts(result.sky.network.duration_ns), clock_unit(result.engine.virtual_s)
@@ -98,14 +101,20 @@ def timeline_summary(result: Result) -> str:
 
 
 def _row_label(endpoint: str, contact_nodes: Mapping[str, str]) -> str:
-    """Return the short name of a satellite or station, or a contact plan's name for a node, with its endpoint."""
+    """Return the label of a timeline row: the endpoint's name without its "sat/" or "gs/" prefix.
+
+    If `contact_nodes` gives the endpoint another name, the label is "name (endpoint)".
+    """
     if endpoint in contact_nodes:
         return f"{contact_nodes[endpoint]} ({endpoint})"
     return endpoint.removeprefix("sat/").removeprefix("gs/")
 
 
 def _nodes_in_order(result: Result, plan: ContactPlan) -> list[int]:
-    """Return the nodes that host a replica or have a pass: stations, then satellites with replicas, then the others."""
+    """Return the nodes that get a row in the timeline: those that host a replica or have a temporary link.
+
+    Ground stations come first, then satellites with replicas, then other satellites.
+    """
     replicas = set(plan.members[: len(result.replicas)])
     passing = {node for tail, head, _, _ in _passes(plan) for node in (tail, head)}
     order = {node: (plan.names[node].startswith("sat/"), node not in replicas, node) for node in replicas | passing}
@@ -113,7 +122,10 @@ def _nodes_in_order(result: Result, plan: ContactPlan) -> list[int]:
 
 
 def _passes(plan: ContactPlan) -> list[tuple[int, int, int, int]]:
-    """Return (node, other node, begin, end) for each contact that is not permanent, with both directions as one."""
+    """Return the periods in which temporary links are up, each as (node, other node, begin in ns, end in ns).
+
+    The two directions of a link give a single entry. Permanent links are omitted.
+    """
     temporary = (each for each in plan.contacts if each.begin_ns > 0 or each.end_ns < plan.until_ns)
     return sorted({(min(each[:2]), max(each[:2]), each.begin_ns, each.end_ns) for each in temporary})
 
@@ -121,9 +133,10 @@ def _passes(plan: ContactPlan) -> list[tuple[int, int, int, int]]:
 def _draw_passes(
     axes: Axes, plan: ContactPlan, outages: Sequence[Outage], rows: Rows, unit_ns: float
 ) -> dict[str, Artist]:
-    """Draw each pass as a bar in the rows of both its ends, coloured by station. Return the legend entries.
+    """Draw a bar for each pass (a period in which a link is up), and return the legend entries.
 
-    A pass that an outage prevents completely is pale.
+    The bar appears in the rows of both linked nodes, in the colour of the ground station. It is pale if an outage
+    covers the whole pass.
     """
     passes = _passes(plan)
     stations = sorted({other for _, other, _, _ in passes if plan.names[other].startswith("gs/")})
@@ -148,7 +161,10 @@ def _draw_passes(
 def _draw_blocks(
     axes: Axes, result: Result, plan: ContactPlan, rows: Rows, shown: list[int], unit_ns: float
 ) -> dict[str, Artist]:
-    """Draw the route, the receptions and the commits of each block in `shown`. Return the legend entries."""
+    """Draw on the timeline how blocks travelled, and when replicas received and committed them.
+
+    `shown` lists the blocks to draw, as rows of `result.blocks`. Returns the legend entries.
+    """
     if not shown:
         return {}
     n = len(result.replicas)
@@ -178,11 +194,12 @@ def _draw_block_spans(axes: Axes, result: Result, unit_ns: float) -> None:
 
 
 def _route_lines(result: Result, plan: ContactPlan, rows: Rows, shown: list[int]) -> Iterator[tuple[int, ...]]:
-    """Yield (time, row, time, row) for each wait and each hop on the routes of the blocks in `shown`.
+    """Yield the line segments that show how the blocks in `shown` travelled from node to node on the timeline.
 
-    A route is the earliest one from the proposer. It is left out unless the replica did receive the block in its last
-    contact.
+    Each segment is (start time, start row, end time, end row), with times in ns.
     """
+    # Each wait and each hop gives one segment. The route drawn is the earliest one from the proposer. It is left out
+    # unless the replica really received the block during the route's last contact.
     world, n = result.sky, len(result.replicas)
     routes = IdleRoutes(StoreAndForwardRules(plan, plan.until_ns, tuple(outages_of(world.scenario, world.episodes))))
     for block in shown:
@@ -199,7 +216,7 @@ def _route_lines(result: Result, plan: ContactPlan, rows: Rows, shown: list[int]
 
 
 def _arrived_over(leg: Leg, held_ns: int) -> bool:
-    """Return True if a block that was received at `held_ns` can have come during the contact of the hop `leg`."""
+    """Return True if a block received at time `held_ns` could have arrived over `leg`, one hop of a route."""
     return leg.contact is not None and leg.arrives_ns <= held_ns <= leg.contact.end_ns + leg.contact.delay_ns
 
 

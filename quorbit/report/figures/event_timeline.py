@@ -41,9 +41,9 @@ CAPTION: Final = (
 
 @styled
 def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_IN) -> Figure:
-    """Plot the latency of the log event `event` for each key, over the time of an emulation.
+    """Plot how the latency of one kind of log event, such as a commit, changes during an emulation.
 
-    A key is the subject of a log line, such as a block. The x-axis shows when the key was first logged.
+    Each dot is one logged item, such as a block. Its x position is the time at which the item first appeared in a log.
     """
     figure, axes = new_figure(width_in, 2.5)
     at_s, took_ms = event_durations(result, event)
@@ -66,10 +66,10 @@ def event_timeline(result: EmulationResult, event: str, width_in: float = FULL_I
 
 
 def event_durations(result: EmulationResult, event: str) -> tuple[FloatArray, FloatArray]:
-    """Return the start times (s) and latencies (ms) of the log event `event`, with a row per subject, such as a block.
+    """Return start times (s) and latencies (ms) for the items, such as blocks, for which programs logged `event`.
 
-    A subject starts when any program first logs it. The latencies have three columns: the time until the first, the
-    median and the last node logged `event`.
+    An item starts when it first appears in any log. Each item has three latencies: until the first, the median and the
+    last node logged `event`.
     """
     rows = sorted(later_rows(rows_in(result.log_events))[event], key=lambda row: (row.key, row.after_ns))
     at_s, took_ms = [], []

@@ -39,41 +39,39 @@ MOST_BARS: Final = 12
 
 
 class ShellLayout(NamedTuple):
-    """The layout of a shell on a flat map whose opposite edges wrap around.
-
-    place       x and y of satellites, by endpoint
-    satellites  number of satellites in the shell, including those missing from `place`
-    size        width and height of the map
-    stub        length of the stubs drawn for a link that wraps around an edge
-    names       labels of the x-axis and the y-axis
-    """
+    """The positions of one orbital shell's satellites on a flat map that wraps around at its edges."""
 
     place: Mapping[str, tuple[float, float]]
+    """The x and y of each satellite, by endpoint name."""
     satellites: int
+    """Number of satellites in the shell, including those missing from `place`."""
     size: tuple[float, float]
+    """Width and height of the map."""
     stub: float
+    """Length of the stubs drawn for a link that wraps around an edge."""
     names: tuple[str, str]
+    """Labels of the x-axis and the y-axis."""
 
 
 class LaserMap(NamedTuple):
-    """The inter-satellite links of one shell and their loads.
-
-    sky        layout of the shell's satellites
-    lasers     pairs of endpoints, each pair once
-    megabytes  float64[lasers], the sum of both directions
-    busy       bool[lasers], True if either direction is among the busiest 10 %
-    """
+    """The data for a map of the traffic on the inter-satellite links of one orbital shell."""
 
     sky: ShellLayout
+    """The layout of the shell's satellites."""
     lasers: list[tuple[str, str]]
+    """The links as pairs of endpoints, each pair once."""
     megabytes: FloatArray
+    """The traffic on each link, summed over both directions."""
     busy: BoolArray
+    """For each link, True if either direction is among the busiest 10 %."""
 
 
 @styled
 def lasers(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw the load of each inter-satellite link in the busiest shell, with planes on the x-axis and slots on the
-    y-axis."""
+    """Draw a flat map of the traffic on the inter-satellite links of the busiest orbital shell.
+
+    The x-axis shows a satellite's orbital plane, and the y-axis shows its position within that plane.
+    """
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
     sky, (across, up) = chart.sky, chart.sky.size
@@ -155,8 +153,11 @@ def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[t
 
 
 def _lay_out_shell(result: Result, shell: str, satellites: Iterable[str]) -> ShellLayout:
-    """Lay out satellites of a shell on a flat map: by plane and slot for a Walker shell, otherwise by orbital
-    angles."""
+    """Give each satellite of an orbital shell a position on a flat map.
+
+    A Walker shell is laid out as a grid of planes and slots. Other shells use the ascending node as x, and the angle
+    along the orbit as y.
+    """
     table = next(each for each in result.scenario.shell if each.name == shell)
     if isinstance(table, WalkerDelta | WalkerStar):
         place = {name: (int(plane), int(index)) for name in satellites for *_, plane, index in [name.split("/")]}

@@ -53,7 +53,10 @@ MAX_BOUND_REPLICAS: Final = 400
 
 @styled
 def finality(result: Result, width_in: float = HALF_IN) -> Figure:
-    """Draw the share of final blocks against the time since proposal, for the first, median and last replica."""
+    """Plot the cumulative distribution of the time from a block's proposal to its commit.
+
+    Separate curves show the first, the median and the last replica to commit.
+    """
     figure, axes = new_figure(width_in, 2.5)
     curves = finality_curves(result)
     unit = unit_of(max(_finite(ms)[-1] for ms in curves.values()))
@@ -73,10 +76,9 @@ def finality(result: Result, width_in: float = HALF_IN) -> Figure:
 
 
 def _merge_similar_curves(curves: Mapping[str, FloatArray], least: float) -> dict[str, FloatArray]:
-    """Return the finality curves to draw, by label, merging curves that are nearly identical.
+    """Merge the finality curves that would be indistinguishable in a plot, and return the rest by label.
 
-    The curve of the first or last replica is merged into the median replica's curve if the two differ by less than
-    `least` everywhere.
+    The curves "first" and "last" are each merged into "median" if they stay closer to it than the distance `least`.
     """
     median = curves["median"]
     own = {name for name in ("first", "last") if name in curves and np.abs(curves[name] - median).max() >= least}
@@ -88,12 +90,13 @@ def _merge_similar_curves(curves: Mapping[str, FloatArray], least: float) -> dic
 
 
 def finality_curves(result: Result) -> dict[str, FloatArray]:
-    """Return the curves of the finality figure by label. Each curve is a sorted array of times in ms.
+    """Return the data of the finality plot, as {curve label: sorted times in ms from proposal to commit}.
 
-    "first", "median" and "last" give the time from each final block's proposal until the first, median and last replica
-    committed it. A commit that never happened has an infinite time. "lower bound" is included if known. "last" is
-    omitted if no block was committed by every replica.
+    The labels "first", "median" and "last" say which replica's commit is timed. A "lower bound" curve is added if the
+    bound is known.
     """
+    # Only final blocks are included. A commit that never happened has an infinite time. "last" is omitted if no block
+    # was committed by every replica.
     finality_ns = result.blocks["finality_ns"].to_numpy()
     final = ~np.isnan(finality_ns.astype(np.float64))
     times = block_times(result)
@@ -153,10 +156,10 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
 
 
 def propagation_curves(result: Result) -> dict[str, FloatArray]:
-    """Return a block propagation curve for each class of replica location, such as orbit or ground.
+    """Return curves of how fast blocks spread, one for each kind of replica location, such as orbit or ground.
 
-    Each curve is an array with four columns. The first is a fraction of the replicas. The others are the 5th, 50th and
-    95th percentile of the time in ms that blocks took to reach that fraction.
+    Each row of a curve is (fraction of replicas, p5, p50, p95). The percentiles are of the time in ms that blocks took
+    to reach that fraction.
     """
     times = block_times(result)
     curves = {
@@ -167,10 +170,10 @@ def propagation_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
-    """Return curves of the fastest possible block propagation, keyed by replica location, such as orbit or ground.
+    """Return lower bounds on how fast blocks can spread, as a curve per replica location, such as orbit or ground.
 
-    Each row of a curve holds a fraction of the replicas, then the 5th, 50th and 95th percentile of the time in ms to
-    reach that fraction. Returns {} if the run has no satellites or is too large.
+    Each row of a curve is (fraction of replicas, p5, p50, p95), with the percentiles in ms. Returns {} if the run has
+    no satellites or is too large.
     """
     # These lower bounds count only signal travel time and waiting for a link. They use a sample of the blocks.
     if not result.scenario.shell or result.committee_size > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
@@ -187,7 +190,10 @@ def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
-    """Return a mask of the honest voters, bool[blocks, voters], for each class of location."""
+    """Group the honest voting replicas by kind of location, such as orbit or ground.
+
+    Each group is a Boolean mask with a row per block and a column per voter.
+    """
     places = np.array([place_of(endpoint) for endpoint in result.replicas["endpoint"].to_pylist()])
     honest = result.replicas["honest"].to_numpy()
     masks = {str(place): (honest & (places == place))[result.voters] for place in np.unique(places)}
@@ -197,8 +203,8 @@ def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
 def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
     """Return a curve of how long blocks took to reach each fraction of the replicas.
 
-    `times_ms` holds arrival times by block and replica, and the mask `base` selects the times to use. Each row of the
-    curve holds a fraction, then the 5th, 50th and 95th percentile of the time to reach that fraction.
+    `times_ms[block, replica]` is an arrival time, which counts only where the mask `base` is True. Each row of the
+    curve is (fraction, 5th percentile, median, 95th percentile).
     """
     # Blocks that never reached a fraction are ignored. A fraction that most blocks never reached gets no row.
     steps = evenly_spaced_indices(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)

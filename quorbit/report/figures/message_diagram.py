@@ -46,9 +46,10 @@ STUB: Final = 0.3
 
 @styled
 def messages(result: Result, width_in: float = FULL_IN, block: int | None = None) -> Figure:
-    """Draw the messages of one block. `block` is a row of the table `blocks`; the default is a representative block.
+    """Draw a space-time diagram of the messages that replicas exchanged for one block.
 
-    Raises ValueError if the block's messages were not recorded.
+    `block` is a row number in `result.blocks`. By default a representative block is chosen. Raises ValueError if the
+    block's messages were not recorded.
     """
     log = message_log(result)
     chosen = default_block(result, log) if block is None else _find_recorded_block(result, log, block)
@@ -108,9 +109,10 @@ def _find_recorded_block(result: Result, log: MessageLog, row: int) -> int:
 
 
 def lane_order(log: MessageLog, chosen: int) -> IntArray:
-    """Return each replica's row in the message diagram, ordered by when the replicas received block `chosen`.
+    """Return the vertical position of each replica in the message diagram, where 0 is the top.
 
-    The array is indexed like `log.replicas`, with one extra entry at the end. Row 0 is the top.
+    Replicas are ordered by when they received the block with index `chosen`. The array follows the order of
+    `log.replicas`, and ends with one spare entry.
     """
     # The extra entry is for a proposer that is not in `log.replicas`. It stays 0.
     place = np.zeros(len(log.replicas) + 1, dtype=np.int64)

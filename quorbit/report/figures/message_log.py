@@ -24,40 +24,40 @@ MAX_DURATION_FACTOR: Final = 3
 
 @dataclass(frozen=True, eq=False)
 class MessageLog:
-    """The recorded blocks of a run and their messages, in order of time.
+    """The blocks whose messages a run recorded, and those messages, as arrays in order of time.
 
-    A replica's *slot* is its index in `replicas`. A proposer that is not in `replicas` has the extra last slot.
-
-        replicas      int64[lanes], the replicas that are drawn
-        kinds         names of the message kinds, in order of first appearance
-        few           the kinds for which only a sample of the senders is included
-        rows          int64[blocks], rows in the table `blocks`
-        begin_ms      float64[blocks], time of the proposal
-        end_ms        float64[blocks], length of the time that is shown
-        held_ms       float64[blocks, lanes + 1], time from proposal to reception by slot; infinite for never
-        final_ms      float64[blocks, lanes + 1], time from proposal to commit by slot; infinite for never
-        sender        int64[messages], a slot
-        target        int64[messages], a slot
-        kind          int64[messages], index in `kinds`
-        about         int64[messages], index in `rows` of the message's block, or -1
-        sent_ms       float64[messages], since the start of the run
-        travel_ms     float64[messages]; infinite for a lost message
+    The arrays refer to a replica by its index in `replicas`. One extra index at the end stands for a proposer that is
+    not in that list.
     """
 
     replicas: IntArray
+    """The replicas that are drawn."""
     kinds: tuple[str, ...]
+    """Names of the message kinds, in order of first appearance."""
     few: tuple[str, ...]
+    """The kinds for which only a sample of the senders is included."""
     rows: IntArray
+    """Each block's row in the table `blocks`."""
     begin_ms: FloatArray
+    """The time of each block's proposal."""
     end_ms: FloatArray
+    """The length of time that is shown for each block."""
     held_ms: FloatArray
+    """Time from proposal to reception, by block and replica index; infinite for never."""
     final_ms: FloatArray
+    """Time from proposal to commit, by block and replica index; infinite for never."""
     sender: IntArray
+    """The replica index of each message's sender."""
     target: IntArray
+    """The replica index of each message's recipient."""
     kind: IntArray
+    """Each message's index in `kinds`."""
     about: IntArray
+    """The block that each message concerns, as an index in `rows`, or -1."""
     sent_ms: FloatArray
+    """The time at which each message was sent, since the start of the run."""
     travel_ms: FloatArray
+    """Each message's travel time; infinite for a lost message."""
 
 
 def message_log(result: Result) -> MessageLog:
@@ -118,9 +118,10 @@ def _slots(replicas: IntArray, of: IntArray) -> IntArray:
 def _block_timings(
     result: Result, rows: IntArray, replicas: IntArray
 ) -> tuple[FloatArray, FloatArray, FloatArray, FloatArray]:
-    """Compute the times that the message diagram needs for the blocks in `rows`, as fields of a `MessageLog`.
+    """Compute the times that the message diagram shows for some blocks, given as `rows` of `result.blocks`.
 
-    These are each block's proposal time, the length of time shown, and each replica's reception and commit time.
+    Returns four arrays in ms: proposal times, lengths of the time axis, reception times and commit times. The last two
+    are measured from the proposal, and have a column per replica.
     """
     times = block_times(result)
     proposer = result.blocks["proposer"].to_numpy()[rows]

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class FigureEntry(NamedTuple):
-    """One kind of figure."""
+    """Describes one kind of figure: its title and caption, how to draw it, and which runs it suits."""
 
     title: str
     caption: str
@@ -117,11 +117,11 @@ def figures_of(result: Result) -> list[str]:
 
 
 def figure_svg(result: Result, name: str, id_suffix: str = "", **options: Any) -> str:
-    """Render one figure as reproducible SVG, for an HTML page or a file of its own.
+    """Render the figure `name` of a run as SVG. The output is reproducible, and follows a page's light or dark theme.
 
-    Its colours are the CSS variables of `figures.css`, so it follows the page's light or dark theme. A second
-    copy on one page needs an `id_suffix`.
+    To embed one figure twice in a page, pass an `id_suffix` that keeps its element ids unique.
     """
+    # The colours are the CSS variables of `figures.css`.
     entry = FIGURES[name]
     figure = entry.draw(result, **{"width_in": entry.width_in, **options})
     return themed_svg(figure, name + id_suffix, entry.title, entry.summary(result))

@@ -61,7 +61,7 @@ class _ClockLocator(MaxNLocator):
 
 
 def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
-    """Give an axis a few round ticks, written in full with thousands separators.
+    """Place a few ticks on an axis at convenient values, and label them with plain numbers such as 10,000.
 
     If `unit` is minutes or hours, the ticks use clock spacings such as 15 min.
     """
@@ -81,9 +81,9 @@ def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
 
 
 def limits_for_equal_values(low: float, high: float) -> tuple[float, float] | None:
-    """Return wider axis limits for data whose range, `low` to `high`, is tiny but not zero.
+    """Return axis limits with a 5 % margin if `low` and `high` are almost, but not exactly, equal.
 
-    Returns None for any other range, for which matplotlib's default limits are adequate.
+    Otherwise return None, because matplotlib's default limits are adequate.
     """
     return (0.95 * low, 1.05 * high) if 0 < high - low < EQUAL_TOLERANCE * high else None
 
@@ -95,9 +95,9 @@ def with_unit(axis: Axis, unit: TimeUnit, text: str) -> str:
 
 
 def set_time_range(axes: Axes, low: float, typical: float, high: float, unit: TimeUnit | None = None) -> float:
-    """Set the x-axis to cover the times `low` to `high`, and return the approximate width of the axis in data units.
+    """Set the x-axis to cover the times from `low` to `high`. Returns the approximate length of that range.
 
-    The scale is logarithmic if `high` is far above the `typical` time.
+    The axis becomes logarithmic if `high` is far above `typical`, a representative time such as the median.
     """
     # Callers use the width to judge which time differences are visible. A logarithmic axis has no uniform scale, so its
     # width is computed from the scale at `low`.

@@ -25,10 +25,11 @@ _USELESS: Final = re.compile(r"font-family:[^;]*(;|$)|stroke-linejoin:[^;]*(;|$)
 
 @styled
 def themed_svg(figure: Figure, name: str, title: str, summary: str) -> str:
-    """Render a figure as SVG. `name` prefixes all ids; `title` and `summary` are for screen readers.
+    """Render a matplotlib figure as compact SVG that uses the colours of the page's theme.
 
-    The attribute `data-scale` holds x₀, x₁, y₀, y₁. The data point (x, y) is drawn at (x₀ + x₁·x, y₀ + y₁·y).
+    `name` is the prefix of all element ids. `title` and `summary` are texts for screen readers.
     """
+    # The attribute `data-scale` holds x₀, x₁, y₀, y₁. The data point (x, y) is drawn at (x₀ + x₁·x, y₀ + y₁·y).
     file = BytesIO()
     figure.savefig(file, format="svg", facecolor="none", metadata=dict.fromkeys(("Date", "Creator", "Format", "Type")))
     root = ElementTree.fromstring(file.getvalue())
@@ -57,14 +58,20 @@ def themed_svg(figure: Figure, name: str, title: str, summary: str) -> str:
 
 
 def _scale(figure: Figure) -> tuple[float, float, float, float]:
-    """Return the offsets and factors x₀, x₁, y₀, y₁ that map data to SVG coordinates, assuming linear axes."""
+    """Return the linear map from a figure's data to SVG coordinates, as (x offset, x factor, y offset, y factor).
+
+    The figure's axes must be linear.
+    """
     (x0, y0), (x1, y1) = figure.axes[0].transData.transform([(1, 1), (2, 2)]) * 72 / figure.dpi
     top = 72 * figure.get_figheight()
     return 2 * x0 - x1, x1 - x0, top - 2 * y0 + y1, y0 - y1
 
 
 def _remove_invisible(root: Element) -> None:
-    """Remove metadata, invisible paths, indentation and the style element, which would affect the whole page."""
+    """Shrink an SVG tree by removing metadata, invisible paths and indentation.
+
+    The `<style>` element is removed too, because its rules would affect the whole HTML page.
+    """
     for parent in root.iter():
         for child in list(parent):
             style = child.get("style", "")
@@ -110,7 +117,8 @@ def _minify(element: Element) -> None:
 
 
 def _merge_dots(group: Element) -> None:
-    """Replace a group's markers by one path of zero-length lines, whose round or square caps draw the dots."""
+    """Shrink an SVG scatter plot by replacing the markers in `group` with a single path that looks the same."""
+    # Each dot becomes a line of zero length, which is visible through its round or square cap.
     marker, uses = group.find(f".//{_SVG}defs/{_SVG}path"), list(group.iter(f"{_SVG}use"))
     clipped = group.find(f"{_SVG}g")
     if marker is None or clipped is None or not uses:

@@ -101,10 +101,10 @@ def blocks(result: Result, width_in: float = FULL_IN) -> Figure:
 
 
 def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
-    """Return each block's proposal time in seconds and its latency in ms, both float64[blocks].
+    """Return two arrays with one entry per block: the proposal time in seconds, and the latency in ms.
 
-    The latency is the time until the median replica commits the block or, in a longest-chain run, until 90 % of the
-    replicas have received it. It is infinite if that never happened.
+    Latency normally lasts until the median replica commits the block. For longest-chain protocols, it lasts until 90 %
+    of the replicas have received the block. It is infinite if that never happened.
     """
     at_s = result.blocks["proposed_ns"].to_numpy() / SECOND_NS
     times = block_times(result)
@@ -113,16 +113,16 @@ def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
 
 
 def _is_discarded(result: Result) -> BoolArray:
-    """Return a mask of the blocks that were discarded because they followed the last block of their epoch."""
+    """Return a mask of the blocks that were discarded because they were built on top of an epoch's last block."""
     discarded: BoolArray = (result.blocks["height"].to_numpy() == 0) & (result.epochs is not None)
     return discarded
 
 
 def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: FloatArray) -> None:
-    """Annotate the plot of block latencies with faults, view changes, epochs, link changes and any long pause.
+    """Annotate the plot of block latencies with events such as faults, view changes and long pauses.
 
-    Blocks that have no latency are marked in a strip along the top. `stale_s` has the proposal times of stale blocks,
-    and `never_s` those of the other blocks without a latency.
+    `stale_s` and `never_s` are the proposal times of stale blocks and of unfinished blocks. These blocks have no
+    latency, so they are marked along the top edge.
     """
     edge, unit_s = axes.get_xaxis_transform(), clock_unit(result.engine.virtual_s).s
     windows = {on_s for fault in result.faults for on_s in fault.times_s(result.engine.virtual_s)}
@@ -216,28 +216,26 @@ def blocks_summary(result: Result) -> str:
 
 
 class Tree(NamedTuple):
-    """The layout of a run's block tree for drawing, with one array element per block.
-
-    `parent` is the index of the block's parent, or -1 for the genesis block. A lane is a vertical position, and lane 0
-    holds the main chain. `stale` is True for blocks that are not final and are no higher than the highest final block,
-    as in `consensus.stale_blocks`.
-    """
+    """The layout of a run's block tree for drawing. Each array has one element per block."""
 
     at_s: FloatArray
     parent: IntArray
+    """Index of the block's parent, or -1 if the parent is the genesis block."""
     lane: IntArray
+    """The block's vertical position. Lane 0 holds the main chain."""
     final: BoolArray
     stale: BoolArray
+    """True if the block is not final and is no higher than the highest final block, as in `consensus.stale_blocks`."""
 
     @property
     def undecided(self) -> BoolArray:
-        """Mask of the blocks that were neither final nor stale when the run ended, bool[blocks]."""
+        """A mask of the blocks that were neither final nor stale when the run ended."""
         return ~self.final & ~self.stale
 
 
 @styled
 def forks(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw the tree of blocks over time: the final chain in a line, and stale branches beside it."""
+    """Draw a run's block tree over time. The final chain is a horizontal line, from which stale forks branch off."""
     tree = block_tree(result)
     begin_s, end_s = forks_window(result, tree, width_in)
     shown = (tree.at_s >= begin_s) & (tree.at_s <= end_s)

@@ -31,26 +31,26 @@ assert len(_KIND_OF) == len(LinkClass)
 
 
 class LinkLifetimes(NamedTuple):
-    """The lifetimes of undirected links, in order of setup. A link that is set up again has another row.
+    """A table of when each undirected link was up, sorted by start time.
 
-    ends      int64[links, 2], endpoint indices, the smaller first
-    begin_ns  int64[links]
-    end_ns    int64[links]; the end of the run for a link that was still up
-    kind      int64[links]: LASER, RADIO or FIBRE
-    extra_ns  int64[links], the delay beyond straight-line propagation; for fibre, the whole delay
+    Each array has one row per period in which a link was up, so a link may appear several times.
     """
 
     ends: IntArray
+    """The link's two endpoint indices, the smaller first."""
     begin_ns: IntArray
     end_ns: IntArray
+    """The time at which the link went down, or the end of the run if it was still up."""
     kind: IntArray
+    """LASER, RADIO or FIBRE."""
     extra_ns: IntArray
+    """The delay beyond straight-line propagation; for fibre, the whole delay."""
 
     def rows_at(self, ends: IntArray, before_ns: IntArray) -> IntArray:
-        """Look up links by endpoints and time, and return their row numbers in this table.
+        """Find the table row of the link between each pair of endpoints in `ends`.
 
-        Query i asks for the newest link between the two endpoints `ends[i]` that was set up before `before_ns[i]`. A
-        query without a match gives -1.
+        Each pair has a time in `before_ns`, and matches the last link that was set up before that time. A pair without
+        a match gives -1.
         """
         ends, begin_ns = np.concatenate((self.ends, ends)), np.concatenate((self.begin_ns, before_ns))
         asked = np.arange(len(ends)) >= len(self.ends)
@@ -65,17 +65,11 @@ class LinkLifetimes(NamedTuple):
 
 
 class DrawnNetwork:
-    """The endpoints and links that the globe draws. The network must have positions, not just delays.
+    """The endpoints and links that the globe draws. The network must have positions, not just delays."""
 
-    The fields are:
-
-        names    endpoint names: satellites first, then ground endpoints
-        at       the endpoint index of each replica, then of each client
-        relays   for each endpoint, True if it forwards messages
-        links    link lifetimes; None if there are too many to draw
-        every_s  interval at which the links were sampled; 0 if every change is included
-    """
-
+    # `names` lists the endpoints, satellites first. `at` has the endpoint index of each replica, then of each client.
+    # `relays` is True for each endpoint that forwards messages. `links` is None if there are too many links to draw.
+    # `every_s` is the interval at which links were sampled, or 0 if every change is included.
     def __init__(self, world: World, until_ns: int) -> None:
         plan = world.network.mesh()
         self._constellation = None if world.network.orbits is None else world.constellation
@@ -95,11 +89,12 @@ class DrawnNetwork:
         self.links = self._link_lifetimes(plan, world.whole_plan, until_ns) if self.satellites <= MOST_LINKED else None
 
     def position_function(self, places: IntArray) -> Callable[[float], FloatArray]:
-        """Return a function from a time in seconds to the Earth-fixed positions in km of the endpoints in `places`.
+        """Return a function that computes where some endpoints are at a given time in seconds.
 
-        `places` must be sorted. Positions are float64[places, 3], with NaN for a decayed satellite. Only the orbits of
-        these endpoints are propagated.
+        `places` holds the endpoints' indices in ascending order. The function returns an Earth-fixed (x, y, z) in km
+        for each endpoint, or NaN for a satellite that has re-entered.
         """
+        # Only the orbits of these endpoints are propagated.
         satellites = places[places < self.satellites]
         ground_km = self._ground_km[places[len(satellites) :] - self.satellites]
         if self._constellation is None:
@@ -147,20 +142,17 @@ class DrawnNetwork:
 
 
 class _LinkSnapshot(NamedTuple):
-    """The links that exist at one moment, as integer arrays with one element per link.
+    """The links that exist at one moment, as integer arrays with one element per link."""
 
-    The arrays are sorted by `code`, which encodes a link's two endpoint indices as first * endpoint count + second.
-    """
-
+    # The arrays are sorted by `code`, which encodes a link's two endpoint indices as first * endpoint count + second.
     code: IntArray
     kind: IntArray
     extra_ns: IntArray
 
 
 def _relaying_endpoints(mesh: Mesh, place_of: IntArray) -> IntArray:
-    """Return the indices of the endpoints that can forward messages.
+    """Return the indices of the endpoints that can forward messages, because they have incoming and outgoing links.
 
-    `place_of` maps each node of the routing graph to its endpoint. A node can forward if it has both incoming and
-    outgoing links.
+    `place_of` maps each node of the routing graph `mesh` to its endpoint index.
     """
     return place_of[np.intersect1d(mesh.graph.tail, mesh.graph.head)]

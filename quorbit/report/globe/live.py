@@ -74,7 +74,7 @@ class SceneServer(ThreadingHTTPServer):
         self._changed = Condition()
 
     def publish(self, scene: Scene, *, over: bool = False) -> None:
-        """Make this the current scene and wake all waiting requests. `over` marks it as the last scene."""
+        """Send new globe data (`scene`) to all waiting browsers. Set `over` if this is the run's last update."""
         with self._changed:
             if self.over:
                 return
@@ -83,7 +83,10 @@ class SceneServer(ThreadingHTTPServer):
             self._changed.notify_all()
 
     def wait_for_newer(self, number: int) -> tuple[int, Scene, bool]:
-        """Wait for a scene newer than scene `number`. Returns its number, the scene, and whether it is the last."""
+        """Block until the globe has an update that is newer than update `number`.
+
+        Returns the new update's number, its scene data, and True if it is the run's last update.
+        """
         with self._changed:
             self.watched = True
             self._changed.wait_for(lambda: self.number > number)
@@ -96,7 +99,10 @@ class SceneServer(ThreadingHTTPServer):
             super().handle_error(request, client_address)
 
     def count(self, what: str) -> None:
-        """Increment a counter: `what` is "pages" when the page is served, or "told" when an update stream ends."""
+        """Count a finished request from a browser.
+
+        `what` is "pages" if the globe's page was served, or "told" if a stream of updates ended.
+        """
         with self._changed:
             self._served[what] += 1
             self._changed.notify_all()
@@ -160,9 +166,10 @@ class LiveView:
     """
 
     def __init__(self, world: World, *, open_ended: bool = False) -> None:
-        """Start the web server. Raises ValueError if the network is defined only by delays and has no positions.
+        """Start the web server for the live globe. Raises ValueError if the network has no positions to draw.
 
-        The orbits and links of an `open_ended` run are computed only as far as the run has come.
+        Set `open_ended` for a run that lasts until Ctrl-C. Orbits and links are then computed as the run advances,
+        instead of beforehand.
         """
         if (why := why_no_globe(world.scenario)) is not None:
             raise ValueError(why)
@@ -198,7 +205,7 @@ class LiveView:
         return self._server.number
 
     def wants_scene(self) -> bool:
-        """Return True if a browser is waiting and the next scene is due. The caller must then call `show`."""
+        """Return True if it is time to update the globe and a browser is watching. The caller must then call `show`."""
         now_s = time.monotonic()
         if now_s < self._next_s or not self._server.watched:
             return False
@@ -206,7 +213,10 @@ class LiveView:
         return True
 
     def show(self, ledger: Ledger, disturbances: Sequence[Disturbance] = ()) -> None:
-        """Publish a scene of the run so far, and schedule the next one."""
+        """Update the live globe with the run so far, and schedule the next update.
+
+        `ledger` is the record of the run's blocks. `disturbances` are events such as view changes and crashes.
+        """
         if ledger.blocks:
             reached_s = float(ledger.proposed_ns.max()) / 1e9
             if reached_s >= self._until_s and self._until_s < self._world.scenario.duration_s:

@@ -23,15 +23,15 @@ _ALIGNED_BYTES: Final = 8
 
 
 class PackedColumns:
-    """Builder of a blob of numeric columns. `manifest` has an entry for each column, with these keys:
+    """Packs named numeric arrays (columns) into one compressed byte string for the browser.
 
-    type   kind and size in bytes, little-endian: u1, u2, u4, i2, i4, f4 or f8
-    shape  number of elements along each axis
-    at     offset in bytes in the decompressed blob
-    scale  factor from stored integers to values, or the name of a column with one factor per row
-    none   stored integer that means "missing"
+    The attribute `manifest` records where each column is stored and how to decode it.
     """
 
+    # Each entry of `manifest` has these keys. `type` is the kind and size in bytes, little-endian: u1, u2, u4, i2, i4,
+    # f4 or f8. `shape` is the number of elements along each axis. `at` is the byte offset in the decompressed blob.
+    # `scale` is the factor from stored integers to values, or the name of a column with one factor per row. `none` is
+    # the stored integer that means "missing".
     def __init__(self) -> None:
         self.manifest: dict[str, dict[str, Any]] = {}
         self._parts: list[bytes] = []
@@ -44,7 +44,10 @@ class PackedColumns:
         return other
 
     def add(self, name: str, values: npt.NDArray[Any], **coding: object) -> None:
-        """Add an array without converting its values. `coding` is copied into its manifest entry."""
+        """Store an array unchanged as the column `name`.
+
+        `coding` holds extra instructions for the decoder, such as `scale`.
+        """
         content = np.ascontiguousarray(values, dtype=values.dtype.newbyteorder("<"))
         padding = bytes(-self._size % _ALIGNED_BYTES)
         kind = f"{content.dtype.kind}{content.dtype.itemsize}"
@@ -58,16 +61,21 @@ class PackedColumns:
         self.add(name, values.astype(np.promote_types(np.min_scalar_type(lowest), _type_up_to(values, lowest))))
 
     def add_coded(self, name: str, values: FloatArray, kind: str) -> None:
-        """Add floats, quantised to integers of type `kind` with one scale factor. NaN means "missing"."""
+        """Store floats compactly as the column `name`, by scaling them and rounding them to integers.
+
+        `kind` is the integer type, such as "u2" for two unsigned bytes. NaN is stored as a missing value.
+        """
         largest = float(np.nanmax(np.abs(values), initial=0.0)) or 1.0
         scale = largest / LARGEST_CODE[kind]
         self.add(name, _coded(values / scale, kind), scale=scale, none=NO_VALUE[kind])
 
     def add_coded_rows(self, name: str, values: FloatArray) -> None:
-        """Add a 2-D array of non-negative floats, quantised with a separate scale factor per row. NaN means "missing".
+        """Store a 2-D array of non-negative floats compactly, by scaling each row and rounding it to 16-bit integers.
 
-        Separate factors prevent a huge value in one row from reducing the precision of the other rows.
+        NaN is stored as a missing value.
         """
+        # Each row has its own scale factor, so that a huge value in one row does not reduce the precision of the
+        # others.
         largest = np.nanmax(values, axis=1, initial=0.0)
         steps = np.where(largest > 0, largest, 1.0) / LARGEST_CODE["u2"]
         self.add(f"{name}_steps", steps.astype("f4"))

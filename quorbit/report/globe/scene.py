@@ -58,30 +58,32 @@ _LAND: Final = Path(__file__).with_name("land.json")
 
 @dataclass(frozen=True)
 class Scene:
-    """The data of a globe. `manifest` becomes JSON; its `columns` locate each column in `blob`, see `PackedColumns`.
+    """All data that the browser needs to draw a run on the globe.
 
-    The columns, grouped by what one row represents:
-
-        keyframe  `keyframe_s`; Earth-fixed `position` (km) and `velocity` (km/s) by endpoint and axis; `sun`, a unit
-                  vector
-        endpoint  `names`, one UTF-8 line each, satellites first; `relays`
-        member    `member`, the endpoint of each host, then of each client; `honest`, for hosts only; `followers`, the
-                  numbers of the hosts that follow
-        epoch     `epoch_s`, the time at which it began; `epoch_voters`, its hosts by seat. A run without epochs has
-                  one row.
-        link      `link`, its two endpoints; `link_begin_s`, `link_end_s`, `link_kind` (0 laser, 1 radio, 2 fibre);
-                  `link_extra_ms`, its delay beyond straight-line propagation. A link that is set up again has
-                  another row.
-        window    `window_s`, its start, plus the end of the last window; `busiest_mbps`; `loads`, its number of loads
-        load      `load_link`, the link's row, delta-encoded within each window; `load`, see `LOAD_STEPS`
-        block     `block_name`, 8 hexadecimal digits as a number; `proposed_s`, `parent` (a row, or -1), `height`,
-                  `view_names` (one UTF-8 line each), `proposer`, `transactions`, `final`, `finality_ms`; `held_ms` and
-                  `committed_ms` by seat, from the proposal; `voters`, the host in each seat, if the committee changes;
-                  `contacts_ms`, the earliest possible arrival, if messages wait for contacts
-        outage    `down`, an endpoint; `down_begin_s`, `down_end_s`
-        others    `view_change_s`, one row per abandoned view; `coast` and `coast_points`, see land.json
+    `blob` holds compressed numeric arrays (columns). `manifest` is JSON data that describes the run and says where each
+    column is stored.
     """
 
+    # The columns, grouped by what one row represents:
+    #
+    # keyframe  `keyframe_s`; Earth-fixed `position` (km) and `velocity` (km/s) by endpoint and axis; `sun`, a unit
+    #           vector
+    # endpoint  `names`, one UTF-8 line each, satellites first; `relays`
+    # member    `member`, the endpoint of each host, then of each client; `honest`, for hosts only; `followers`, the
+    #           numbers of the hosts that follow
+    # epoch     `epoch_s`, the time at which it began; `epoch_voters`, its hosts by seat. A run without epochs has
+    #           one row.
+    # link      `link`, its two endpoints; `link_begin_s`, `link_end_s`, `link_kind` (0 laser, 1 radio, 2 fibre);
+    #           `link_extra_ms`, its delay beyond straight-line propagation. A link that is set up again has
+    #           another row.
+    # window    `window_s`, its start, plus the end of the last window; `busiest_mbps`; `loads`, its number of loads
+    # load      `load_link`, the link's row, delta-encoded within each window; `load`, see `LOAD_STEPS`
+    # block     `block_name`, 8 hexadecimal digits as a number; `proposed_s`, `parent` (a row, or -1), `height`,
+    #           `view_names` (one UTF-8 line each), `proposer`, `transactions`, `final`, `finality_ms`; `held_ms` and
+    #           `committed_ms` by seat, from the proposal; `voters`, the host in each seat, if the committee changes;
+    #           `contacts_ms`, the earliest possible arrival, if messages wait for contacts
+    # outage    `down`, an endpoint; `down_begin_s`, `down_end_s`
+    # others    `view_change_s`, one row per abandoned view; `coast` and `coast_points`, see land.json
     manifest: dict[str, Any]
     blob: bytes
 
@@ -147,8 +149,8 @@ class SceneBuilder:
     ) -> None:
         """Prepare the positions and links that the globe shows for the first `until_s` seconds.
 
-        If `alone` is set, the globe shows only the network, without replicas. `notes` holds the protocol details that
-        were saved with a stored run.
+        Set `alone` to show the network without replicas. `notes` supplies the quorum size and view names of a stored
+        run, so that its protocol need not be loaded.
         """
         start = world.scenario.start
         assert start is not None, "element sets decide it where the scenario does not"
@@ -201,7 +203,7 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
 
 
 def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
-    """Return the manifest entries that describe the scenario."""
+    """Return the scenario details that the globe page needs, such as title, protocol and faults, as JSON data."""
     scenario = world.scenario
     faults = [
         {
@@ -235,10 +237,10 @@ def _times_s(fault: Fault, episodes: Episodes, until_ns: int) -> list[list[float
 
 
 def _endpoints_to_draw(world: World, network: DrawnNetwork) -> IntArray:
-    """Return the sorted indices of the endpoints that the globe draws.
+    """Return the sorted indices of the endpoints that the globe draws. Normally these are all endpoints.
 
-    Normally all endpoints are drawn. With more than `MOST_DRAWN` satellites, only every n-th orbital plane is drawn,
-    plus all ground endpoints and all hosts of replicas and clients.
+    A constellation of more than `MOST_DRAWN` satellites is thinned out by skipping orbital planes. Satellites that host
+    a replica or a client are always kept.
     """
     places = np.arange(len(network.names))
     if network.satellites <= MOST_DRAWN or world.constellation is None:
@@ -314,9 +316,9 @@ def _add_loads(columns: PackedColumns, run: SceneRun, links: LinkLifetimes, name
 
 
 def _link_endpoints(links: Table, names: Sequence[str]) -> IntArray:
-    """Return the two endpoint indices of each link in the table `links`, in ascending order, as a two-column array.
+    """Convert the endpoint names in the table `links` to indices in `names`. A name that is not listed gives -1.
 
-    An endpoint that is not drawn has the index -1.
+    The result has one row per link, with the smaller index first.
     """
     number = {name: place for place, name in enumerate(names)}
     ends = [[number.get(name, -1) for name in links[end].to_pylist()] for end in ("from", "to")]
@@ -327,7 +329,10 @@ def _link_endpoints(links: Table, names: Sequence[str]) -> IntArray:
 
 
 def _add_committees(columns: PackedColumns, run: SceneRun, world: World) -> int:
-    """Add the followers, and the start and the voters of each epoch. Return the number of seats in a committee."""
+    """Add each epoch's start time and voting replicas to the globe's data, along with the non-voting followers.
+
+    Returns the number of voters per epoch.
+    """
     membership = world.membership if len(run.honest) else None
     committees = [range(len(run.honest))] if membership is None else membership.committees[: len(run.epochs_s)]
     columns.add("epoch_s", np.array(run.epochs_s, dtype="f8"))
@@ -365,7 +370,7 @@ def _add_blocks(
 
 
 def _milliseconds(column: ChunkedArray) -> FloatArray:
-    """Convert a column of nanoseconds to ms, float64[rows], with NaN for null."""
+    """Convert a table column of nanoseconds to a float array of milliseconds. Nulls become NaN."""
     known = column.is_valid().to_numpy()
     return np.where(known, column.fill_null(0).to_numpy() / MILLISECOND_NS, np.nan)
 

@@ -130,10 +130,10 @@ def headline(result: EmulationResult) -> str:
 
 
 def answer_from_events(result: EmulationResult) -> str:
-    """Return a sentence on the latencies of an emulation's log events, such as "Commit after 40 to 90 ms".
+    """Summarise the latencies in an emulation's logs in one sentence, such as "Commit after 40 to 90 ms".
 
-    Each range runs from the 5th to the 95th percentile. Returns "" if the scenario's `question` is empty, the run is
-    invalid, or no latency was measured.
+    The range runs from the 5th to the 95th percentile. Returns "" unless the scenario asks a `question` and the run
+    measured valid latencies.
     """
     # Latency is measured from the first log event about the same subject, such as a block.
     if not result.scenario.question or result.invalid:
@@ -149,10 +149,10 @@ def answer_from_events(result: EmulationResult) -> str:
 def answer_from_last_lines(result: EmulationResult) -> str:
     """Summarise an emulation by merging the last log lines of its programs into one line.
 
-    For example, "took 5 ms" and "took 9 ms" become one line that gives the range from 5 to 9 ms. Returns "" if the
-    lines differ in more than their numbers. Also returns "" if the scenario asks no question, or if the run failed or
-    is invalid.
+    For example, "took 5 ms" and "took 9 ms" become "Took 5 to 9 ms". Returns "" if there is no such summary.
     """
+    # A summary needs a scenario that asks a question, a valid run that did not fail, and lines that differ only in
+    # their numbers.
     if not result.scenario.question or result.failed or result.invalid:
         return ""
     lines = _last_log_lines(result)
@@ -166,21 +166,22 @@ def answer_from_last_lines(result: EmulationResult) -> str:
 
 
 def _range(numbers: Sequence[str]) -> str:
-    """Format the smallest and the largest of some printed numbers as a range, keeping their digits."""
+    """Format numbers given as strings as "smallest to largest", without changing how each is written."""
     least, most = (choose(numbers, key=float) for choose in (min, max))
     return least if float(least) == float(most) else f"{least} to {most}"
 
 
 def _last_log_lines(result: EmulationResult) -> list[str]:
-    """Return the last log line of each program, except servers (programs with a `ready` text)."""
+    """Return the last log line of each program in an emulation. Servers are skipped."""
+    # A program counts as a server if the scenario gives it a `ready` text.
     servers = {program.title for program in result.scenario.program if program.ready is not None}
     return [program.printed for program in result.programs if program.printed and program.name not in servers]
 
 
 def program_rows(result: EmulationResult) -> list[tuple[str, str, str, str]]:
-    """Return a table row for each program: its host's number, its name, its CPU time and its last log line.
+    """Return a table row for each program in an emulation: host number, name, CPU time and last log line.
 
-    If there are many programs, only a few with each name are listed.
+    If many programs share a name, only a few of them are listed.
     """
     kinds = Counter(program.name for program in result.programs)
     most, seen, rows = MOST_PROGRAMS // max(1, len(kinds)), Counter[str](), []
@@ -212,7 +213,10 @@ def event_latency_rows(result: EmulationResult) -> list[list[str]]:
 
 
 def _event_units(result: EmulationResult) -> dict[str, TimeUnit]:
-    """Return a time unit for each kind of log event that has latencies, fastest event first."""
+    """Choose a display unit, such as ms or s, for the latency of each kind of log event.
+
+    The result is keyed by event name, fastest event first. Events without latencies are omitted.
+    """
     return {each.event: column_unit([each.after_ms.p50]) for each in result.events if each.after_ms is not None}
 
 

@@ -93,11 +93,11 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
 
 
 def _build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Part | None:
-    """Build an optional part of the report page by calling `make`. Returns None if that raises ScenarioError.
+    """Call `make` to build an optional part of the report page. Returns None if the call raises ScenarioError.
 
-    The error's messages are then added as keys to `lacking`. Typical causes are a protocol that is not loaded, missing
-    files and lack of memory.
+    The error messages are collected as the keys of `lacking`.
     """
+    # Typical causes are a protocol that is not loaded, missing files and lack of memory.
     try:
         return make()
     except ScenarioError as error:

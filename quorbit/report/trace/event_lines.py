@@ -33,10 +33,10 @@ class Line(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """The key that decides which events share one line of the event log.
+    """A grouping key: events with equal keys may be merged into one line of the event log.
 
-    Events can share a line if they have the same wording (`phrase`) and recipients (`to`). If the log shows messages as
-    they arrive, the receiving replica (`hearer`) must match too.
+    `phrase` is the event's wording, and `to` holds its recipients. `hearer` is the receiving replica if the log shows
+    messages as they arrive.
     """
 
     phrase: Phrase
@@ -47,16 +47,13 @@ class _Group(NamedTuple):
 def format_events(
     happenings: Sequence[ReplicaEvent], setup: Setup, *, votes_known: bool, hearers: Collection[int] = ()
 ) -> list[Line]:
-    """Format replicas' events as lines of a readable log.
+    """Format the replicas' events (`happenings`) as the lines of a readable log.
 
-    If several replicas do the same thing at about the same time (within the delay bound Δ), they share one line.
-
-    Set `votes_known` if `happenings` includes every vote. Lines about votes can then say which replicas received a
-    quorum.
-
-    If `hearers` lists replicas, the log takes their viewpoint. It shows their own events, and the messages that they
-    receive, at the time of arrival.
+    Set `votes_known` if the events include every vote, so that the log can say who received a quorum. List replicas in
+    `hearers` to show only what those replicas did and received.
     """
+    # If several replicas do the same thing at about the same time (within the delay bound Δ), they share one line.
+    # Messages to `hearers` are shown at the time of their arrival.
     n, name_of = setup.hosts, setup.view_name
     to_all = {phrase(each.what, name_of) for each in happenings if isinstance(each.what, Vote) and each.to is None}
     groups: dict[_Group, list[tuple[int, ReplicaEvent]]] = {}
@@ -113,17 +110,20 @@ def _line(group: _Group, events: Sequence[tuple[int, ReplicaEvent]]) -> Line:
 
 
 def _format_replicas(happenings: Sequence[ReplicaEvent]) -> str:
-    """Format the numbers of the events' replicas, including the copy number of a Byzantine twin."""
+    """List the replicas that performed the events `happenings`, such as "0, 2-5 and 7".
+
+    A Byzantine replica that runs as two copies is written as "3 (copy 1)".
+    """
     copies = sorted({(each.replica, each.copy) for each in happenings if each.copy is not None})
     twins = {replica for replica, _ in copies}
     return names({each.replica for each in happenings} - twins, [f"{twin} (copy {copy})" for twin, copy in copies])
 
 
 def _describe_delivery(group: _Group, happenings: Sequence[ReplicaEvent], setup: Setup, votes_known: bool) -> str:
-    """Return a clause that says who missed the messages sent in `happenings`, such as ", without reaching replica 3".
+    """Return a clause that says which replicas missed a message, such as ", without reaching replica 3", or "".
 
-    For broadcast votes, the clause says who received a quorum, provided that all votes were recorded (`votes_known`).
-    Returns "" if there is nothing to report.
+    `happenings` are the send events. If they are broadcast votes and all votes were recorded (`votes_known`), the
+    clause says who received a quorum instead.
     """
     if group.hearer is not None:
         return ""

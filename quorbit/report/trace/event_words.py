@@ -27,13 +27,16 @@ class Phrase(NamedTuple):
     rest: str = ""
 
     def of(self, who: str, *, several: bool) -> str:
-        """Return the full sentence with `who` as its subject, conjugating the verb."""
+        """Return this phrase as a sentence with the subject `who`. Set `several` if the subject is plural."""
         verb = self.verb if several else f"{self.verb}es" if self.verb.endswith("sh") else f"{self.verb}s"
         return f"{who} {verb} {self.rest}".rstrip()
 
 
 def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
-    """Describe an event as a phrase without its subject."""
+    """Describe a replica's event in words without naming the replica, such as "enter view 3".
+
+    `name_of` turns a view number into its display name.
+    """
     match what:
         case Entered(view, timed_out):
             return Phrase("enter", name_of(view) + " after a timeout" * timed_out)
@@ -56,7 +59,8 @@ def short_block_name(block_id: bytes) -> str:
 
 
 def _format_height_and_view(block: Block, name_of: ViewNames) -> str:
-    """Format a block's height and view. The height is not repeated if the view's name includes it."""
+    """Format a block's position, such as "height 5, view 7". `name_of` turns a view number into its display name."""
+    # Some view names already include the height, which is then not repeated.
     height, view = f"height {block.height}", name_of(block.view)
     epoch = f"epoch {epoch_of(block)}, " if epoch_of(block) else ""
     return epoch + (view if view.startswith(f"{height},") else f"{height}, {view}")

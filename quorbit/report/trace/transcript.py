@@ -74,9 +74,9 @@ class ReplicaEvent:
 
 
 class TwinTracker:
-    """Tracks a run's twins: Byzantine replicas that run as two copies with one identity.
+    """Tracks a Twins attack, in which a Byzantine replica runs as two copies with one identity.
 
-    It also knows the network partitions that the twins' schedule imposes on honest replicas.
+    It tells which copy sent a message, and which messages the attack's network partitions block.
     """
 
     def __init__(self, setup: Setup) -> None:
@@ -93,10 +93,12 @@ class TwinTracker:
         return 1 + envelope.second_copy if envelope.sender in self._twins else None
 
     def is_blocked(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
-        """Return True if a scheduled partition keeps this message between two honest replicas from reaching `listener`.
+        """Return True if a network partition of a Twins attack stops a message from reaching the replica `listener`.
 
-        The partitions come from the schedule of a Twins attack, see `consensus.byzantine.twins_schedule`.
+        `due_ns` is the time at which the message would arrive. Messages to or from the attacking twins always give
+        False.
         """
+        # The partitions come from `consensus.byzantine.twins_schedule`.
         message = envelope.message
         if self._rounds is None or isinstance(message, Fetch | Ancestors) or {envelope.sender, listener} & self._twins:
             return False
@@ -105,14 +107,14 @@ class TwinTracker:
 
 
 def _own_message(envelope: Envelope) -> Message:
-    """Return the message in `envelope`, without the wrapper that names its epoch."""
+    """Return the protocol message in `envelope`, unwrapping it if it is tagged with an epoch."""
     return envelope.message.unwrapped if isinstance(envelope.message, InEpoch) else envelope.message
 
 
 def _continues_message(event: ReplicaEvent, envelope: Envelope, copy: int | None) -> bool:
-    """Return True if `envelope` only sends the message recorded in `event` to one more recipient.
+    """Return True if `envelope` carries the same message as the recorded `event`, but to a new recipient.
 
-    `copy` identifies the sending instance if a Byzantine replica runs as two instances.
+    If the sender is a Byzantine replica that runs as two copies, `copy` says which one sent the envelope.
     """
     # This lets the log show one event when a Byzantine replica sends a message to each recipient separately.
     if event.to is None or envelope.to is None or envelope.to in event.to or event.copy != copy:
