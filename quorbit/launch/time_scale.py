@@ -123,7 +123,10 @@ def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> f
     """Return the smallest round time scale, 1 or more, at which the predicted lateness is within the limit."""
     spreading = setup.messaging.spreading
     work = _Workload(grouping, spreading if isinstance(spreading, GossipRules) else None)
-    cpu_ns = _sample(setup, work)
+    cpu_ns, wall_ns = _sample(setup, work)
+    if setup.scenario.consensus.command is not None:
+        # A replica program works in its own process, while this one waits.
+        cpu_ns = max(cpu_ns, round(wall_ns / machine.slowdown))
     if not work.deliveries:
         return 1.0
     steps = np.array(sorted(work.steps, key=lambda step: step[0]), dtype=np.float64)
@@ -142,21 +145,21 @@ def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> f
     return _LARGEST_SCALE
 
 
-def _sample(setup: Setup, work: _Workload) -> int:
-    """Run the beginning of the scenario in virtual time for the observer `work`, and return its CPU time in ns."""
+def _sample(setup: Setup, work: _Workload) -> tuple[int, int]:
+    """Run the beginning of the scenario in virtual time for the observer `work`; return its CPU and wall time in ns."""
     # `work` counts the verifications, so real signatures would only be paid for twice.
     compute = setup.scenario.compute.model_copy(update={"signatures": "modelled"})
     world = replace(setup.world, scenario=setup.scenario.model_copy(update={"compute": compute}))
     run = assemble(world, observers=[work])
-    began_ns = time.thread_time_ns()
+    cpu_ns, wall_ns = time.thread_time_ns(), time.perf_counter_ns()
     with watched(run.hosts, patience_s(os.environ)):
         for _ in range(_MAX_SLICES):
             if not run.clock.run(setup.config.duration_ns, _SLICE) or work.deliveries >= SAMPLE_DELIVERIES:
                 break
-        cpu_ns = time.thread_time_ns() - began_ns
+        cpu_ns, wall_ns = time.thread_time_ns() - cpu_ns, time.perf_counter_ns() - wall_ns
         for host in run.hosts:
             host.close()
-    return cpu_ns
+    return cpu_ns, wall_ns
 
 
 def _waits_ns(at_ns: FloatArray, cost_ns: FloatArray) -> FloatArray:

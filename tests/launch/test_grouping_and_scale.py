@@ -9,6 +9,7 @@ from functools import cache
 import pytest
 
 from quorbit.bounds.contact_timeouts import setup_of
+from quorbit.launch import time_scale
 from quorbit.launch.grouping import MAX_KILLED, group_replicas
 from quorbit.launch.launcher import _with_time_scale
 from quorbit.launch.supported_on_nodes import check_for_nodes
@@ -16,6 +17,7 @@ from quorbit.launch.time_scale import Machine, estimate_time_scale, round_up, sc
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.world.build import build_world
+from tests.external.programs import needs_node, starter_scenario
 from tests.few_satellites import five_satellites
 from tests.launch.test_packed_parity import CASES, scenario
 
@@ -100,3 +102,14 @@ def test_the_scale_of_an_abci_application_cannot_be_automatic():
     made = scenario(application={"abci": [f"unix://{i}" for i in range(6)]}, mqtt={"time_scale": "auto"})
     with pytest.raises(ScenarioError, match=r"mqtt\.time_scale.*ABCI application cannot join; give a number"):
         check_for_nodes(made, served=True)
+
+
+@pytest.mark.validate
+@needs_node
+def test_the_wait_for_a_replica_program_counts_as_work(monkeypatch):
+    sample = time_scale._sample
+    monkeypatch.setattr(time_scale, "_sample", lambda *given: (sample(*given)[0], 1000 * 10**9))
+    made, machine = starter_scenario("javascript", duration_s=0.5), Machine(verify_ns=1e5, cores=1)
+    program = setup_of(build_world(made), load_protocol(made.consensus.protocol))
+    assert estimate_time_scale(program, group_replicas(program.hosts), machine) > 1000
+    assert estimate_time_scale(laboratory(), group_replicas(7), machine) < 1000
