@@ -73,7 +73,9 @@ class FetchedBatch(SealedBatch):
 
 
 class Acknowledgement(NamedTuple):
-    """A message to the creator of transaction batches: `sender` has stored the creator's first `batches` batches."""
+    """A message that tells a replica how many of its transaction batches the peer `sender` has stored."""
+
+    # `batches` counts from the first batch, without gaps.
 
     sender: int
     batches: int
@@ -285,9 +287,10 @@ class BatchExchange(Intake):
         self._transmit(me, lane, ACKNOWLEDGEMENT, BATCH_BYTES, acknowledgement, now_ns)
 
     def _store_next(self, me: int, lane: int, now_ns: int) -> None:
-        """Store at replica `me` the next batch created by replica `lane`, plus any that follow it and arrived early.
+        """Record that replica `me` has stored the next transaction batch from replica `lane`.
 
-        Then deliver the consensus messages that were waiting only for these batches.
+        Later batches that arrived out of order are stored too. Consensus messages that waited only for these batches
+        are then delivered.
         """
         stored = self._batches.stored[me]
         stored[lane] += 1
@@ -340,11 +343,12 @@ class BatchExchange(Intake):
     # Fetching
 
     def _want(self, me: int, lane: int, batches: int, holder: int, now_ns: int, *, author_first: bool = False) -> None:
-        """Make replica `me` fetch any that it lacks of the first `batches` batches created by replica `lane`.
+        """Make replica `me` request missing transaction batches that replica `lane` created.
 
-        `holder` is a peer known to have these batches. A new fetch asks `holder` first, or the creator if
-        `author_first` is set.
+        `batches` is how many of them `me` needs, counted from the first. `holder` is a peer that has them. That peer is
+        asked first, unless `author_first` says to ask their creator first.
         """
+        # If a fetch is already under way, `holder` only joins the peers that are asked later.
         stored = self._batches.stored[me][lane]
         if batches <= stored:
             return

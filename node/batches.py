@@ -72,14 +72,14 @@ class BatchedLanes(Lanes):
         return super()._size(payload.lanes)
 
     def batches_before(self, lane: int, transaction: int) -> int:
-        """Count the batches created by replica `lane` whose first transaction has an index below `transaction`."""
+        """Count the batches of replica `lane` that begin before the transaction index `transaction`."""
         return min(bisect_left(self.bounds[lane], transaction), len(self.sealed_ns[lane]))
 
     def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
         """Build the payload that replica `me` proposes on top of `parent`.
 
-        The payload lists the hashes of the oldest stored batches that are not yet in the chain, up to `max_bytes` of
-        hashes.
+        It refers by hash to the oldest stored batches that are not in the chain yet. `max_bytes` limits the total size
+        of these hashes.
         """
         begins = {lane: first + count for lane, first, count in parent.payload.lanes}
         waiting = (self._stored_from(me, lane, begins.get(lane, 0)) for lane in self.lanes)
@@ -89,11 +89,11 @@ class BatchedLanes(Lanes):
         return LanePayload(parent.payload.end, count, self._size(spans), spans)
 
     def _stored_from(self, me: int, lane: int, first: int) -> Iterator[tuple[int, int, int]]:
-        """Yield the transaction batches that replica `lane` created and replica `me` has stored.
+        """Yield the batches of replica `lane` that replica `me` has stored, from the transaction index `first` on.
 
-        Batches that begin before transaction number `first` are skipped. Each item is (creation time, `lane`, end),
-        where `end - 1` is the batch's last transaction.
+        Each item is (creation time, `lane`, index after the batch's last transaction).
         """
+        # A batch that begins before `first` is skipped.
         for number in range(self.batches_before(lane, first), self.stored[me][lane]):
             yield self.sealed_ns[lane][number], lane, self.bounds[lane][number + 1]
 

@@ -64,9 +64,9 @@ class Admission(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """A message with transactions `first` to `end - 1` of a lane (a sequence of transactions that one replica took in).
+    """A message in which a replica shares a range of its clients' transactions with its peers.
 
-    That replica sends the message to its peers.
+    `lane` is the mempool queue that holds them. Their indices in that queue are `first` to `end - 1`.
     """
 
     lane: int
@@ -104,10 +104,10 @@ class Intake:
     ) -> None:
         """Set up the delivery of transactions to the mempools in `lanes`.
 
-        Replicas share new transactions after `share_interval_ns`, or never if it is None. A lost batch is requested
-        again after `retry_timeout_ns`. The transactions of each client in `singled_out` are queued separately, so that
-        a censor can omit them.
+        Replicas forward new transactions to their peers after `share_interval_ns`, or never if it is None. They request
+        lost ones again after `retry_timeout_ns`. `singled_out` lists the clients that a censor targets.
         """
+        # The transactions of a targeted client are queued separately, so that the censor can omit them.
         self.receivers: list[Receiver] = [partial(self._deliver, replica) for replica in range(len(hosts))]
         self._lanes = lanes
         self._hosts = hosts
@@ -126,9 +126,9 @@ class Intake:
         self._max_bytes: int | None = None
 
     def carry_content(self, generator: TransactionGenerator, max_bytes: int | None) -> None:
-        """Give transactions content, for a run with an application. Call this before `open`.
+        """Make transactions carry real bytes, built by `generator`, instead of only a size. Call this before `open`.
 
-        `generator` builds the clients' transactions. Replicas refuse those over `max_bytes`, unless that is None.
+        Replicas refuse transactions larger than `max_bytes`; None means no limit.
         """
         self._generator, self._max_bytes = generator, max_bytes
 
@@ -160,7 +160,10 @@ class Intake:
         self._submit_next(client, stream, choose_replica)
 
     def _build_transaction(self, submitted_ns: int, client: int, number: int, size_bytes: int) -> Transaction:
-        """Build transaction `number` of `client`. An application may choose another size than `size_bytes`."""
+        """Build one transaction of `client`. `number` counts that client's transactions.
+
+        `size_bytes` is the requested size. If the run has an application, the application decides the actual size.
+        """
         if self._generator is None:
             return Transaction(submitted_ns, size_bytes, client, b"", (number, size_bytes))
         content = self._generator.generate(client - self._lanes.n, number, size_bytes, submitted_ns)
@@ -247,13 +250,20 @@ class Intake:
                 self._share_soon(replica, next_ns)
 
     def _announce_later(self, replica: int, now_ns: int) -> None:
-        """Restart the timer for `_announce` at `replica`, if the run has an application and shares transactions."""
+        """Restart the timer after which `replica` reminds its peers of transactions that are still uncommitted.
+
+        Does nothing unless the run has an application and replicas share their transactions.
+        """
         if self._generator is not None and self._share_interval_ns is not None:
             self._announcement_ns[replica] = now_ns + self._retry_timeout_ns
             self._clock.at(self._announcement_ns[replica], self._announce, replica)
 
     def _announce(self, replica: int, now_ns: int) -> None:
-        """Broadcast an empty batch for each queue of `replica` whose shared transactions are not all committed yet."""
+        """Tell all peers how many transactions `replica` has shared, so that they can notice and request lost ones.
+
+        Nothing is sent once all of these transactions are committed.
+        """
+        # The announcement is an empty batch for each of the replica's queues.
         # A peer notices a lost batch only when a later one arrives, and a user may submit a single transaction.
         if now_ns != self._announcement_ns[replica]:
             return

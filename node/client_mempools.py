@@ -28,9 +28,9 @@ Ready = Mapping[int, tuple[int, int]]
 
 
 class _RecentValues(array):  # type: ignore[type-arg]  # array cannot be subscripted before Python 3.12
-    """An array whose first items were deleted, but whose other items keep their indices.
+    """An array that has dropped its oldest items to save memory. The remaining items keep their original indices.
 
-    A deleted item reads as the first remaining one, so a sorted array can still be searched.
+    Reading a dropped index returns the oldest remaining item, so binary search still works.
     """
 
     deleted = 0
@@ -76,15 +76,17 @@ class Lane:
         self._end_bytes.append(self._end_bytes[-1] + size_bytes)
 
     def extend(self, arrivals_ns: list[int], size_bytes: int) -> None:
-        """Append transactions of `size_bytes` each. `arrivals_ns` gives both their submission and mempool
-        entry times."""
+        """Append one transaction of `size_bytes` for each time in `arrivals_ns`.
+
+        Each transaction counts as submitted and as added to the mempool at that time.
+        """
         self.submitted_ns.extend(arrivals_ns)
         self.entered_ns.extend(arrivals_ns)
         first_bytes = self._end_bytes[-1] + size_bytes
         self._end_bytes.extend(range(first_bytes, first_bytes + len(arrivals_ns) * size_bytes, size_bytes))
 
     def forget(self, end: int) -> None:
-        """Free the memory of the transactions before the index `end`. They count as having no size from then on."""
+        """Free the memory of all transactions with an index below `end`. Their sizes read as 0 afterwards."""
         for name in Lane.__slots__:
             setattr(self, name, _RecentValues.of(getattr(self, name), end))
 
@@ -103,9 +105,9 @@ class Lane:
 
 
 class KnownRanges:
-    """The index ranges of the transactions that a replica has received from one peer's sequence of transactions.
+    """A record of which transactions a replica has received from one peer, kept as ranges of indices.
 
-    There is a single range unless a batch was lost.
+    There is only one range unless some transactions were lost on the way.
     """
 
     __slots__ = ("_ranges", "requested_ns")
@@ -127,7 +129,7 @@ class KnownRanges:
         self._ranges = sorted([*apart, [min([first, *starts]), max([end, *ends])]])
 
     def end_from(self, first: int) -> int:
-        """Return the index of the first transaction from `first` on that has not been received."""
+        """Return the lowest transaction index that is at least `first` and has not been received."""
         return max((end for start, end in self._ranges if start <= first <= end), default=first)
 
     def has(self, index: int) -> bool:
@@ -164,9 +166,10 @@ class Lanes(Observer):
     ) -> None:
         """Create the mempools of `n` replicas.
 
-        `max_bytes` limits the uncommitted transactions that a replica holds from its own clients; None means no limit.
-        Set `side_by_side` if all replicas propose in parallel, each on its own chain and with only its own
-        transactions. Set `with_content` if the run has an application.
+        - `max_bytes` limits the uncommitted transactions that a replica holds from its own clients; None means no
+          limit.
+        - `side_by_side` is True if each replica proposes only its own transactions, on its own chain.
+        - `with_content` is True if transactions have real bytes, as in a run with an application.
         """
         self.n = n
         self._side_by_side = side_by_side
@@ -198,7 +201,10 @@ class Lanes(Observer):
         self._lost_ns.append(now_ns)
 
     def sort_times(self) -> None:
-        """Sort the times that were passed to `submit` and `lose`. Call this if they did not come in order."""
+        """Sort the recorded times at which transactions were submitted or lost.
+
+        Call this if those times were recorded out of order.
+        """
         self._submitted_ns, self._lost_ns = array("q", sorted(self._submitted_ns)), array("q", sorted(self._lost_ns))
 
     def enter(
@@ -211,11 +217,12 @@ class Lanes(Observer):
         client: int = 0,
         content: bytes = b"",
     ) -> bool:
-        """Add a transaction of `client` to the mempool of `replica`. Returns False, and counts a drop, if it is full.
+        """Add a transaction of `client` to the mempool of `replica`, and return True if there was room for it.
 
-        `singled_out` is the sending client's number if a censor targets that client, and otherwise 0. The transactions
-        of such a client are queued separately.
+        If the mempool is full, the transaction is counted as dropped. `singled_out` equals `client` if a censor targets
+        that client, and is 0 otherwise.
         """
+        # The transactions of a targeted client are queued separately.
         if self._max_bytes is not None:
             waiting = sum(self._waiting_bytes(replica, each) for each in self._lanes_at[replica])
             if waiting + size_bytes > self._max_bytes:
@@ -234,7 +241,10 @@ class Lanes(Observer):
         client: int,
         content: bytes = b"",
     ) -> None:
-        """Add a transaction to the mempool of `replica`, even if the mempool is full. See `enter` for the arguments."""
+        """Add a transaction of `client` to the mempool of `replica`, even if the mempool is full.
+
+        `singled_out` equals `client` if a censor targets that client, and is 0 otherwise.
+        """
         number = singled_out * len(self._lanes_at) + replica
         if number not in self.lanes:
             self.lanes[number] = Lane()
@@ -250,15 +260,18 @@ class Lanes(Observer):
         return any(lane in self._lanes_at[replica] or (lane in known and known[lane].has(at)) for lane, at in places)
 
     def _waiting_bytes(self, replica: int, number: int) -> int:
-        """Return the bytes that `replica` has not yet committed from the transaction queue (lane) `number`."""
+        """Return the total size of the transactions in one mempool queue that `replica` has not committed yet.
+
+        `number` identifies the queue.
+        """
         lane = self.lanes[number]
         return lane.bytes_of(min(self.committed_end(replica, number), len(lane)), len(lane))
 
     def unshared(self, replica: int, shared: Counter[int], now_ns: int) -> Iterator[tuple[int, int, int]]:
-        """Yield the ranges of transactions that `replica` took in by `now_ns` and has not yet sent to its peers.
+        """Yield the ranges of transactions that `replica` has accepted by `now_ns` but not yet sent to its peers.
 
-        Each item is (queue number, first index, index after the last). `shared` maps each of the replica's transaction
-        queues to the number of transactions already sent.
+        `shared` counts the transactions already sent from each mempool queue. Each range is (queue, first index, index
+        after the last).
         """
         for number in self._lanes_at[replica]:
             end = self.lanes[number].entered_by(now_ns)
@@ -266,7 +279,10 @@ class Lanes(Observer):
                 yield number, shared[number], end
 
     def next_ns(self, replica: int, shared: Counter[int]) -> int | None:
-        """Return the entry time of the oldest transaction that `replica` has not shared yet; None if there is none."""
+        """Return when the oldest transaction that `replica` has not yet sent to its peers entered its mempool.
+
+        `shared` counts the transactions already sent from each mempool queue. Returns None if all have been sent.
+        """
         rest = [each for each in self._lanes_at[replica] if shared[each] < len(self.lanes[each])]
         return min((self.lanes[each].entered_ns[shared[each]] for each in rest), default=None)
 
@@ -278,8 +294,10 @@ class Lanes(Observer):
             self.after_commit(now_ns, replica, block)
 
     def waiting(self, replica: int, now_ns: int) -> Iterator[tuple[int, int, int]]:
-        """Yield (lane, first index, index after the last) for the transactions that `replica` has but has not
-        committed."""
+        """Yield the ranges of uncommitted transactions in the mempool of `replica`.
+
+        Each range is (mempool queue, first index, index after the last).
+        """
         for lane in (*self._lanes_at[replica], *self._known[replica]):
             first, own = end_of(self._final[replica], lane), lane in self._lanes_at[replica]
             end = self.lanes[lane].entered_by(now_ns) if own else self._known[replica][lane].end_from(first)
@@ -287,11 +305,11 @@ class Lanes(Observer):
                 yield lane, first, end
 
     def committed_end(self, replica: int, lane: int) -> int:
-        """Return how many transactions `replica` has committed from the queue number `lane`."""
+        """Return how many transactions of the mempool queue `lane` are in blocks that `replica` has committed."""
         return end_of(self._final[replica], lane)
 
     def known(self, replica: int, lane: int) -> KnownRanges:
-        """Return the index ranges of the transactions that `replica` has received from a peer's queue number `lane`.
+        """Return the record of which transactions `replica` has received from `lane`, a peer's mempool queue.
 
         Transactions in blocks that `replica` has committed also count as received.
         """
@@ -308,7 +326,7 @@ class Lanes(Observer):
         return partial(self._payload_with_content, me)
 
     def _payload_with_content(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
-        """Build the payload that replica `me` proposes, and add the transactions' bytes if they have any."""
+        """Build the payload that replica `me` proposes, with the transactions' bytes if the run has an application."""
         payload = self._payload(me, now_ns, max_bytes, parent)
         if self.contents is None:
             return payload
@@ -380,9 +398,10 @@ class Lanes(Observer):
     # For checks and metrics
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if `payload` continues each transaction queue (lane) exactly where `parent` stopped.
+        """Return True if `payload` is valid for a child of the block `parent`.
 
-        Its transactions must have entered a mempool by `now_ns`, and its count, size and content must be right.
+        It must continue each mempool queue exactly where `parent` stopped, with transactions that arrived by `now_ns`.
+        Its stated count, size and content must match those transactions.
         """
         before = {lane: first + count for lane, first, count in parent.payload.lanes}
         named = [lane for lane, _, _ in payload.lanes]
@@ -438,7 +457,7 @@ class Lanes(Observer):
 
 
 def end_of(payload: AnyPayload, lane: int) -> int:
-    """Return how many transactions a chain has included so far from one replica's transaction queue, `lane`.
+    """Return how many transactions of the mempool queue `lane` a chain contains.
 
     `payload` is the payload of the chain's last block.
     """

@@ -82,10 +82,12 @@ class Contract:
     """
 
     def __init__(self, name: str, protocol: type[Replica], n: int, membership: Membership | None = None) -> None:
-        """Create the contract for `protocol` on `n` hosts. `name` is the protocol's name in error messages.
+        """Set up the validation of what the replicas of `protocol` emit, in a run with `n` hosts.
 
-        `membership` is needed in a run with epochs or followers, whose hosts wrap the protocol's messages.
+        `name` is the protocol's name in error messages. `membership` says who votes in each epoch; it is None in a run
+        without epochs or followers.
         """
+        # With epochs or followers, hosts wrap the protocol's messages, so other message types are valid.
         self.n = n
         self.voters = n if membership is None else len(membership.committees[0])
         self.checked: set[type] = set()
@@ -110,15 +112,19 @@ class Contract:
         return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {format_seconds(now_ns)} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Format the location in the protocol's file at which the call stack `called` failed."""
+        """Format the line of the protocol's file at which a failure occurred, for an error message.
+
+        `called` is the call stack of the failure. `verb` is a phrase such as "raised at", which introduces a deeper
+        location in another file.
+        """
         return describe_location(self._file, called, verb)
 
 
 def describe_location(file: str | None, called: Sequence[FrameSummary], verb: str) -> str:
-    """Format where the code in `file` failed, for an error message: " (mine.py:12, in on_timer)".
+    """Format the line of `file` at which a failure occurred, such as " (mine.py:12, in on_timer)".
 
-    `called` is the call stack, innermost frame last. Returns "" if no frame is in `file`. `verb` introduces a deeper
-    location in another file, as in "raised at helper.py:3".
+    `called` is the call stack, innermost frame last. If the stack ends in another file, that location is added after
+    `verb`, as in "raised at helper.py:3". Returns "" if no frame is in `file`.
     """
     own = next((frame for frame in reversed(called) if frame.filename == file), None)
     if own is None:

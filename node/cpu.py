@@ -74,7 +74,10 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.sign_ns or self.verifies or self.hash_ps_per_byte or self.execute_ns)
 
     def verifying_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
-        """Return the cost of verifying the envelope's `unseen` signatures, which are those not in the cache."""
+        """Return the CPU time to verify the signatures of a message.
+
+        Only those in `unseen` need verifying; the others were verified recently.
+        """
         if self.verification == "aggregate":
             return self._aggregates_ns(envelope, unseen)
         if self.verification == "batch" and len(unseen) > 1:
@@ -128,9 +131,10 @@ class Work(msgspec.Struct, kw_only=True):
 
 
 class Processor:
-    """The modelled CPU of one replica. It charges for work, keeps totals, and caches recently verified signatures.
+    """The modelled CPU of one replica. It adds up the time that signing, verifying, hashing and executing take.
 
-    Methods that take `now_ns`, the time at which the work can begin, return the time at which it finishes.
+    A method that performs a task starts it at `now_ns`, and returns the time at which it ends. Recently verified
+    signatures are cached.
     """
 
     __slots__ = (
@@ -171,7 +175,10 @@ class Processor:
         """Number of signatures verified since the cache last evicted its older half."""
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Charge for verifying and hashing a message that arrived at `due_ns`. Returns the finishing time."""
+        """Spend CPU time on verifying and hashing a received message, and return the time at which that ends.
+
+        The message arrived at `due_ns`, and the CPU starts on it at `now_ns`.
+        """
         self._messages += 1
         queued_ns = now_ns - due_ns
         if queued_ns:
@@ -190,11 +197,11 @@ class Processor:
         return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns
 
     def check_many(self, due_ns: IntArray, verify_ns: IntArray, hash_ns: IntArray) -> IntArray:
-        """Charge the CPU for verifying and hashing many messages, and return the time at which each is finished.
+        """Spend CPU time on verifying and hashing many messages in turn, and return the time at which each is done.
 
-        Each argument has one entry per message, in order of arrival. Work on a message starts when it has arrived and
-        the previous message is done.
+        The arrays give each message's arrival time, verification time and hashing time, in order of arrival.
         """
+        # Work on a message starts when it has arrived and the previous message is done.
         # A running maximum of (arrival time - cost of all earlier messages) gives the start times without a loop.
         cost_ns = verify_ns + hash_ns
         done_ns = cost_ns.cumsum()
@@ -216,25 +223,28 @@ class Processor:
 
     @property
     def room(self) -> int:
-        """How many more signatures must be verified before the signature cache evicts its older half."""
+        """The number of new signatures after which the cache of verified signatures next evicts old entries."""
         return SIGNATURE_CACHE_SIZE + 1 - self._new
 
     def _remember(self, verified: int) -> None:
-        """Add `verified` to the count of newly cached signatures, and evict old signatures if the cache is full."""
+        """Count `verified` more signatures as cached, and evict old signatures if the cache is full."""
         self._new += verified
         # The cache has two halves. When the newer half is full, the older half is evicted.
         if self._new > SIGNATURE_CACHE_SIZE:
             self._seen, self._seen_before, self._new = set(), self._seen, 0
 
     def seal(self, envelope: Envelope, now_ns: int) -> int:
-        """Charge for signing and hashing an outgoing message. Returns the finishing time."""
+        """Spend CPU time on signing and hashing an outgoing message, and return the time at which that ends."""
         if self._cpu.sign_ns:
             self._sign_ns += self._cpu.sign_ns
             self.busy_until_ns = now_ns = now_ns + self._cpu.sign_ns
         return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns
 
     def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
-        """Charge for hashing transactions that arrived at `due_ns` for the mempool. Returns the finishing time."""
+        """Spend CPU time on hashing `size_bytes` of incoming transactions, and return the time at which that ends.
+
+        The transactions arrived at `due_ns`, and the CPU starts on them at `now_ns`.
+        """
         self._messages += 1
         if now_ns > due_ns:
             self._queue(now_ns - due_ns)
@@ -252,11 +262,11 @@ class Processor:
         return self.busy_until_ns
 
     def queue_execution(self, block: Block) -> None:
-        """Queue a committed block for execution: its cost is charged at the next call of `execute`."""
+        """Queue a committed block for execution. The next call of `execute` spends the CPU time for it."""
         self.owed_ns += self._cpu.execute_ns * block.payload.count
 
     def execute(self, now_ns: int) -> int:
-        """Charge for executing all queued committed blocks. Returns the finishing time."""
+        """Spend CPU time on executing all queued committed blocks, and return the time at which that ends."""
         cost_ns = min(self.owed_ns, max(0, AFTER_ANY_RUN_NS - now_ns))
         self._execute_ns += cost_ns
         self.busy_until_ns = now_ns + cost_ns
@@ -285,12 +295,18 @@ class Processor:
 
 
 class UncachedProcessor(Processor):
-    """The modelled CPU of a follower. It sees each signature once, so it saves the memory of a signature cache."""
+    """A modelled CPU without a cache of verified signatures, which saves memory.
+
+    It is for followers (hosts that do not vote), because they see each signature only once.
+    """
 
     __slots__ = ()
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Charge for verifying all signatures of a message that arrived at `due_ns`, and for hashing it."""
+        """Spend CPU time on hashing a message and verifying all its signatures, and return the time at which that ends.
+
+        The message arrived at `due_ns`, and the CPU starts on it at `now_ns`.
+        """
         self._messages += 1
         if now_ns > due_ns:
             self._queue(now_ns - due_ns)

@@ -99,9 +99,9 @@ def short_repr(value: object) -> str:
 
 
 def _fault_in_answers(message: Message) -> str | None:
-    """Check that the methods of `message` that hosts rely on work and return the right types.
+    """Call each method that hosts need from `message`, and check that it returns the right type.
 
-    Returns a phrase for an error message about the first faulty method, or None if all work.
+    Returns a phrase that describes the first faulty method, for an error message. Returns None if all methods work.
     """
     wanted: dict[str, tuple[Callable[[], object], type | UnionType]] = {
         "kind": (lambda: message.kind, str),

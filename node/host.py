@@ -103,10 +103,10 @@ class Host:
         windows_down: Sequence[tuple[int, int | None]] = (),
         executor: Executor | None = None,
     ) -> None:
-        """Prepare the host. `spawn` creates the replica at each start.
+        """Prepare the host of replica `me`. `spawn` creates the replica at each start.
 
-        `windows_down` lists the (crash, restart) times in ns, in ascending order; they must neither overlap nor touch.
-        `executor` applies the committed blocks, if the run has an application.
+        `windows_down` lists the replica's downtimes as (crash, restart) times in ns. They must be sorted, with a gap
+        between any two. `executor` applies committed blocks to the application, if there is one.
         """
         # The attributes that every delivery reads are set first, so that they are close together in memory.
         self._replica: StateMachine | None = None
@@ -164,9 +164,10 @@ class Host:
         }
 
     def attach(self, bus: Bus[Envelope], multicasts: Multicasts | None = None) -> None:
-        """Connect to the bus, and schedule crashes and restarts. Call `power_on` when all hosts are attached.
+        """Connect to the message bus, and schedule crashes and restarts. Call `power_on` once all hosts are attached.
 
-        `multicasts` carries each `Multicast` in one call. Without it, every recipient is sent its own message.
+        `multicasts` is an optional faster way to send one message to many hosts. Without it, each recipient is sent a
+        separate copy.
         """
         self._bus = bus
         if multicasts is not None:
@@ -177,7 +178,7 @@ class Host:
                 self._clock.at(end_ns, self._boot)
 
     def replace_processor(self, processor: Processor) -> None:
-        """Charge all further CPU work to `processor`, which must have the state of the current CPU model."""
+        """Replace the host's modelled CPU with `processor`, which must already hold the state of the old CPU."""
         if self._preprocess == self.processor.check:
             self._preprocess = processor.check
         self.processor = processor
@@ -242,8 +243,10 @@ class Host:
         return now_ns
 
     def _report_and_check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int | None:
-        """Report a message to observers and verify it. Returns the finishing time, or None if the replica crashes
-        first."""
+        """Report an arriving message to the observers, and spend the CPU time for verifying it.
+
+        Returns the time at which verification ends, or None if the replica crashes before then.
+        """
         self._trace.received(due_ns, self.me, envelope)
         self._now_ns = self.processor.check(envelope, due_ns, now_ns) if self._charges else now_ns
         if self._windows_down and self._crashes_first():
@@ -252,10 +255,11 @@ class Host:
         return self._now_ns
 
     def admit(self, size_bytes: int, due_ns: int) -> int | None:
-        """Charge the CPU for hashing incoming transactions, which share its queue with messages.
+        """Spend CPU time on hashing `size_bytes` of transactions that arrive at `due_ns`.
 
-        Returns the finishing time, or None if the replica is down or crashes first.
+        Returns the time at which hashing ends. Returns None if the replica is down, or crashes before then.
         """
+        # Transactions wait in the same CPU queue as messages.
         if self._replica is not None:
             if not self.processor.hashes:
                 return due_ns
@@ -291,7 +295,7 @@ class Host:
         self._clock.at(self._now_ns, self._resume_self_messages)
 
     def _apply_effects(self, effects: Sequence[Effect]) -> None:
-        """Carry out effects in order, and charge the CPU for the work that they cause."""
+        """Carry out a replica's effects in order, and spend the modelled CPU time that they take."""
         if type(effects) not in (list, tuple):
             raise self.blame(self._event, f"returned {short_repr(effects)}, which is not a list or tuple of effects")
         do = self._effect_handlers
@@ -426,9 +430,9 @@ class Host:
                 self._trace.sent(self._now_ns, copy, due_ns, taken_ns)
 
     def _validate_new_type(self, kind: type, effect: Persist | Send | Broadcast) -> None:
-        """Validate `effect`, an action that sends or persists a value of type `kind` for the first time.
+        """Validate the first `effect` that sends or persists a value of the type `kind`.
 
-        The type is then marked as checked. Later values of that type are not validated, because that would be too slow.
+        Later values of that type are not validated, because that would be too slow.
         """
         # Validation calls protocol code, which may hang. Setting `handling` lets the watchdog interrupt it.
         self.handling = self._event

@@ -63,7 +63,11 @@ class Mempool:
     """A `Pool` in which transactions arrive at random and every replica knows all of them."""
 
     def __init__(self, gaps: Gaps | None, transaction_bytes: int) -> None:
-        """Create the pool. `gaps` draws the times between arrivals; if it is None, no transactions arrive."""
+        """Create a mempool whose transactions have `transaction_bytes` each.
+
+        `gaps` draws the random times between one transaction's arrival and the next. If it is None, no transactions
+        arrive.
+        """
         self._gaps = gaps
         self._transaction_bytes = transaction_bytes
         self._arrivals_ns = array("q")
@@ -126,9 +130,9 @@ class Mempool:
 
 
 class PartitionedMempool(Mempool):
-    """A `Mempool` that assigns transactions round robin to `n` replicas, for protocols in which all propose at once.
+    """A mempool for protocols in which all `n` replicas propose at once.
 
-    Each replica proposes only the transactions assigned to it, so a payload is one contiguous range of those.
+    Transactions are assigned to the replicas in turn. Each replica proposes only its own, in order of arrival.
     """
 
     def __init__(self, gaps: Gaps | None, transaction_bytes: int, n: int) -> None:
@@ -147,9 +151,10 @@ class PartitionedMempool(Mempool):
     entries_ns = arrivals_ns
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if `payload` is one range of a single replica's transactions that starts where `parent` ended.
+        """Return True if `payload` is valid for a child of the block `parent`.
 
-        All of its transactions must have been submitted by `now_ns`.
+        It must hold consecutive transactions of one replica, starting where `parent` ended. All of them must have been
+        submitted by `now_ns`.
         """
         (lane, first, count), *more = payload.lanes or ((0, 0, -1),)
         return (
@@ -177,7 +182,10 @@ class FullBlocks(Mempool):
     """
 
     def __init__(self, transaction_bytes: int, block_bytes: int, per_replica: bool) -> None:
-        """Create the pool. Set `per_replica` if all replicas propose at once, each its own transactions."""
+        """Create a mempool that fills each block to `block_bytes`, with transactions of `transaction_bytes`.
+
+        Set `per_replica` if all replicas propose at once, so that each needs its own transactions.
+        """
         super().__init__(None, transaction_bytes)
         self._block_bytes = block_bytes
         self._count = -(-block_bytes // transaction_bytes)

@@ -25,13 +25,18 @@ HANDOVER: Final = "transaction_handover"
 
 
 class Handover(NamedTuple):
-    """A message with waiting transactions. All earlier transactions of the batches' lanes are committed."""
+    """A message that passes uncommitted transactions from a voter of one epoch to a voter of the next."""
+
+    # Each batch starts at the first uncommitted transaction of its lane: all earlier ones are committed.
 
     batches: tuple[Batch, ...]
 
 
 class Offer(NamedTuple):
-    """A list of the waiting transactions that `sender` has. The receiver waits `turn` timeouts before it asks."""
+    """A message that tells a voter of the next epoch which uncommitted transactions `sender` can supply.
+
+    The receiver waits for `turn` retry timeouts before it requests any, so that it asks one sender at a time.
+    """
 
     batches: tuple[Batch, ...]
     sender: int
@@ -40,7 +45,10 @@ class Offer(NamedTuple):
 
 
 class Pull(NamedTuple):
-    """The answer to an `offer`. It requests the transactions in `batches`; without any, it acknowledges the offer."""
+    """A new voter's reply to an `offer` of uncommitted transactions. `batches` lists those that it still needs.
+
+    An empty list only acknowledges the offer.
+    """
 
     batches: tuple[Batch, ...]
     offer: Offer
@@ -50,7 +58,11 @@ _PARCELS: Final = (Handover, Offer, Pull)
 
 
 class CommitteeIntake(Intake):
-    """An `Intake` that sends transactions only to voters. It hands them over at each epoch's end."""
+    """Delivers transactions to mempools in a run where only some hosts vote.
+
+    Hosts share transactions only with the current voters. When an epoch ends, its voters pass the uncommitted
+    transactions to the next voters.
+    """
 
     def __init__(self, membership: Membership, *arguments: Any, **keywords: Any) -> None:
         """Set up the delivery for the hosts of `membership`. The other arguments are those of `Intake`."""
@@ -64,7 +76,10 @@ class CommitteeIntake(Intake):
             self._clock.at(now_ns, self._hand_over, (replica, epoch_of(block)))
 
     def _hand_over(self, voter: tuple[ReplicaId, int], now_ns: int) -> None:
-        """Send the waiting transactions of a voter, given with its epoch, to the voters of the next epoch."""
+        """Pass one voter's uncommitted transactions to the voters of the next epoch.
+
+        `voter` is a pair of the replica and the epoch that has just ended.
+        """
         (replica, epoch), membership = voter, self._membership
         seats, following = membership.seats[epoch], membership.committees[epoch + 1]
         waiting = tuple(Batch(*span) for span in self._lanes.waiting(replica, now_ns))
@@ -81,7 +96,10 @@ class CommitteeIntake(Intake):
             self._send_offer((offer, (offer.turn + 2) * self._retry_timeout_ns), now_ns)
 
     def _send_offer(self, attempt: tuple[Offer, int], now_ns: int) -> None:
-        """Send an offer unless it has been acknowledged. `attempt` has the offer and the time until the next try."""
+        """Send an offer of uncommitted transactions, and repeat it until the receiver acknowledges it.
+
+        `attempt` is a pair of the offer and the time in ns until the next repeat.
+        """
         offer, wait_ns = attempt
         if offer in self._unacknowledged:
             if self._hosts[offer.sender].up:
@@ -109,13 +127,16 @@ class CommitteeIntake(Intake):
         return now_ns
 
     def _pull_missing(self, offer: Offer, now_ns: int) -> None:
-        """Request the transactions of an offer that its receiver still lacks, or acknowledge that it has them all."""
+        """Answer an offer of uncommitted transactions by requesting those that the receiver still lacks.
+
+        If the receiver has them all, the answer only acknowledges the offer.
+        """
         if self._hosts[offer.receiver].up:
             missing = self._lacking(offer.receiver, offer.batches)
             self._send_parcel(offer.receiver, offer.sender, Pull(missing, offer), now_ns)
 
     def _lacking(self, replica: int, batches: Sequence[Batch]) -> tuple[Batch, ...]:
-        """Return those of `batches` of which `replica` has not received or committed every transaction."""
+        """Return the `batches` in which `replica` lacks at least one transaction. Committed ones are not lacking."""
         others = (batch for batch in batches if batch.lane != replica)
         return tuple(each for each in others if self._lanes.known(replica, each.lane).end_from(each.first) < each.end)
 

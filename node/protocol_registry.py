@@ -99,9 +99,10 @@ def import_class(subject: str, path: str, folder: Path | None) -> object:
 
 
 def check_one_version(subject: str, path: str, folder: Path | None) -> None:
-    """Raise `LookupError` if this process has loaded another version of a module than the one in `folder`.
+    """Raise `LookupError` if a module in `folder` conflicts with a different version that is already loaded.
 
-    `path` names the module as "package.module:Class". The message begins with `subject`.
+    `path` names the module, as "package.module:Class". `subject` starts the error message, such as "protocol
+    'mine:Mine'".
     """
     if folder is not None and (other := find_other_version(path.partition(":")[0], folder)) is not None:
         wanted, found = other
@@ -183,11 +184,11 @@ def _describe_search(module: str, class_name: str) -> str:
 
 
 def files_of(name: str) -> list[Path]:
-    """List a protocol's source files: its module, and the modules of the same folder that it imports.
+    """List the source files of the protocol `name`: its module, and the modules that it imports from the same folder.
 
-    For a built-in protocol, only its own module is listed. For a replica program nothing is, because the scenario has
-    the hash of its files.
+    A built-in protocol gives only its own module. A protocol that runs as an external program gives an empty list.
     """
+    # The scenario already has the hash of a program's files.
     if isinstance(name, CommandName):
         return []
     protocol = load_protocol(name)
@@ -224,7 +225,10 @@ def _entries() -> list[EntryPoint]:
 
 
 def _kept_entries(folder: Path | None) -> list[EntryPoint]:
-    """Return the entry points stored with a run in `folder`; an empty list if there are none or the file is damaged."""
+    """Return the protocol entry points that were saved with a run in `folder`.
+
+    The list is empty if none were saved, or if their file is damaged.
+    """
     kept = distributions(path=[str(folder)]) if folder is not None and is_kept(folder) else ()
     try:
         return [entry for each in kept for entry in each.entry_points.select(group=ENTRY_POINT_GROUP)]

@@ -28,9 +28,9 @@ _IMPORT_SYSTEM: Final = ("importlib", "_frozen_importlib")
 
 @dataclass
 class Source:
-    """A copy of a protocol's source files, taken when it was loaded.
+    """A copy of a protocol's source files, taken when the protocol was loaded.
 
-    It covers the protocol's module and the modules that this imports from the same folder.
+    It holds the protocol's module, and every module imported from the same folder.
     """
 
     root: Path
@@ -43,8 +43,8 @@ class Source:
     def add(self, names: Iterable[str], belongs: Callable[[str], bool]) -> None:
         """Record the source files of the modules `names` and of everything that they import, recursively.
 
-        A module is recorded only if it is in the folder `self.root` and `belongs` returns True for its top-level
-        package.
+        Only modules in the protocol's folder are recorded. `belongs(package)` must also return True, which says that
+        the module's top-level package is part of the protocol.
         """
         waiting = list(names)
         while waiting:

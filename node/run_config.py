@@ -90,7 +90,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def hosts(self) -> int:
-        """The number of hosts. It exceeds the size of the committee in a run with epochs or followers."""
+        """The total number of hosts, including those that vote only in some epochs or never."""
         return self.committee.n if self.membership is None else self.membership.hosts
 
     @property
@@ -104,9 +104,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return next((adversary for adversary in self.adversaries if adversary.schedule is not None), None)
 
     def rounds(self, protocol: type[Replica]) -> Rounds | None:
-        """Return an adversary's schedule of leaders and partitions, mapped to the views of `protocol`.
+        """Return the leaders and network partitions that an adversary dictates for the views of `protocol`.
 
-        Returns None if no adversary has such a schedule.
+        Returns None if no adversary dictates them.
         """
         adversary = self.scheduled
         if adversary is None or adversary.schedule is None:
@@ -114,7 +114,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return Rounds(adversary.schedule, protocol, self.committee)
 
     def leaders(self, protocol: type[Replica]) -> Leaders:
-        """Return the function that gives each view's leader: round robin, unless an adversary's schedule sets them."""
+        """Return the function that gives each view's leader. Leaders take turns, unless an adversary dictates them."""
         rounds = self.rounds(protocol)
         if rounds is not None:
             return rounds.leader
@@ -122,7 +122,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def elect(self) -> Elect | None:
-        """The rule that picks a leader from the previous certificate; None if leaders rotate round robin."""
+        """The function that elects each leader among recent voters; None if leaders take turns."""
         return among_recent_voters(self.committee, self.first_leader) if self.recent_voters else None
 
     def rng(self, consumer: str) -> np.random.Generator:
@@ -130,7 +130,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return numpy_random(self.seed, consumer)
 
     def mempool(self, facts: ProtocolFacts) -> Mempool:
-        """Create the run's mempool. Arrivals derive from the seed, so all nodes agree on them without communicating."""
+        """Create the kind of mempool that suits the workload and the protocol's properties, `facts`.
+
+        Transaction arrival times derive from the seed, so all nodes agree on them without communicating.
+        """
         if self.full_blocks:
             return FullBlocks(self.transaction_bytes, self.block_max_bytes, per_replica=isinstance(facts.shape, Dag))
         if isinstance(facts.shape, Dag):
@@ -179,10 +182,11 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     ) -> Callable[[], StateMachine]:
         """Return a function that creates replica `me`, with any Byzantine behaviour that the scenario assigns to it.
 
-        The function is called at every start and restart. `misbehaviours` collects the number of protocol violations
-        for each fault in the scenario. `tally` and `ballots` create the replica's vote collectors, and `final_chain`
-        its list of final blocks. `snapshot()` returns the application's state, whose size counts in a handover.
+        The host calls that function at every start and restart. `misbehaviours` counts how often each Byzantine fault
+        acts. The remaining arguments supply parts of the replica, such as its vote counters.
         """
+        # `tally` and `ballots` create the replica's vote collectors, and `final_chain` creates its list of final
+        # blocks. `snapshot()` returns the application's state, whose size counts when a new committee takes over.
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
         # Each adversary wraps the previous one, so the call stack grows with their number.

@@ -20,10 +20,13 @@ class Store(Protocol):
 
 
 class Archive(Protocol):
-    """Durable storage of one replica for data that grows throughout a run, and is therefore read one key at a time."""
+    """A replica's durable key-value storage for data that keeps growing, such as its block history.
+
+    Values are read one key at a time, so they need not all fit into memory.
+    """
 
     def write(self, key: bytes, value: object) -> None:
-        """Store `value` under `key`. It becomes durable together with the values put into the replica's `Store`."""
+        """Store `value` under `key`. It becomes durable at the same moment as the replica's other persisted state."""
 
     def read(self, key: bytes, kind: Any) -> Any:
         """Return the value of type `kind` that is stored under `key`, or None if there is none."""

@@ -54,11 +54,10 @@ def give_up(sentence: str) -> None:
 def watched(
     hosts: Sequence[Host], patience_s: float = HANDLER_TIMEOUT_S, last_resort: Callable[[str], None] | None = None
 ) -> Iterator[None]:
-    """Limit each handler of `hosts` to `patience_s` of wall time within this context. The hosts must run in this
-    thread.
+    """Within this context, raise `ProtocolError` if a replica's handler runs longer than `patience_s` of wall time.
 
-    Raises `ProtocolError` for a handler that takes longer. If the handler cannot be interrupted, another thread calls
-    `last_resort` with the error message.
+    The `hosts` must run in the calling thread. If the handler cannot be interrupted, another thread calls `last_resort`
+    with the error message.
     """
     watchdog = _Watchdog(hosts, patience_s, last_resort)
     try:

@@ -63,10 +63,9 @@ def _content_bytes(value: object) -> int:
 
 
 def parts_of(value: object) -> list[object]:
-    """List the nested values to visit when searching `value`, a part of a message, recursively.
+    """List the values directly inside `value`: the fields of a struct or dataclass, or the items of a collection.
 
-    These are the fields of a struct or dataclass, or the items of a collection. Integers, bytes and strings are left
-    out.
+    Integers, bytes and strings are left out, because a recursive search of a message need not visit them.
     """
     parts: Iterable[object] = ()
     if isinstance(value, msgspec.Struct):
@@ -159,11 +158,13 @@ class Envelope:
 
 
 def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:
-    """Return the bytes by which BLS aggregation changes a message's size; usually negative.
+    """Return how many bytes a message grows if it uses BLS aggregate signatures. The result is usually negative.
 
-    Each certificate becomes one BLS signature and a bitmap of `n` bits. Signatures outside certificates grow, because
-    they must be BLS signatures too.
+    `aggregates` holds the message's certificates, and `signatures` holds all its signatures. `n` is the size of the
+    committee.
     """
+    # Each certificate becomes one BLS signature and a bitmap of `n` bits. Signatures outside certificates grow, because
+    # they must be BLS signatures too.
     more_bytes, alone = 0, set(signatures)
     for signers, combined in aggregates:
         alone.difference_update(combined)

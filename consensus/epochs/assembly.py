@@ -29,11 +29,12 @@ def build_participant(
     snapshot: Callable[[], bytes | None] | None,
     host: Seat,
 ) -> StateMachine:
-    """Create the state machine of the host `host.me`, which runs `protocol` in the epochs in which it votes.
+    """Create the state machine of one host, which runs `protocol` in each epoch in which the host votes.
 
-    `adversaries` are the host's own Byzantine faults. Most wrap its replica in each epoch; some wrap the whole host.
-    `snapshot()` returns the state of the host's application, if it has one.
+    `adversaries` lists the host's Byzantine faults, and `misbehaviours` counts how often each fault acts. `snapshot()`
+    returns the state of the host's application, if there is one.
     """
+    # Most faults wrap the host's replica anew in each epoch. Some wrap the whole host.
     outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
     inside = [each for each in adversaries if each not in outside]
 
@@ -68,7 +69,10 @@ def _stamp_again(protocol: type[Replica], epoch: int, seat: Seat) -> StateMachin
 
 
 def _with_seats(adversary: Adversary, seats: Mapping[ReplicaId, ReplicaId]) -> Adversary:
-    """Return `adversary` with the seats of its replicas and victims in place of their host numbers."""
+    """Return a copy of `adversary` in which its replicas and victims are numbered as in one epoch's committee.
+
+    `seats` maps each host's number to its number in that committee. Hosts outside the committee are left out.
+    """
 
     def seated(hosts: Sequence[int]) -> tuple[int, ...]:
         return tuple(seats[ReplicaId(host)] for host in hosts if host in seats)

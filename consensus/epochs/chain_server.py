@@ -34,8 +34,11 @@ class ChainServer:
     """
 
     def __init__(self, retry_ns: int, state_bytes: Callable[[], int]) -> None:
-        """Create an empty log. A peer gets the same answer at most once in `retry_ns`. `state_bytes()` is the current
-        size of a snapshot."""
+        """Create an empty log of committed blocks.
+
+        `retry_ns` is the time that must pass before a peer gets the same answer again. `state_bytes()` returns the
+        current size of a state snapshot.
+        """
         self.entries: dict[int, LogEntry] = {}
         self.newest: FinalityProof | None = None
         """The proof with the highest position."""
@@ -49,7 +52,7 @@ class ChainServer:
 
     @property
     def proven(self) -> int:
-        """The highest position that has a proof; 0 if there is none."""
+        """The chain position of the newest block that has a proof of finality; 0 if no block has one."""
         return 0 if self.newest is None else self.newest.position
 
     def recover(self, recovered: Recovered) -> None:
@@ -71,14 +74,18 @@ class ChainServer:
         return Persist(f"proof {proof.position}", proof)
 
     def push(self, after: int) -> Iterator[Effect]:
-        """Yield the message that sends the proven blocks above position `after` to all subscribers."""
+        """Yield one message that sends newly final blocks to all subscribed hosts.
+
+        The message starts with the block that follows the chain position `after`.
+        """
         if self.subscribers and (message := self._blocks_after(after)) is not None:
             yield Multicast(message, tuple(self.subscribers))
 
     def answer(self, peer: ReplicaId, request: SyncRequest, now_ns: int, *, follows: bool) -> Iterator[Effect]:
-        """Yield the answer to a peer's request, if this log has something new for it.
+        """Yield the answer to a peer that wants to catch up with the chain. Yields nothing if there is nothing new.
 
-        A peer that `follows` needs every block. Any other peer gets a snapshot if the log lacks the blocks.
+        `follows` is True if the peer is a follower, a host that needs every block. Other peers get a state snapshot if
+        the requested blocks are not stored here.
         """
         if request.wants == "blocks":
             self.subscribers[peer] = None
@@ -102,7 +109,11 @@ class ChainServer:
             yield Send(peer, message)
 
     def _blocks_after(self, after: int) -> FinalBlocks | None:
-        """Return one message with proven blocks of one epoch above position `after`; None if the log lacks the next."""
+        """Build a message with the blocks that follow the chain position `after`, and their proof of finality.
+
+        All blocks in the message belong to one epoch. Returns None if the next blocks or their proof are not stored
+        here.
+        """
         blocks: list[Block] = []
         last: FinalityProof | None = None
         size_bytes = 0

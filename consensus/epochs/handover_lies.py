@@ -20,11 +20,14 @@ LIARS = (Equivocate.name, WeakCertificates.name)
 
 
 class HandoverLies(Byzantine):
-    """Wraps a Byzantine host, drops the facts that it reports, and lies about finality if its behaviour is in `LIARS`.
+    """A wrapper that makes a Byzantine host lie about which blocks are final.
 
-    Instead of each committed block, a liar attests a forged one. With `weak_certificate` it also sends the forged
-    block to the followers and the next voters, with a proof that repeats its own signature f + 1 times.
+    The host signs for a forged block in place of each block that it commits. Only the behaviours in `LIARS` lie in this
+    way. For every behaviour, the wrapper hides the host's reports, such as its commits.
     """
+
+    # With `weak_certificate`, the host also sends the forged block to the followers and the next voters. The proof that
+    # comes with it repeats the host's own signature f + 1 times.
 
     def __init__(self, part: Part, membership: Membership) -> None:
         super().__init__(part)
@@ -36,7 +39,10 @@ class HandoverLies(Byzantine):
 
     @staticmethod
     def choose(adversaries: Sequence[Adversary]) -> Adversary:
-        """Return the one of a host's `adversaries` that the wrapper acts for: a liar, if there is one."""
+        """Choose which of a host's Byzantine faults this wrapper acts out.
+
+        A fault that lies about finality is preferred. Otherwise the first of `adversaries` is chosen.
+        """
         return next((each for each in adversaries if each.behaviour in LIARS), adversaries[0])
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:

@@ -29,9 +29,10 @@ MakeReplica = Callable[[int, Block], StateMachine]
 
 
 def stamped(payloads: Payloads, epoch: int, anchor: Block = GENESIS) -> Payloads:
-    """Return a payload source like `payloads` that writes `epoch` and the current time into each payload.
+    """Wrap the payload builder `payloads` so that each block payload records `epoch` and the time of its creation.
 
-    The epoch's first block continues with the transactions after `anchor`, the last block of the previous epoch.
+    `anchor` is the last block of the previous epoch. The new epoch continues with the transactions that follow that
+    block.
     """
 
     def stamp(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
@@ -44,7 +45,11 @@ def stamped(payloads: Payloads, epoch: int, anchor: Block = GENESIS) -> Payloads
 
 
 class Instance:
-    """Runs one replica among the `voters` of an epoch, and translates its requests into those of its host."""
+    """An adapter that runs an unmodified replica for one epoch.
+
+    It adds the epoch to the replica's messages, timers and storage keys. It also converts the replica numbers of the
+    epoch's committee to host numbers.
+    """
 
     def __init__(self, replica: StateMachine, epoch: int, voters: tuple[ReplicaId, ...], wrap: type[InEpoch]) -> None:
         self.replica = replica
@@ -55,7 +60,11 @@ class Instance:
         self._bytes_prefix = self._prefix.encode()
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
-        """Start the replica with this epoch's part of the host's persisted state, and return the replica's effects."""
+        """Start the replica, and return its effects.
+
+        `recovered` is all state that the host persisted before a crash. The replica gets only the entries of its own
+        epoch.
+        """
         own: dict[str | bytes, object] = {}
         for key, value in recovered.items():
             if key[: len(self._prefix)] == (self._prefix if isinstance(key, str) else self._bytes_prefix):
@@ -63,7 +72,7 @@ class Instance:
         return self.replica.start(own, now_ns)
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
-        """Fire the host's `timer` in the replica and return the effects. A timer of an earlier epoch has none."""
+        """Pass an expired timer to the replica, and return its effects. A timer of an earlier epoch is ignored."""
         return self.replica.fire(timer.removeprefix(self._prefix), now_ns) if timer.startswith(self._prefix) else ()
 
     def translate(self, effect: Effect) -> Effect:

@@ -24,10 +24,12 @@ NO_HOST: Final = ReplicaId(-1)
 
 
 class InEpoch(Message, frozen=True, array_like=True, dict=True):
-    """A protocol's message together with the epoch whose instance sent it. The signature covers both.
+    """A protocol message that is labelled with the epoch in which it was sent. The signature covers the label too.
 
-    The wrapped message names replicas by their seats. `wrapper_type` creates the subclass for one run.
+    Inside the message, replicas are numbered by their place in that epoch's committee.
     """
+
+    # `wrapper_type` creates the subclass for one run.
 
     committees: ClassVar[tuple[tuple[ReplicaId, ...], ...]] = ()
     epoch: int
@@ -39,7 +41,7 @@ class InEpoch(Message, frozen=True, array_like=True, dict=True):
         return kind
 
     def statement(self) -> Message:
-        """Return the message to sign: the wrapped message's statement, together with the epoch."""
+        """Return the data that the sender signs: the epoch, and the signed part of the inner protocol message."""
         return type(self)(self.epoch, self.message.statement())
 
     def evidence(self) -> Iterator[Evidence]:
@@ -64,13 +66,17 @@ class InEpoch(Message, frozen=True, array_like=True, dict=True):
 
     @cached_property
     def unwrapped(self) -> Message:
-        """The protocol's message with this message's signature. All receivers in one process share it."""
+        """The inner protocol message, with this wrapper's signature copied into it."""
+        # All receivers in one process share the result.
         message: Message = msgspec.structs.replace(self.message, signature=self.signature)
         return message
 
     @cached_property
     def newest_ns(self) -> float:
-        """The latest timestamp of any block in the message; infinite if a block is not stamped with this epoch."""
+        """The latest timestamp among the blocks in this message, or 0 if it has no blocks.
+
+        The value is infinite if any block is not labelled with the message's epoch.
+        """
         if type(self.message) is Vote:
             return 0
         stamps = (
@@ -106,7 +112,10 @@ class Attestation(Message, frozen=True, array_like=True, tag=True):
 
 
 class FinalityProof(msgspec.Struct, frozen=True, array_like=True):
-    """Matching attestations of voters with more than f votes, so that at least one of them is honest."""
+    """A proof that the chain is final up to `position`: the signatures of several voters on the same chain hash.
+
+    The signers together have more voting power than the f that may be Byzantine, so at least one is honest.
+    """
 
     epoch: int
     position: int
@@ -120,7 +129,7 @@ class FinalityProof(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Proven(Message, frozen=True, array_like=True, tag=True):
-    """A proof of finality alone. It tells a host how far the sender's chain has come."""
+    """A message that carries a proof of finality, to tell the receiver how far the sender's chain has grown."""
 
     proof: FinalityProof
 
@@ -154,7 +163,10 @@ class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
 
     @cached_property
     def digests(self) -> tuple[bytes, ...]:
-        """The digest of the chain after each block; empty if the blocks are not those that the proof covers."""
+        """The hash of the whole chain after each of these blocks.
+
+        The tuple is empty if the last hash differs from the one in the proof of finality.
+        """
         digests = [self.before]
         for block in self.blocks:
             digests.append(extend_digest(digests[-1], block))
@@ -162,7 +174,10 @@ class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
 
 
 class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=True):
-    """The state after one proven block, which replaces all earlier blocks. Only the state's size is modelled."""
+    """A message with the state after one final block, which lets the receiver skip all earlier blocks.
+
+    Only the size of the state is modelled, not its content.
+    """
 
     state_bytes: int = 0
 
@@ -176,10 +191,14 @@ class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=Tr
 
 
 class SyncRequest(Message, frozen=True, array_like=True, tag=True):
-    """A request to a voter from a host whose proven chain ends at `position`.
+    """A host's request for help in catching up. The host's final chain ends at `position`.
 
-    `wants` is "blocks" for the later blocks and a subscription to new ones, "proof" for the newest proof, "state" for
-    a snapshot, or "nothing" to end the subscription.
+    `wants` is one of:
+
+    - "blocks": send the later blocks, and keep sending new ones.
+    - "proof": send the newest proof of finality.
+    - "state": send a state snapshot.
+    - "nothing": stop sending new blocks.
     """
 
     position: int
@@ -191,13 +210,16 @@ class SyncRequest(Message, frozen=True, array_like=True, tag=True):
 
 
 def extend_digest(digest: bytes, block: Block) -> bytes:
-    """Return the digest of the chain that consists of the chain with `digest`, followed by `block`."""
+    """Return the hash of a chain after `block` is appended. `digest` is the hash of the chain before that."""
     return blake2b(digest + block.id, digest_size=32).digest()
 
 
 @cache
 def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[ReplicaId, ...], ...]) -> type[InEpoch]:
-    """Return the subclass of `InEpoch` for a run with these `committees`, whose protocol has the messages `inner`."""
+    """Create the message class that labels a protocol's messages with their epoch.
+
+    `inner` lists the protocol's message types. `committees` lists the voting hosts of each epoch.
+    """
     wrapper: Any = msgspec.defstruct(
         "InEpoch",
         [("message", reduce(operator.or_, inner))],
@@ -209,7 +231,11 @@ def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[Repli
 
 
 def wire_messages(inner: tuple[type[Message], ...], membership: Membership | None) -> tuple[type[Message], ...]:
-    """Return the message types that cross the network in a run whose protocol has the messages `inner`."""
+    """Return all message types that hosts send in a run, given the protocol's own message types `inner`.
+
+    A run with epochs or followers wraps those messages, and adds types for catching up. In other runs, `membership` is
+    None.
+    """
     if membership is None:
         return inner
     return wrapper_type(inner, membership.committees), Attestation, Proven, FinalBlocks, StateSnapshot, SyncRequest

@@ -105,7 +105,11 @@ class ChainHead(msgspec.Struct, array_like=True):
 
 
 class Participant:
-    """A host that runs the protocol in the epochs in which it votes, and follows proven blocks where it needs them."""
+    """The state machine of one host in a run where not every host votes all the time.
+
+    In the epochs in which the host votes, it runs the protocol. In other epochs it gets any final blocks that it needs
+    from the voters.
+    """
 
     def __init__(
         self,
@@ -117,10 +121,12 @@ class Participant:
         wrap: type[InEpoch],
         state_bytes: Callable[[], int],
     ) -> None:
-        """Create host `me`. `committee` gives the votes by seat, and `wrap` is the run's class of wrapped messages.
+        """Create the state machine of the host `me`.
 
-        `make` creates the protocol's replica for an epoch, and `state_bytes()` returns the current size of a snapshot.
+        `make` creates the protocol's replica for an epoch. `wrap` is the class that labels messages with their epoch.
+        `state_bytes()` returns the current size of a state snapshot.
         """
+        # `committee` gives the voting power of each seat, which is the same in all epochs.
         self._me, self._membership, self._committee, self._rules = me, membership, committee, rules
         self._make, self._wrap = make, wrap
         self._follows = me in membership.follower_set
@@ -234,7 +240,10 @@ class Participant:
                 self._on_voters_message(sender, message)
 
     def _on_voters_message(self, sender: ReplicaId, message: InEpoch | Attestation) -> None:
-        """Handle a protocol message or an attestation now, keep it for a later epoch, or drop it if it is late."""
+        """Handle a message from a voter if it belongs to this host's current epoch.
+
+        A message of a later epoch is kept until that epoch starts. A message of an earlier epoch is dropped.
+        """
         epoch, seats = message.epoch, self._membership.seats
         if not 0 <= epoch < len(seats) or sender not in seats[epoch] or self._me not in seats[epoch]:
             self._effects.append(Rejected(sender, Reason.UNKNOWN))
@@ -249,7 +258,7 @@ class Participant:
             self._take(self._instance, self._instance.replica.receive(seat, message.unwrapped, self._now_ns))
 
     def _take(self, instance: Instance, effects: Sequence[Effect]) -> None:
-        """Queue the effects of the protocol's replica for the host, and add its commits to the chain."""
+        """Process the `effects` that the replica returned: append committed blocks to the chain, and queue the rest."""
         for effect in effects:
             if type(effect) is Committed:
                 self._on_commit(effect.block)
@@ -257,7 +266,11 @@ class Participant:
                 self._effects.append(instance.translate(effect))
 
     def _on_commit(self, block: Block) -> None:
-        """Append a block that the protocol committed, unless it follows the last block or a proof has brought it."""
+        """Append a block that this host's replica has committed to the chain.
+
+        The block is ignored if the epoch's last block is already committed, or if a peer has already supplied this
+        block.
+        """
         head = self._head
         if self._closed or (self._stamps and head.base + block.height <= head.position):
             return
@@ -268,14 +281,19 @@ class Participant:
             self._attest()
 
     def _is_for_incoming(self, previous_ns: int, block_ns: int) -> bool:
-        """Return True if incoming voters need a proof for a block stamped `block_ns` after one with `previous_ns`."""
+        """Return True if a new block should get a proof of finality, so that the next epoch's voters can catch up.
+
+        `block_ns` is the block's timestamp, and `previous_ns` is the timestamp of the block before it.
+        """
         return self._lead_stage(block_ns) > self._lead_stage(previous_ns)
 
     def _lead_stage(self, stamp_ns: int) -> int:
-        """Return 0 for a time before the lead time of this epoch's handover, and then 1, 2 and so on.
+        """Return how close the time `stamp_ns` is to the end of this epoch, as a stage from 0 to `LEAD_STAGES`.
 
-        Each stage begins when half as much time is left, so few proofs suffice and few blocks remain for the last one.
+        Stage 1 begins when the next epoch's voters start to catch up. Each later stage begins when the remaining time
+        has halved.
         """
+        # Halving means that few proofs suffice, and that few blocks remain for the last proof.
         end_ns = self._membership.end_ns(self._head.epoch)
         return (
             0 if end_ns is None else min(LEAD_STAGES, (self._rules.lead_ns // max(1, end_ns - stamp_ns)).bit_length())
@@ -287,7 +305,10 @@ class Participant:
         self._sends.append(Multicast(attestation, self._membership.committees[head.epoch]))
 
     def _on_attestation(self, sender: ReplicaId, attestation: Attestation) -> None:
-        """Count an attestation of the current epoch, and build a proof once enough match this host's own chain."""
+        """Record a voter's signed statement of what it has committed in the current epoch.
+
+        Once enough statements agree with this host's own chain, combine them into a proof of finality.
+        """
         position = attestation.position
         if not self._server.proven < position <= self._head.position + ATTESTED_AHEAD:
             return
@@ -302,7 +323,11 @@ class Participant:
             self._on_proof(FinalityProof(attestation.epoch, position, entry.digest, signers, signatures))
 
     def _is_enough(self, epoch: int, signers: tuple[ReplicaId, ...]) -> bool:
-        """Return True if all `signers` vote in `epoch`, and together have more than f votes."""
+        """Return True if `signers` suffice for a proof of finality in `epoch`.
+
+        All of them must be voters of that epoch. Their total voting power must exceed f, the most that may be
+        Byzantine.
+        """
         if not 0 <= epoch < len(self._membership.seats):
             return False
         seats, distinct = self._membership.seats[epoch], set(signers)
@@ -329,7 +354,10 @@ class Participant:
         self._effects.append(Persist("head", msgspec.structs.replace(self._head)))
 
     def _on_proof(self, proof: FinalityProof) -> None:
-        """Store and pass on a new proof for a block of this host's chain. The last block's proof ends the epoch."""
+        """Store a new proof that a block of this host's chain is final, and send it to the hosts that need it.
+
+        If that block is the last of its epoch, the host moves on to the next epoch.
+        """
         head, server = self._head, self._server
         last = self._closed and proof.position == head.position
         if self._terms:
@@ -346,8 +374,11 @@ class Participant:
             self._enter_epoch({})
 
     def _offer(self, proof: FinalityProof, *, last: bool) -> None:
-        """Send a proof to the hosts that wait for the handover: the last block's to all, an earlier one to a single
-        incoming voter."""
+        """Near the end of an epoch, send a proof of finality to hosts that wait for the change of committee.
+
+        If `last` is True, the proof is for the epoch's last block and goes to all old and new voters. An earlier proof
+        goes to at most one new voter.
+        """
         committees, end_ns = self._membership.committees, self._membership.end_ns(proof.epoch)
         if end_ns is None or self._now_ns < end_ns - self._rules.lead_ns:
             return
@@ -365,12 +396,13 @@ class Participant:
 
     @property
     def _needs_state(self) -> bool:
-        """True if the host can only continue from a snapshot, because it has not followed its current epoch."""
+        """True if this host has not kept up with its current epoch, and needs a state snapshot to continue."""
         return not (self._follows or self._head.has_state or self._instance is not None)
 
     @property
     def _next_term(self) -> int | None:
-        """The first epoch in which this host votes and that is not known to be over; None if there is none."""
+        """The current or next epoch in which this host votes; None if it never votes again."""
+        # Epochs that a proof has shown to be over are skipped.
         first = max(self._head.epoch, self._newest_epoch)
         return next((epoch for epoch in self._terms if epoch >= first), None)
 
@@ -408,7 +440,10 @@ class Participant:
         return proof.epoch == self._head.epoch and proof.position - len(message.blocks) <= self._head.position
 
     def _on_blocks(self, sender: ReplicaId, message: FinalBlocks) -> None:
-        """Commit the new ones among proven blocks that continue this host's chain."""
+        """Commit the final blocks in `message` that this host does not have yet.
+
+        The caller must have checked their proof, and that they continue this host's chain.
+        """
         new = message.proof.position - self._head.position
         for block, digest in zip(message.blocks[-new:], message.digests[-new:], strict=True):
             self._append(block, digest)
@@ -441,7 +476,7 @@ class Participant:
             self._set_retry_timer()
 
     def _on_gap(self, sender: ReplicaId, proof: FinalityProof) -> None:
-        """Ask `sender`, which has shown a proof beyond this host's chain, for what is missing."""
+        """Request the missing blocks or a state snapshot, because `proof` shows that this host is behind `sender`."""
         in_transit = self._expects_push
         self._newest_epoch, self._shown = max(self._newest_epoch, proof.epoch), max(self._shown, proof.position)
         if in_transit or self._now_ns < self._awaited_until_ns:
@@ -460,8 +495,11 @@ class Participant:
 
     @property
     def _expects_push(self) -> bool:
-        """True if this host is an incoming voter that can wait for its source to send the blocks of a new proof."""
-        # A proof alone overtakes the blocks. The source therefore has until the next proof, or the epoch's end.
+        """True if this host need not request missing blocks, because a peer is probably sending them already.
+
+        This applies only to a host that is catching up in order to vote in a later epoch.
+        """
+        # A proof alone overtakes the blocks. Their sender therefore has until the next proof, or the epoch's end.
         head = self._head
         early = self._now_ns < (self._membership.end_ns(head.epoch) or 0)
         return early and head.has_state and self._instance is None and head.position >= self._shown
@@ -486,7 +524,7 @@ class Participant:
         self._set_retry_timer()
 
     def _next_peer(self) -> ReplicaId:
-        """Return the next host to ask: in turn, the voters of each epoch that may have what this host lacks."""
+        """Choose the next peer to ask for missing blocks or state. Successive calls rotate through suitable voters."""
         membership, term = self._membership, self._next_term
         epochs = {membership.scheduled_epoch(self._now_ns)}
         epochs |= set() if self._needs_state else {self._head.epoch}
@@ -501,7 +539,11 @@ class Participant:
         return peers[self._attempts % len(peers)]
 
     def _can_serve(self, peer: ReplicaId) -> bool:
-        """Return False if this host needs every block, and `peer` need not have those of this host's epoch."""
+        """Return True if this host can catch up from `peer`.
+
+        A follower needs every block, so it can only ask the voters of its epoch and other followers. Any other host can
+        ask any peer.
+        """
         return not self._follows or peer in self._seats or peer in self._membership.follower_set
 
     def _set_retry_timer(self) -> None:

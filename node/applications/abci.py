@@ -33,7 +33,9 @@ _EXCEPTION: Final = 1
 
 
 class Request(IntEnum):
-    """The field number of each request that Quorbit sends. Its response has the next higher number."""
+    """The kinds of ABCI request that Quorbit sends. Each value is the request's Protocol Buffers field number."""
+
+    # The response to a request has the next higher field number.
 
     FLUSH = 2
     INFO = 3
@@ -163,7 +165,7 @@ class AbciApplication(Application):
     Parameters = AbciParameters
 
     def __init__(self, context: Context) -> None:
-        """Connect and ask for the application's height, and initialise its chain if that is 0. Raises `AbciError`."""
+        """Connect to the ABCI application, and send it the genesis if it has no blocks yet. Raises `AbciError`."""
         super().__init__(context)
         self._genesis: Genesis = context.parameters.genesis
         # A server closes a connection after an exception. Clients' requests have their own connection, so that they
@@ -247,6 +249,7 @@ def _timestamp(unix_ns: int) -> bytes:
 
 
 def _transaction_reply(encoded: bytes) -> Reply:
-    """Convert an encoded ResponseCheckTx or ExecTxResult, which number their fields alike."""
+    """Decode an ABCI application's result of checking or executing one transaction into a `Reply`."""
+    # ResponseCheckTx and ExecTxResult use the same field numbers.
     result = Fields(encoded)
     return Reply(result.integer(1), result.text(3), result.data(2), encoded)

@@ -9,7 +9,11 @@ from quorbit.consensus.messages import Span
 
 
 class Contents:
-    """The bytes of transactions, by queue (lane) and index in that queue, with a reverse index to find duplicates."""
+    """A store for the bytes of the transactions in mempools.
+
+    A transaction is addressed by its lane (a mempool queue) and its index in that queue. It can also be looked up by
+    its bytes, to detect duplicates.
+    """
 
     def __init__(self) -> None:
         self._lanes = defaultdict[int, dict[int, bytes]](dict)
@@ -18,13 +22,16 @@ class Contents:
         """For each lane, the index below which transactions are no longer stored."""
 
     def put(self, lane: int, index: int, transaction: bytes) -> None:
-        """Store the transaction at `index` of `lane`, unless that place is already filled or forgotten."""
+        """Store `transaction` at `index` in the mempool queue `lane`.
+
+        Does nothing if that index already holds a transaction, or if `forget` has deleted it.
+        """
         if index >= self.forgotten[lane] and index not in self._lanes[lane]:
             self._lanes[lane][index] = transaction
             self._places[transaction] = (*self.places_of(transaction), (lane, index))
 
     def forget(self, lane: int, end: int) -> None:
-        """Delete the transactions of `lane` before the index `end`."""
+        """Delete all transactions with an index below `end` from the mempool queue `lane`."""
         for index in range(self.forgotten[lane], end):
             if (transaction := self._lanes[lane].pop(index, None)) is not None:
                 others = tuple(place for place in self._places.pop(transaction) if place != (lane, index))
@@ -33,10 +40,10 @@ class Contents:
         self.forgotten[lane] = max(end, self.forgotten[lane])
 
     def places_of(self, transaction: bytes) -> tuple[tuple[int, int], ...]:
-        """Return (lane, index) for each stored copy of a transaction."""
+        """Return every place at which `transaction` is stored, as pairs of mempool queue and index in that queue."""
         return self._places.get(transaction, ())
 
     def select(self, spans: Iterable[Span]) -> tuple[bytes, ...]:
-        """Return the stored transactions in the given ranges, lane by lane."""
+        """Return the bytes of the stored transactions in `spans`, which are index ranges in mempool queues."""
         places = ((self._lanes[lane], index) for lane, first, count in spans for index in range(first, first + count))
         return tuple(stored[index] for stored, index in places if index in stored)

@@ -66,13 +66,21 @@ class ApplicationCaller:
             self.handling = None
 
     def expect(self, name: str, answer: Answer, valid: bool, wanted: str) -> Answer:
-        """Return the `answer` of the call `name` if it is `valid`, or raise an error that says what was `wanted`."""
+        """Return `answer`, the result of the application's method `name`. Raises `ApplicationError` unless `valid`.
+
+        `wanted` describes a valid result for the error message, such as "bytes".
+        """
         if not valid:
             raise self.blame([name], f"returned {short_repr(answer)}, which is not {wanted}")
         return answer
 
     def blame(self, event: Any, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ApplicationError:
-        """Build the error for a failed call. `event` is the call's `handling`; the rest is as in `Host.blame`."""
+        """Build the `ApplicationError` for a failed call to the application.
+
+        `event` is a list that holds the method's name. `fault` says what went wrong, and the traceback `frames` says
+        where.
+        """
+        # `verb` is a phrase such as "raised at". It introduces a location outside the application's file.
         file = getattr(sys.modules.get(self.application.__module__), "__file__", None)
         where = describe_location(file, frames, verb)
         return ApplicationError(f"{self._subject}, {event[0]} at {format_seconds(self.now_ns)} s: {fault}{where}")
@@ -86,7 +94,10 @@ class TransactionGenerator(ApplicationCaller):
         self._seed = seed
 
     def generate(self, client: int, number: int, size_bytes: int, now_ns: int) -> bytes:
-        """Return transaction `number` of the scenario's client `client`. It depends only on these and the seed."""
+        """Have the application build one transaction for a simulated client, and return its bytes.
+
+        `number` counts that client's transactions. The same client, number, size and seed always give the same bytes.
+        """
         self.now_ns, rng = now_ns, python_random(self._seed, f"application/{client}/{number}")
         built = self.call("generate", self.application.generate, self.parameters, client, number, size_bytes, rng)
         return self.expect("generate", built, type(built) is bytes, "bytes")
@@ -110,7 +121,7 @@ class Executor(ApplicationCaller):
         self._instance: Application | None = None
 
     def start(self, now_ns: int) -> None:
-        """Create the application, and apply the blocks of the history that its state lacks."""
+        """Create the application, and replay the stored final blocks that it has not applied yet."""
         self.now_ns = now_ns
         self._instance = instance = self.call("__init__", self.application, self._context)
         position, length = self.call("last_position", instance.last_position), self.history.length
@@ -134,7 +145,10 @@ class Executor(ApplicationCaller):
             self.call("close", instance.close)
 
     def apply_through(self, position: int, now_ns: int) -> None:
-        """Apply the history's blocks up to `position`. Does nothing while the replica is down."""
+        """Have the application execute all final blocks up to and including the chain position `position`.
+
+        Does nothing while the replica is down.
+        """
         self.now_ns = now_ns
         while self._instance is not None and self.position < position:
             self._apply_next(self._instance)
@@ -196,7 +210,10 @@ def _is_reply(reply: object) -> bool:
 
 
 def _summarise(applied: AppliedBlock, duplicates: int) -> Execution:
-    """Build the trace event for an applied block, from which `duplicates` transactions were dropped."""
+    """Build the trace event that reports the execution of one block.
+
+    `duplicates` is the number of transactions that were dropped from the block because they were committed before.
+    """
     block, replies = applied.block, applied.replies
     replies_hash = blake2b(_encode([(reply.code, reply.data) for reply in replies]), digest_size=16).digest()
     codes = tuple(sorted(Counter(reply.code for reply in replies).items())) if replies else ()

@@ -60,7 +60,10 @@ class History:
         archive.write(_LAST, (position, self._time_ns))
 
     def block(self, position: int) -> tuple[FinalBlock, int]:
-        """Return the block at a position from 1 to `length`, and the number of duplicates that were dropped from it."""
+        """Return the final block at `position`, and how many duplicate transactions were dropped from it.
+
+        `position` must be from 1 to the length of the history.
+        """
         found: _StoredBlock | None = self._archive.read(_BLOCK % position, _StoredBlock)
         assert found is not None, "append() has stored each position"
         return found
@@ -80,7 +83,10 @@ class History:
         self._archive.write(_OUTCOME % 0, ((), root))
 
     def root(self, position: int) -> bytes:
-        """Return the state root after the block at an applied position, or the initial one for position 0."""
+        """Return the hash of the application's state after the block at `position`, which must have been applied.
+
+        Position 0 gives the hash of the initial state.
+        """
         _, root = self._archive.read(_OUTCOME % position, _StoredOutcome) or ((), b"")
         return root
 

@@ -56,7 +56,10 @@ class Account(NamedTuple):
     """Bit k is set if the nonce `next_nonce - 1 - k` was used."""
 
     def allows(self, nonce: int) -> bool:
-        """Return True if `nonce` is unused and not too old."""
+        """Return True if a transfer from this account may use `nonce`.
+
+        The nonce must be unused, and less than `NONCE_WINDOW` below the highest one used.
+        """
         age = self.next_nonce - 1 - nonce
         return age < 0 or (age < NONCE_WINDOW and not self.used >> age & 1)
 

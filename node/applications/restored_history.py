@@ -9,7 +9,10 @@ from quorbit.node.store import Archive
 
 
 class SharedChain:
-    """The blocks that any replica of a run has committed, in order. It stands for the content of snapshots."""
+    """One list of all committed blocks, shared by the replicas of a simulation.
+
+    Simulated snapshots carry no data, so a replica that receives one reads the skipped blocks from this list.
+    """
 
     def __init__(self) -> None:
         self.blocks: list[Block] = []
@@ -17,17 +20,20 @@ class SharedChain:
 
 
 class RestoredHistory(History):
-    """A history that fills in the blocks that a snapshot has skipped, so that the application reaches the same state.
+    """The block history of a simulated replica that may skip blocks by loading a snapshot.
 
-    The network carries only the snapshot's size, and the modelled CPU is not charged for the skipped blocks.
+    The skipped blocks are copied from a shared list, so the application reaches the same state as at other replicas.
+    This copying costs no modelled traffic or CPU time.
     """
+
+    # The network carries only the snapshot's size.
 
     def __init__(self, archive: Archive, chain: SharedChain) -> None:
         super().__init__(archive)
         self._chain = chain
 
     def append(self, block: Block) -> None:
-        """Give a committed block its position, after all earlier blocks of the chain that this history lacks."""
+        """Append a committed block to the history, after first appending any earlier blocks that a snapshot skipped."""
         chain = self._chain
         if block.id not in chain.positions:
             chain.blocks.append(block)

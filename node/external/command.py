@@ -29,7 +29,11 @@ _snapshots: Final[BoundedDict[str, Mapping[str, bytes]]] = BoundedDict(16)
 
 
 class Command(msgspec.Struct, frozen=True):
-    """A replica program: the `words` that start it in `folder`, and the glob `patterns` and hash of its files."""
+    """The command line that starts an external replica program.
+
+    `words` are the command's arguments, and `folder` is its working directory. The glob `patterns` select the program's
+    files, and `hash` identifies their content.
+    """
 
     words: tuple[str, ...]
     folder: str
@@ -40,9 +44,9 @@ class Command(msgspec.Struct, frozen=True):
         return shlex.join(self.words)
 
     def files(self) -> dict[str, Path]:
-        """Return the program's files, by their path relative to its folder, or their absolute path if outside it.
+        """Return the files that make up the program: those on its command line, and those that match its glob patterns.
 
-        These are the files that the command's words name, and those that the patterns match.
+        Each key is a path relative to the program's folder. A file outside that folder has its absolute path as key.
         """
         folder = Path(self.folder)
         matched = [file for pattern in self.patterns for file in matching_files(pattern, folder)]
@@ -66,10 +70,12 @@ class Command(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, hash=digest.hexdigest())
 
     def snapshot(self) -> Mapping[str, bytes]:
-        """Return the contents of the program's files inside its folder, by relative path. Raises OSError.
+        """Read the program's files, and return their contents by relative path. Raises OSError.
 
-        The contents are cached by the command's hash, so that edits during a run do not reach the run's copy.
+        Files outside the program's folder are left out. The result is cached, so editing a file during a run does not
+        change it.
         """
+        # The cache's key is the command's hash.
         if (contents := _snapshots.get(self.hash)) is None:
             contents = {name: file.read_bytes() for name, file in self.files().items() if not os.path.isabs(name)}
             _snapshots.put(self.hash, contents)
@@ -82,11 +88,13 @@ class Command(msgspec.Struct, frozen=True):
 
 
 class CommandName(str):
-    """The name of a protocol that a program implements, together with the command that starts the program.
+    """A protocol name that also carries the command for starting the protocol's external program.
 
-    Protocols are loaded by name everywhere, also in worker processes. Programs in different folders may have the same
-    name, so the name carries its command. `stored` is True if the name was read from a stored run, which is untrusted.
+    `stored` is True if the name was read from a stored run, and is therefore untrusted.
     """
+
+    # Protocols are loaded by name everywhere, also in worker processes. Programs in different folders may have the same
+    # name, so the name alone would be ambiguous.
 
     command: Command
     stored: bool
@@ -106,7 +114,7 @@ def command_of(protocol: str) -> Command | None:
 
 
 def protocol_keys(protocol: str) -> dict[str, Any]:
-    """Return the keys that select the protocol with the name `protocol` in a file: its name, and any command."""
+    """Return the settings that select `protocol` in a scenario file: its name, and its command if it is a program."""
     command = command_of(protocol)
     return {"protocol": str(protocol), **({} if command is None else command.scenario_keys())}
 

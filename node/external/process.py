@@ -74,16 +74,19 @@ class ProgramProcess:
         """The program's answer to `hello`."""
 
     def take_seat(self) -> int:
-        """Return a seat number that no replica uses. Append it to `free_seats` when its replica is discarded."""
+        """Reserve and return an unused seat number, which identifies one replica inside the program.
+
+        When that replica is discarded, the caller must append the number to `free_seats`.
+        """
         if self.free_seats:
             return self.free_seats.pop()
         self._seats += 1
         return self._seats - 1
 
     def exchange(self, line: bytes, timeout_s: float | None = None) -> bytes:
-        """Write one line to the program and return the line that it answers. Raises `ProgramError`.
+        """Write one line to the program, and return the line that it answers. Raises `ProgramError`.
 
-        Without `timeout_s`, the caller's watchdog must limit the wait.
+        If `timeout_s` is None, this call has no time limit of its own, so the caller must run a watchdog.
         """
         if self.failure is not None:
             raise ProgramError(self.failure)
@@ -109,7 +112,10 @@ class ProgramProcess:
         return answer
 
     def fail(self, fault: str) -> NoReturn:
-        """End the program, and raise a `ProgramError` with the clause `fault` and the end of the program's stderr."""
+        """Kill the program and raise a `ProgramError`.
+
+        The message is "the program", followed by `fault` and the end of the program's stderr.
+        """
         self._read_stderr()
         self._process.kill()
         self.stop()
@@ -244,9 +250,10 @@ def _suggest_start_remedy(command: Command) -> str:
 
 
 def _end_group(processes: list[subprocess.Popen[bytes]], owner: int) -> None:
-    """Kill the process group that the first of `processes` leads, and close the pipes to all of them.
+    """Kill a program's process group, and close the pipes to its `processes`. The first of them leads the group.
 
-    A forked child of the process `owner` only closes its copies of the pipes.
+    `owner` is the id of the process that started the program. In any other process, such as a forked child, only the
+    pipes are closed.
     """
     if os.getpid() == owner:
         with suppress(ProcessLookupError, PermissionError):
@@ -260,7 +267,10 @@ def _end_group(processes: list[subprocess.Popen[bytes]], owner: int) -> None:
 
 
 class _ThreadState(threading.local):
-    """The programs and recorders of one thread. Threads cannot share a program, because their lines would mix."""
+    """The replica programs that one thread is running, and the callbacks that record their input and output.
+
+    Threads cannot share a program, because their lines would mix.
+    """
 
     def __init__(self) -> None:
         self.running: dict[Command, ProgramProcess] = {}
@@ -304,7 +314,10 @@ def recording(record: Recorder) -> Iterator[None]:
 
 
 def _release_after_fork() -> None:
-    """Close a forked child's copies of the pipes to its parent's programs, so that those end with the parent."""
+    """In a forked child, close the inherited pipes to the parent's replica programs.
+
+    Otherwise the child would keep those programs alive after the parent has exited.
+    """
     for process in list(_started):
         process.failure = "the program belongs to another process"
         process.stop()

@@ -45,9 +45,9 @@ def protocol_of_command(command: Command) -> type[ProgramReplica]:
 
 
 def why_inapplicable(behaviour: str, protocol: type[Replica]) -> str | None:
-    """Return why a Byzantine behaviour cannot act on the messages of a replica program, or None if it can.
+    """Return the reason why the Byzantine `behaviour` cannot be used with `protocol`, or None if it can be used.
 
-    The result is always None for a protocol in Python.
+    Only protocols that run as external programs are checked. A protocol in Python always gives None.
     """
     if not issubclass(protocol, ProgramReplica):
         return None

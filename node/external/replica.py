@@ -65,7 +65,11 @@ class ProgramReplica(Replica):
 
     @classmethod
     def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
-        """Return the replicas that may propose in `view`: all if the protocol elects its leaders, else the leader."""
+        """Return the replicas that may propose in `view`.
+
+        Normally that is only the view's leader. If the protocol elects its leaders at run time, any replica may
+        propose.
+        """
         return [*map(ReplicaId, range(committee.n))] if cls.facts.elected else super().proposers(committee, view, lead)
 
     def on_start(self, recovered: Recovered) -> None:
@@ -102,7 +106,10 @@ class ProgramReplica(Replica):
         self._handle(_encode(lines.TimerEvent(seat=self._number, now_ns=self.now_ns, name=timer)) + b"\n")
 
     def _handle(self, line: bytes) -> None:
-        """Write an event's line to the program, reply to its questions, and emit its effects."""
+        """Send one event, encoded as the JSON `line`, to the external program, and emit the effects that it returns.
+
+        The program may first ask questions, such as who leads a view. Each of them is answered.
+        """
         for _ in range(_MAX_QUESTIONS):
             text = self._process.exchange(line)
             if text == b"[]\n":

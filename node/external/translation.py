@@ -140,8 +140,10 @@ def _timeout_quorum(proof: TimeoutCertificate | None) -> lines.TimeoutQuorum | N
 
 
 class LineReader:
-    """Converts the messages and block ids that one replica of a program writes. Its methods raise ValueError, with a
-    clause for the user, if a block or a replica is unknown."""
+    """Converts the JSON output of one replica in an external program into Quorbit's messages and blocks.
+
+    Its methods raise ValueError if the output names an unknown block or replica. The error text is meant for the user.
+    """
 
     def __init__(self, n: int) -> None:
         self.blocks: dict[bytes, Block] = {}
@@ -156,7 +158,7 @@ class LineReader:
         return block
 
     def replica(self, number: int) -> ReplicaId:
-        """Return `number` if the committee has such a replica."""
+        """Convert `number` to a replica id. Raises ValueError if the committee has no such replica."""
         if number >= self._n:
             raise ValueError(f"there is no replica {number}, only 0 to {self._n - 1}")
         return ReplicaId(number)

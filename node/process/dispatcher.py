@@ -30,7 +30,10 @@ class Dispatcher:
     def __init__(
         self, shared: SharedParts, runners: Mapping[int, ReplicaRunner], clock: RealTimeClock, counters: NodeCounters
     ) -> None:
-        """Prepare to serve `runners`, which are keyed by replica number. Dropped frames are counted in `counters`."""
+        """Set up the delivery of incoming frames (signed messages) to the replicas of this process.
+
+        `runners` maps each replica's number to the object that runs it. Dropped frames are counted in `counters`.
+        """
         self._shared = shared
         self._runners = runners
         self._first = next(iter(runners.values()))
@@ -58,7 +61,10 @@ class Dispatcher:
         self._inbox.release()
 
     def _needed_ns(self, frame: Frame, message: MessageFrame) -> int:
-        """Return the time by which `message` must be verified. Raises `Refused` if its due times are malformed."""
+        """Return the time by which the signature of a received message must have been verified.
+
+        Raises `Refused` if the delivery times in the message are malformed.
+        """
         due_ns = self._first.stream.due_ns(frame, message)
         # Waiting spreads the work of many small processes. A large process would only be woken more often.
         return due_ns if len(self._runners) == 1 else 0
@@ -89,7 +95,11 @@ class Dispatcher:
                 self._counters.refuse(refused.reason.name.lower())
 
     def _open(self, frame: Frame, body: MessageFrame) -> Delivery | None:
-        """Decode the content of a frame. Returns None for a notice to the process, which takes effect at once."""
+        """Decode a received frame into the message to deliver to a replica.
+
+        Some frames only update this process's records of gossip or transactions. Those are applied at once, and give
+        None.
+        """
         try:
             if not body.is_parcel:
                 return 0, self._open_message(frame.sender, body.message, None if frame.to == ALL else frame.to)
@@ -117,7 +127,10 @@ class Dispatcher:
         return envelope
 
     def _open_rumour(self, copy: GossipCopy) -> NamedRumour:
-        """Return this process's record of the broadcast that `copy` belongs to, and create it for the first copy."""
+        """Return the record in which this process tracks a gossiped broadcast, given one received `copy` of it.
+
+        The record is created when the first copy arrives.
+        """
         rumours, content = self._shared.rumours, copy.content
         if rumours is None or copy.origin >= self._n:
             raise Refused(Refusal.UNREADABLE)
@@ -140,7 +153,10 @@ class Dispatcher:
         return rumour
 
     def _open_batch(self, sender: int, parcel: BatchParcel, to: int) -> Batch | Request:
-        """Convert a batch of transactions from `sender`, or its request to the replica `to` for one."""
+        """Convert `parcel`, which replica `sender` sent to `to`, into a transaction batch or a request for a batch.
+
+        Raises `Refused` if the parcel is invalid or misaddressed.
+        """
         batch, lanes = Batch(parcel.lane, parcel.first, parcel.end), self._shared.lanes
         if lanes is None or batch.first > batch.end:
             raise Refused(Refusal.UNREADABLE)

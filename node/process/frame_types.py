@@ -71,7 +71,7 @@ class Greeting(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class ResendRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """A node's request that a peer resend its broadcast or its unicast messages, starting at the number `sequence`."""
+    """A node's request that a peer resend its messages, starting at the sequence number `sequence`."""
 
     to_all: bool
     """True for the peer's broadcast stream, False for its unicast stream to the requester."""
@@ -81,9 +81,9 @@ class ResendRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Resumption(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A sender's notice that its messages continue at the number `sequence`, and that earlier ones will not be resent.
+    """A notice that the sender will not resend any message with a sequence number below `sequence`.
 
-    The skipped messages are either not needed by the receiver, or no longer in the sender's buffer.
+    Either the receiver does not need those messages, or the sender no longer has them.
     """
 
     to_all: bool

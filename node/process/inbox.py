@@ -34,11 +34,13 @@ class ReceivedFrame(NamedTuple):
 
 
 class Inbox:
-    """A queue that holds received frames (signed messages) until shortly before they are due for delivery.
+    """A queue that postpones the verification of received frames (signed messages) until shortly before delivery.
 
-    The callback `due_ns` gives a frame's delivery time at this node. The callback `accept` receives the frames in order
-    of arrival, each at least `VERIFY_AHEAD_NS` before its delivery time if possible.
+    The callback `due_ns` returns a frame's delivery time. The callback `accept` then gets the frames in order of
+    arrival.
     """
+
+    # If possible, `accept` gets each frame at least `VERIFY_AHEAD_NS` before its delivery time.
 
     def __init__(
         self,

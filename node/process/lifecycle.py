@@ -153,7 +153,10 @@ class Node:
             await asyncio.wait([each.config for each in waiting], timeout=min(CONFIG_RETRY_S, TIMEOUT_S))
 
     def _make_runners(self, common: NodeConfig) -> SharedParts:
-        """Create the runner of each replica, and return the objects that the runners share."""
+        """Create a `ReplicaRunner` for each replica of this process, and return the objects that they all share.
+
+        `common` is the configuration of any one of these replicas.
+        """
         for each in self._replicas:
             if each.config.result().replica != each.number or common.members[each.number] != each.key.public:
                 raise NodeError(f"the key is not that of replica {each.number} in this run")
@@ -208,7 +211,10 @@ class Node:
                 await asyncio.sleep(interval_s)
 
     def _save(self, replica: HostedReplica) -> None:
-        """Write a replica's counters and trace to its store, for the first replica with the process's statistics."""
+        """Write a replica's counters and trace to its store.
+
+        Statistics of the whole process, such as CPU time and memory, are saved with the first replica only.
+        """
         if replica is self._first:
             import resource  # Unix only; reports import this module on every system
 

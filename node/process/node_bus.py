@@ -32,11 +32,13 @@ class NodeBus(Forwarding):
         write: Callable[[TraceRecord], None] = lambda record: None,
         request_flush: Callable[[Callable[[], None]], None] = lambda flush: None,
     ) -> None:
-        """Create the sender for one of `n` replicas.
+        """Create the message sender of one replica, in a run with `n` replicas.
 
-        `commit` must make the replica's persisted state and trace records durable, and `write` adds a trace record.
-        `request_flush` is called with the method `flush` whenever a message is added to the empty queue.
+        - `commit()` must make the replica's state and trace durable.
+        - `write(record)` adds a record to the trace.
+        - `request_flush(flush)` must arrange a later call of `flush`, which sends the queued messages.
         """
+        # `request_flush` is called whenever a message is added to the empty queue.
         self.gossip_handlers: Sequence[object] = ()
         """The `actions` that gossip passes with each kind of copy, in the order of `GossipCopy.step`."""
         self._n = n
@@ -69,7 +71,10 @@ class NodeBus(Forwarding):
         return due_ns
 
     def notify_all(self, parcel: Parcel, now_ns: int) -> None:
-        """Queue `parcel` for all processes, ahead of other messages. It has no modelled delay and is not traffic."""
+        """Queue the bookkeeping message `parcel` for all other processes, ahead of any waiting messages.
+
+        It bypasses the modelled network, so it has no delay and does not count as traffic.
+        """
         if self._n > 1:
             self._queue(ALL, (now_ns,) * (self._n - 1), encode_parcel(parcel), True)
             self._outgoing.insert(0, self._outgoing.pop())
@@ -93,7 +98,10 @@ class NodeBus(Forwarding):
         actions: object,
         now_ns: int,
     ) -> None:
-        """Queue one frame that carries `parcel` to all `targets`, with the time at which it is due at each."""
+        """Queue the message `parcel` for the replicas `targets`, as a single MQTT message.
+
+        `due_ns` holds the delivery time for each target. For a gossip message, `actions` identifies its kind.
+        """
         if not targets:
             return
         # Receivers learn only that a message was dropped, and the sender's trace also why. It is sent all the same,
@@ -113,7 +121,10 @@ class NodeBus(Forwarding):
         self._queue(to, tuple(stated_ns), encode_parcel(encoded), True)
 
     def _to_parcel(self, parcel: object, actions: object) -> Parcel:
-        """Convert a batch, a request for one, or a copy of gossip to the form in which it is sent."""
+        """Convert a transaction batch, a batch request or a gossip message into the struct that is sent to the broker.
+
+        For a gossip message, `actions` identifies its kind: full copy, announcement or request.
+        """
         if isinstance(parcel, Batch):
             return BatchParcel(*parcel)
         if isinstance(parcel, Request):

@@ -47,10 +47,14 @@ class ClientConfig(msgspec.Struct, frozen=True):
 
 
 class ReplicatedLanes(Lanes):
-    """The mempools of the replicas of one process, with copies of the lanes of the replicas in other processes."""
+    """The mempools of the replicas in one process.
+
+    The process also keeps a copy of each remote replica's transaction queue (lane), so that it can fill blocks from
+    those too.
+    """
 
     def __init__(self, n: int, config: ClientConfig, local: Collection[int], with_content: bool) -> None:
-        """Create the mempools of a process that runs the replicas `local`, out of `n`."""
+        """Create the mempools of one process. `local` lists which of the run's `n` replicas this process runs."""
         super().__init__(n, config.mempool_max_bytes, side_by_side=config.side_by_side, with_content=with_content)
         self._local = local
         self._retained_from = Counter[int]()
@@ -60,13 +64,16 @@ class ReplicatedLanes(Lanes):
         self._proposing_ns = 0
 
     def submit(self, now_ns: int) -> None:
-        """Do nothing: the launcher counts submissions, from the trace."""
+        """Do nothing. In a real-time run, submitted transactions are counted by the launcher, from the trace."""
 
     def lose(self, reason: str, now_ns: int) -> None:
-        """Do nothing: the launcher counts losses, from the trace."""
+        """Do nothing. In a real-time run, lost transactions are counted by the launcher, from the trace."""
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        """Also free the memory of the transactions that all replicas of this process have committed."""
+        """Remove the transactions of the committed `block` from the mempool of `replica`.
+
+        In a run with an application, their memory is freed once all replicas of this process have committed them.
+        """
         super().committed(now_ns, replica, block)
         if self.contents is None:
             return
@@ -96,13 +103,16 @@ class ReplicatedLanes(Lanes):
                 first = end
 
     def publish_again(self, lane: int, first: int) -> None:
-        """Make `unpublished` yield the transactions of `lane` from the index `first` on once more."""
+        """Mark the transactions of the mempool queue `lane` for resending to the other processes.
+
+        Resending starts at the index `first`.
+        """
         self._published[lane] = min(first, self._published[lane])
 
     def extend_copy(self, update: LaneEntries) -> None:
-        """Append the new transactions in `update` to the local copy of a lane of another process.
+        """Add the transactions in `update` to this process's copy of a remote replica's transaction queue.
 
-        Raises `Refused` if the update begins implausibly far beyond the end of the copy, or lacks contents.
+        Raises `Refused` if the update skips implausibly many transactions, or if their bytes are missing.
         """
         lane = self.lanes.setdefault(update.lane, Lane())
         if update.first > len(lane) + _MAX_GAP:
@@ -152,7 +162,7 @@ class NodeIntake(Intake):
         trace: Trace,
         write: Callable[[TraceRecord], None],
     ) -> None:
-        """Set up the intake of the replica of `host`. `write` adds a record to that replica's trace."""
+        """Set up the delivery of transactions to the replica that `host` runs. `write` adds a record to its trace."""
         super().__init__(
             lanes,
             [host] * lanes.n,  # only the entry of this replica is used
@@ -169,7 +179,10 @@ class NodeIntake(Intake):
         self._arrivals: Iterator[tuple[int, ...]] = ARRIVAL.iter_unpack(config.arrivals)
 
     def resume(self, records: Iterable[TraceRecord], boot_ns: int) -> None:
-        """Restore the mempool from the replica's trace `records` so far, and admit transactions from `boot_ns` on."""
+        """Rebuild the replica's mempool from `records`, the trace that it wrote before a restart.
+
+        Then accept the client transactions that arrive from `boot_ns` on, the time at which the replica starts.
+        """
         for record in records:
             if isinstance(record, TransactionRecord) and record.refusal is None:
                 record.append_to(self._lanes, self._me, self._singled_out)
@@ -196,7 +209,7 @@ class NodeIntake(Intake):
         super()._send(batch, target, now_ns)
 
     def lost(self, parcel: object, reason: str, now_ns: int) -> None:
-        """Do nothing: the launcher counts each transaction that a replica has not recorded as lost."""
+        """Do nothing. The launcher finds lost transactions itself: they are missing from the replicas' traces."""
 
     def _schedule_arrival(self) -> None:
         arrival = next(self._arrivals, None)

@@ -60,7 +60,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """None unless the chain is served. Then the delays cover a limited period, and later configurations renew them."""
 
     def with_code_in(self, folder: Path | None) -> NodeConfig:
-        """Return this configuration with the user's protocol and application taken from `folder`, unless it is None."""
+        """Return a copy of this configuration that loads the user's protocol and application from `folder`.
+
+        If `folder` is None, the configuration is returned unchanged.
+        """
         if folder is None:
             return self
         path, application = str(folder.absolute()), self.run.application
@@ -84,10 +87,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def boot_ns(self, passed_ns: int) -> int | None:
-        """Return the earliest time at or after `passed_ns` at which this node may start its replica.
+        """Return the earliest time at which this node may start its replica, given the current run time `passed_ns`.
 
-        A replica cannot start before time 0 or during a scheduled downtime. Returns None if the replica is down for
-        good.
+        A replica cannot start before time 0 or during a scheduled downtime. Returns None if it stays down for the rest
+        of the run.
         """
         begin_ns = max(0, passed_ns)
         for down_ns, up_ns in self.windows_down:
@@ -96,7 +99,11 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         return begin_ns
 
     def simulated_windows(self, boot_ns: int | None) -> list[tuple[int, int | None]]:
-        """Return the downtimes that the host must simulate for a replica that starts at `boot_ns`, or never if None."""
+        """Return the (crash, restart) times that this node must simulate after its replica starts at `boot_ns`.
+
+        The list is empty if the node does not simulate crashes. It is also empty if `boot_ns` is None, which means that
+        the replica never starts.
+        """
         if not self.simulates_crashes or boot_ns is None:
             return []
         return [window for window in self.windows_down if window[0] > boot_ns]

@@ -18,7 +18,10 @@ _DIGITS = 3
 
 
 class NodeCounters(msgspec.Struct, kw_only=True):
-    """The counters of a replica's process from one start to its exit, or the sum of several such sets of counters."""
+    """Statistics of one replica's process, such as verified signatures and dropped frames.
+
+    An instance covers one start of the process, or holds the sum over several.
+    """
 
     verifications: int = 0
     """Distinct signatures that were verified."""
@@ -66,7 +69,7 @@ class Lateness:
         self._buckets[_rounded(max(0, lateness_us))] += 1
 
     def at(self, share: float, missing: int = 0) -> float:
-        """Return a quantile of the delivery lateness in µs; for example, `share` = 0.99 gives the 99th percentile.
+        """Return a quantile of how late messages were delivered, in µs. `share` = 0.99 gives the 99th percentile.
 
         `missing` is the number of messages that were never delivered; they count as infinitely late. Returns 0 if there
         are no messages at all.

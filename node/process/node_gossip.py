@@ -31,7 +31,10 @@ class GossipConfig(msgspec.Struct, frozen=True):
 
 
 class NamedRumour(Rumour):
-    """A gossiped broadcast, with the name and the encoded content by which other processes recognise it."""
+    """A gossiped broadcast that all processes can identify, by the replica that started it and a unique number.
+
+    It also keeps the encoded content, for sending to other processes.
+    """
 
     __slots__ = ("content", "number", "origin")
 
@@ -58,7 +61,10 @@ class NodeGossip(Gossip):
         rumours: Rumours,
         notify: Callable[[GossipReceipt, int], None],
     ) -> None:
-        """Set up gossip. `notify(receipt, now_ns)` tells all processes at once that the replica has a broadcast."""
+        """Set up gossip for one replica. `rumours` is this process's cache of recent broadcasts.
+
+        The callback `notify` tells all other processes, without delay, that this replica has received a broadcast.
+        """
         super().__init__(medium, rules, rng)
         self.handlers = (self._take_body, self._take_announcement, self._take_request)
         """For full copies, announcements and requests: the handler of each receiver."""

@@ -10,7 +10,10 @@ Index = Annotated[int, msgspec.Meta(ge=0, lt=1 << 40)]
 
 
 class BatchParcel(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """A batch of shared transactions, or a request for one: numbers `first` to `end - 1` of a mempool's lane."""
+    """A message between processes that shares a batch of transactions, or requests that batch.
+
+    The batch holds the transactions `first` to `end - 1` of the mempool queue `lane`.
+    """
 
     lane: Index
     first: Index
@@ -19,10 +22,10 @@ class BatchParcel(msgspec.Struct, frozen=True, array_like=True, tag=0):
 
 
 class GossipCopy(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """One step in the gossip of a broadcast: its full copy, an announcement of it, or a request for it.
+    """A gossip message between processes: a full copy of a broadcast, an announcement of it, or a request for it."""
 
-    Each step contains the broadcast, so that the receiver can handle it alone. Delays depend on the modelled size only.
-    """
+    # All three kinds really contain the whole broadcast, so that the receiver can handle each on its own. Delays depend
+    # on the modelled size only.
 
     step: Annotated[int, msgspec.Meta(ge=0, le=2)]
     """The index of the receiver's handler in `NodeGossip.handlers`."""
@@ -43,10 +46,12 @@ class GossipReceipt(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class LaneEntries(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The entry times and sizes of a lane's transactions from number `first` on. It is not modelled as traffic.
+    """A message that tells other processes the arrival times and sizes of new transactions in one mempool queue.
 
-    Blocks and batches name transactions by number only, so each process needs these to fill blocks.
+    Those processes need this data to build blocks. The message does not count as modelled traffic.
     """
+
+    # Blocks and batches name transactions by index only. `entries` starts at the index `first` of the queue `lane`.
 
     lane: Index
     first: Index

@@ -44,10 +44,9 @@ class _Sent(NamedTuple):
 
 @dataclass(slots=True)
 class _Peer:
-    """What a node remembers about one peer's messages: the sequence numbers that it expects next.
+    """The sequence numbers that a node expects next from one peer: one for broadcasts, and one for unicasts.
 
-    Broadcasts and unicasts are numbered separately. Both numberings begin anew when the peer's process restarts;
-    `incarnation` says which start of that process they belong to.
+    The numbering begins anew when the peer's process restarts. `incarnation` identifies the peer's current start.
     """
 
     incarnation: int = 0
@@ -117,7 +116,10 @@ class ReliableStream:
         self._publish(to, payload)
 
     def forget(self, before_ns: int) -> None:
-        """Evict the oldest messages from the resend buffer, as far as they were due everywhere before `before_ns`."""
+        """Drop old messages from the resend buffer, oldest first.
+
+        Stops at the first message that is due at any receiver at or after `before_ns`.
+        """
         while self._buffer and max(self._buffer[0].due_ns) < before_ns:
             self._buffer_bytes -= len(self._buffer.popleft().payload)
 
@@ -211,10 +213,10 @@ class ReliableStream:
             self._publish(sender, self._sign(sender, request))
 
     def _resend(self, to: int, to_all: bool, sequence: int, boot_ns: int) -> None:
-        """Resend to the node `to` the messages that it missed, from the number `sequence` on.
+        """Resend the messages that the node `to` has missed, starting at the sequence number `sequence`.
 
-        `to_all` selects broadcasts (True) or unicasts (False). `boot_ns` is the time at which the receiver's replica
-        started.
+        `to_all` is True for broadcasts and False for unicasts. The receiver's replica started at `boot_ns`, and needs
+        no messages from before then.
         """
         stream = ALL if to_all else to
         sent_count = self._sent_count[stream]
@@ -235,10 +237,11 @@ class ReliableStream:
 
 
 def _receiver_index(receiver: int, sender: int, to: int) -> int:
-    """Return the index of `receiver` in the list of due times of a message from `sender` to `to`.
+    """Return the index at which a message's list of delivery times holds the time for `receiver`.
 
-    A unicast has one due time. A broadcast has one for each node except the sender, in node order.
+    `to` is the message's address: one node, or `ALL` for a broadcast.
     """
+    # A unicast has one delivery time. A broadcast has one for each node except the sender, in node order.
     if to != ALL:
         return 0
     return receiver if receiver < sender else max(0, receiver - 1)

@@ -59,7 +59,10 @@ class ReplicaProgress(Observer):
 
 
 class _PublishLanes(Observer):
-    """An observer that sends a replica's new transactions to all processes before a block or a batch can name them."""
+    """An observer that tells all other processes about a replica's new transactions.
+
+    Blocks and batches refer to transactions only by index, so this must happen before the replica sends either.
+    """
 
     def __init__(self, lanes: ReplicatedLanes, bus: NodeBus) -> None:
         self._lanes = lanes
@@ -135,7 +138,7 @@ class ReplicaRunner:
 
     @property
     def passed_ns(self) -> int:
-        """The emulated time since the start of the run, by the real clock; 0 until `start` has been called."""
+        """The emulated time since the run began, derived from the wall clock; 0 until `start` has been called."""
         return 0 if self._clock is None else self._clock.passed_ns
 
     def start(self, clock: RealTimeClock) -> Host:
@@ -175,7 +178,7 @@ class ReplicaRunner:
         return observers
 
     def _connect(self, host: Host, clock: RealTimeClock, trace: Trace) -> None:
-        """Connect `host` to the broker, through gossip and the intake of transactions if the run has them."""
+        """Connect `host` to the MQTT broker. Also set up gossip and client transactions, if the run uses them."""
         config, shared, n = self.config, self._shared, self.config.run.hosts
         intake, gossip, receivers = None, None, list[Receiver]([host.deliver] * n)
         if config.clients is not None and shared.lanes is not None:
@@ -209,7 +212,10 @@ class ReplicaRunner:
             )
 
     def renew_delays(self, config: NodeConfig) -> None:
-        """Use the delays in `config`, a repeated configuration of a served chain, if they begin later than ours."""
+        """Switch to the network delays in `config` if they cover a later period than the current ones.
+
+        Under `quorbit serve`, the launcher sends such updated configurations while the chain runs.
+        """
         timetable = config.timetable()
         if timetable.times_ns[0] > self._delays.current.times_ns[0]:
             self.config, self._delays.current = config, timetable
@@ -221,7 +227,10 @@ class ReplicaRunner:
         return self._intake.submit(self.me, transaction, self._clock.passed_ns)
 
     def commit(self) -> None:
-        """Write the replica's pending state, trace records and delivery lateness to its store in one transaction."""
+        """Save the replica's pending state and trace records to its store, in one database transaction.
+
+        This includes a record of how late its recent messages were delivered.
+        """
         if self._lateness_us:
             assert self._clock is not None, "nothing is delivered before start()"
             self._trace_log.delivered(self._clock.now_ns, self._lateness_us)

@@ -31,7 +31,7 @@ def domain(run: str) -> bytes:
 
 
 class _CachingEd25519(Ed25519):
-    """Ed25519 signatures that need no verification if this process has made them recently."""
+    """An Ed25519 signature scheme that skips verifying the signatures that this process has recently made itself."""
 
     def __init__(self, private: Mapping[ReplicaId, SigningKey], public: Sequence[bytes]) -> None:
         super().__init__(private, public)
@@ -50,9 +50,10 @@ class SharedParts:
     """The protocol, mempool and verification caches of a node process, which all its replicas use."""
 
     def __init__(self, run: str, common: NodeConfig, keys: Mapping[ReplicaId, SigningKey]) -> None:
-        """Load the protocol. `common` is the configuration of any local replica, and `keys` has their private keys.
+        """Load the protocol, and create the objects that the replicas of this process share.
 
-        Raises `LookupError` if the protocol or the application cannot be loaded.
+        `common` is the configuration of any one of these replicas. `keys` holds the private key of each. Raises
+        `LookupError` if the protocol or the application cannot be loaded.
         """
         config, members, n = common.run, common.members, common.run.hosts
         self.run = run
@@ -87,9 +88,12 @@ class SharedParts:
             self.unflushed.pop()()
 
     def expect_own(self, payload: bytes) -> None:
-        """Remember a frame that this process has signed and that the broker will send back to it."""
+        """Remember an outgoing frame of this process, so that it is recognised when the broker echoes it back."""
         self._own_frames.put(payload[:SIGNATURE_BYTES], payload)
 
     def is_own(self, payload: bytes) -> bool:
-        """Return True if `payload` is a frame that was passed to `expect_own`, and forget that frame."""
+        """Return True if the received `payload` is the broker's echo of a frame that this process sent.
+
+        Each frame is recognised only once, and only if `expect_own` has recorded it.
+        """
         return self._own_frames.pop(payload[:SIGNATURE_BYTES], None) == payload

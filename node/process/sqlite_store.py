@@ -44,11 +44,10 @@ class SqliteStore:
     """A SQLite file that holds a replica's persisted state, archive and trace records, and its process's counters."""
 
     def __init__(self, file: Path, owner: str = "", *, shared: bool = False) -> None:
-        """Open or create the store in `file`, and give this start of the process a new, higher `incarnation` number.
+        """Open or create the store in `file`. Set `shared` to let other processes read it while it is open.
 
         `owner` names the run and replica that the store belongs to. Raises ValueError if the store has another owner or
-        was written by a later release. Raises sqlite3.Error if the file is not a store. Only a `shared` store can be
-        read by other processes while it is open.
+        comes from a later release. Raises sqlite3.Error if the file is not a store.
         """
         self._database = sqlite3.connect(file, isolation_level=None)
         (number,) = self._database.execute("PRAGMA user_version").fetchone()
@@ -73,7 +72,8 @@ class SqliteStore:
         self._archived: dict[bytes, bytes] = {}
         self._records: list[bytes] = []
         (last,) = self._database.execute("SELECT coalesce(max(number), 0) FROM incarnations").fetchone()
-        # Use the current time, so that a node that lost its disk does not reuse old incarnation numbers.
+        # Each start of the process gets a new, higher incarnation number. Use the current time, so that a node that
+        # lost its disk does not reuse old numbers.
         self.incarnation = max(last + 1, time.time_ns())
         self._database.execute("INSERT INTO incarnations (number) VALUES (?)", (self.incarnation,))
 
@@ -149,7 +149,11 @@ def _decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
 
 
 class TraceChunk(NamedTuple):
-    """Consecutive trace records of a store, the position of the last of them, and all of the store's counters."""
+    """A part of a replica's trace, as read from its store.
+
+    `position` marks the last record, so that the next read can continue after it. `counters` holds all statistics saved
+    in the store.
+    """
 
     records: list[bytes]
     position: int

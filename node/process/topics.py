@@ -42,13 +42,16 @@ def incoming_at_launcher(run: str, n: int) -> list[str]:
 
 
 def incoming_at_node(run: str, replicas: Collection[int], n: int) -> list[str]:
-    """Return the topic filters to which a node subscribes for the frames to its `replicas`, in a committee of `n`."""
+    """Return the MQTT topic filters to which a node subscribes, to receive all messages for its `replicas`.
+
+    `n` is the number of replicas in the whole run.
+    """
     broadcasts = [outgoing(run, sender, ALL) for sender in range(n) if any(each != sender for each in replicas)]
     return [*broadcasts, *(f"{root(run)}/from/+/{replica}" for replica in sorted(replicas))]
 
 
 def receiver_of(topic: str) -> str:
-    """Return the last level of a topic made by `outgoing`, which names the receiver as `name_of` does."""
+    """Return the receiver that a node's MQTT `topic` names: a replica's number as text, "all" or "launcher"."""
     return topic.rpartition("/")[2]
 
 
@@ -68,5 +71,5 @@ def written_by_node(run: str, replica: int) -> tuple[str, ...]:
 
 
 def name_of(member: int) -> str:
-    """Return the name that stands in topics for a replica's number, for `ALL` or for the `LAUNCHER`."""
+    """Return the text that stands for `member` in MQTT topics: a replica's number, "all" or "launcher"."""
     return {ALL: "all", LAUNCHER: "launcher"}.get(member, str(member))

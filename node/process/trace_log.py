@@ -51,7 +51,7 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
         self.replay_envelope(trace, replica)
 
     def replay_envelope(self, trace: Trace, replica: ReplicaId) -> Envelope:
-        """Pass the recorded event to the observers of `trace`, and return the envelope that they were given."""
+        """Report this sent message to the observers of `trace`, and return the message in its rebuilt `Envelope`."""
         envelope = Envelope(replica, self.message, self.to, self.second_copy)
         if self.size_bytes is not None:
             envelope.size_bytes = self.size_bytes
@@ -195,7 +195,10 @@ class CarriedRecord(TraceRecord, frozen=True, array_like=True, tag=20):
 
 
 class ReceivedRecord(TraceRecord, frozen=True, array_like=True, tag=21):
-    """The record of a message's arrival (`Observer.received`), in runs with gossip, where senders cannot predict it."""
+    """The record of a message's arrival at a replica (`Observer.received`).
+
+    Only runs with gossip write it, because there the sender cannot predict arrival times.
+    """
 
     due_ns: int
     sender: ReplicaId
@@ -204,7 +207,7 @@ class ReceivedRecord(TraceRecord, frozen=True, array_like=True, tag=21):
 
 
 class CopiesRecord(TraceRecord, frozen=True, array_like=True, tag=22):
-    """The record of a replica sending copies, announcements or a request of a gossiped message to some peers."""
+    """The record of a replica sending gossip to some peers: a full message, an announcement or a request."""
 
     targets: tuple[int, ...]
     due_ns: tuple[int, ...]
@@ -334,8 +337,7 @@ class TraceLog(BlockLog):
         self.write(RestartedRecord(now_ns))
 
     def delivered(self, now_ns: int, lateness_us: Sequence[int]) -> None:
-        """Record the lateness, in µs, of the messages delivered since the last such record. Only real-time runs call
-        this."""
+        """Record how many µs late each message since the previous call was delivered. Only real-time runs call this."""
         self.write(DeliveredRecord(now_ns, tuple(lateness_us)))
 
 

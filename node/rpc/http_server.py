@@ -36,7 +36,7 @@ Travel = Callable[[bool], Awaitable[None]]
 
 
 class _Connection(web.RequestHandler):
-    """A client's HTTP connection, which reports even a violation of HTTP as a JSON-RPC error."""
+    """A client's HTTP connection. Even a malformed HTTP request is answered with a JSON-RPC error."""
 
     open_count: ClassVar[int] = 0
     """The connections of all servers in this process, which share its file descriptors."""
@@ -62,9 +62,10 @@ class _Connection(web.RequestHandler):
 
 @asynccontextmanager
 async def listen(port: int, methods: Mapping[str, Method], travel: Travel) -> AsyncIterator[int]:
-    """Answer RPC requests on a loopback port while the context is open. Yields the port, which matters if `port` is 0.
+    """Serve the RPC `methods` over HTTP on a loopback port while the context is open, and yield the port.
 
-    Raises `OSError` if the port is in use.
+    Port 0 selects any free port. `travel` is awaited before and after each call, to add the network delay. Raises
+    `OSError` if the port is in use.
     """
     loop = asyncio.get_running_loop()
 
@@ -108,7 +109,10 @@ async def listen(port: int, methods: Mapping[str, Method], travel: Travel) -> As
 
 
 def _why_foreign(headers: Mapping[str, str], port: int) -> str | None:
-    """Return the reason to refuse a request that a web page may have caused, or None for any other request."""
+    """Check whether an HTTP request may come from a web page in a browser, and return the reason to refuse it if so.
+
+    Returns None if the request is acceptable.
+    """
     # After DNS rebinding, the Host header has the page's name. Without rebinding, a page can still submit a form or
     # load a URL, but its browser then sends one of the other two headers.
     hosts = [f"{name}{suffix}" for name in (LOOPBACK, "localhost") for suffix in (f":{port}", "")]
@@ -153,7 +157,7 @@ async def _dispatch(methods: Mapping[str, Method], request: web.BaseRequest, bod
 
 
 def _parse_form(text: str) -> dict[str, bytes]:
-    """Split URL-encoded parameters into their names and the bytes of their values. The first of a name counts."""
+    """Parse URL-encoded parameters into a dict from name to value. If a name is repeated, its first value is used."""
     try:
         # Latin-1 maps each byte to one character and back.
         pairs = parse_qsl(text, encoding="latin-1", max_num_fields=_MAX_PARAMETERS)

@@ -47,7 +47,10 @@ class RpcError(Exception):
 
 
 class ParameterType(NamedTuple):
-    """The decoders of a parameter's two encodings, and their descriptions for error messages."""
+    """The type of an RPC parameter, with one decoder for values in JSON and one for values in a URL.
+
+    `in_json` and `in_url` describe the expected formats in error messages.
+    """
 
     from_json: Callable[[Any], object]
     in_json: str
@@ -110,7 +113,7 @@ async def answer_json(methods: Mapping[str, Method], body: bytes) -> Json | list
 
 
 async def answer_url(methods: Mapping[str, Method], name: str, given: Mapping[str, bytes]) -> Json:
-    """Execute the method `name` with the parameters of a URL or form, and return the JSON-RPC response."""
+    """Execute the RPC method `name`, and return the JSON-RPC response. `given` holds the URL or form parameters."""
     try:
         method = _find_method(methods, name)
         arguments = {

@@ -216,7 +216,10 @@ class RpcMethods:
                 future.set_result((applied.block.position, reply))
 
     def _block_summary(self, prefix: str, height: int) -> Json:
-        """Return the four fields with which `status` describes the block at `height`. Their names get `prefix`."""
+        """Describe the block at `height` for the `status` response: block hash, app hash, height and time.
+
+        Each key starts with `prefix`, as in "latest_block_hash".
+        """
         block = self._history.block(height)[0] if height else None
         return {
             f"{prefix}_block_hash": _hex(block.id) if block else "",
@@ -242,7 +245,8 @@ def _hex(data: bytes) -> str:
 
 
 def _block_id(block_hash: bytes) -> Json:
-    """Build CometBFT's BlockID, for a block that travels in one part. An empty hash means no block."""
+    """Build the JSON object that CometBFT uses to identify a block. An empty `block_hash` stands for no block."""
+    # CometBFT splits blocks into parts. Here a block always has one part.
     return {"hash": _hex(block_hash), "parts": {"total": int(bool(block_hash)), "hash": _hex(block_hash)}}
 
 

@@ -42,7 +42,10 @@ async def serve_rpc(runner: ReplicaRunner) -> AsyncIterator[None]:
 
 
 async def _travel(runner: ReplicaRunner, is_reply: bool) -> None:
-    """Wait while a request or a reply crosses the network. Raises `RpcError` without a route or a running replica."""
+    """Sleep for the modelled network delay of an RPC request, or of its reply if `is_reply` is True.
+
+    Raises `RpcError` if there is no route, or if a request finds the replica down.
+    """
     config = runner.config
     route = None if config.rpc is None else config.rpc.route
     if route is not None:
