@@ -57,7 +57,7 @@ class Channel(ABC):
 class Entrance(Channel):
     """A channel that adds no delay and drops nothing.
 
-    It is the innermost channel of the `links` network model, in which the simulated links cause the delays and losses.
+    It is used when links are simulated one by one, because those links then cause the delays and losses.
     """
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
@@ -65,7 +65,10 @@ class Entrance(Channel):
 
 
 class Propagation(Channel):
-    """A channel that delays each message by its route's delay: propagation, processing, and access to ground links."""
+    """A channel that delays each message by the latency of its route.
+
+    The latency includes propagation, processing, and the wait for access to ground links.
+    """
 
     def __init__(self, plan: DelayMap) -> None:
         self._plan = plan
@@ -85,11 +88,13 @@ class Propagation(Channel):
 
 
 class RandomDelay(Channel):
-    """A channel that draws each message's delay independently, so messages can be reordered.
+    """A channel that gives each message an independent random delay, so messages can be reordered.
 
-    `draw(count)` returns `count` delays in ms; negative values count as zero. `plan` holds the network's routes over
-    time. The channel uses it only to drop messages that have no route, for example during an outage.
+    Messages without a route, for example during an outage, are dropped.
     """
+
+    # `draw(count)` returns `count` delays in ms. Negative values count as zero. `plan` is used only to find the
+    # messages that have no route.
 
     def __init__(self, plan: DelayMap, draw: Callable[[int], FloatArray]) -> None:
         self._plan = plan
@@ -103,10 +108,9 @@ class RandomDelay(Channel):
 
 
 class RouteJitter(Channel):
-    """A channel that adds a random wait for access to ground links, drawn independently for every copy of a message.
+    """A channel that adds a random wait for access to ground links. Each copy of a message gets its own wait."""
 
-    The wait is never negative, so lower bounds computed from the routes' delays still hold.
-    """
+    # The wait is never negative, so lower bounds computed from the routes' delays still hold.
 
     def __init__(self, inner: Channel, plan: DelayMap, rng: np.random.Generator) -> None:
         self._inner = inner

@@ -53,8 +53,8 @@ class ChannelConfig:
 
 
 class ChannelStack(NamedTuple):
-    """The channel that computes a run's message arrivals, together with the faults and connections that the channel
-    uses."""
+    """The parts that decide when a run's messages arrive: a channel, the network faults, and any TCP or QUIC
+    connections."""
 
     channel: Channel
     """The outermost channel, through which every message passes."""

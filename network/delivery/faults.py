@@ -80,21 +80,22 @@ class FaultKind:
 
     @classmethod
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """Draw random values for the settings of this kind of fault, for `quorbit fuzz`.
+        """Draw random settings for a fault of this kind, for `quorbit fuzz`.
 
-        If `in_time` is true, the fault adds no delay longer than `delta_ms`, the protocol's assumed delay bound.
+        `delta_ms` is the delay bound that the protocol assumes. If `in_time` is true, the fault adds at most that
+        delay.
         """
         return {}
 
 
 class AffectedPairs:
-    """Records which messages a fault affects, as a compact boolean matrix indexed by [source, target].
+    """A table that says, for each pair of a sender and a receiver, whether a fault affects their messages.
 
-    The mask `named` selects the endpoints that the fault is aimed at. `from_named` is the mask of affected targets for
-    a message from one of those endpoints. `from_others` is that mask for any other sender.
+    `pairs[source]` is a boolean mask of the affected receivers.
     """
 
-    # Sources share rows to save memory.
+    # Sources share rows to save memory. The endpoints that the fault is aimed at (the mask `named`) share the row
+    # `from_named`. All other sources share the row `from_others`.
 
     def __init__(self, named: BoolArray, from_named: BoolArray, from_others: BoolArray) -> None:
         self._named = named
@@ -162,9 +163,9 @@ class Phases:
         self.edges_ns = np.unique([self._begins_ns, self._ends_ns])
 
     def at(self, now_ns: int) -> tuple[Window, AffectedPairs | None]:
-        """Return the phase that contains `now_ns`, as its time window and the endpoint pairs that the fault affects.
+        """Return the time window around `now_ns` in which the fault does not change, and the affected endpoint pairs.
 
-        A phase is a period in which the fault does not change. The pairs are None if the fault is inactive.
+        The pairs are None if the fault is inactive in that window.
         """
         after = int(self.edges_ns.searchsorted(now_ns, side="right"))
         begin_ns = int(self.edges_ns[after - 1]) if after else 0
@@ -232,8 +233,8 @@ class NetworkFault(FaultKind, ABC):
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
         """Return the (source, target) pairs of endpoints whose messages the fault affects.
 
-        A message is affected if its source or its target is in the mask `named`. Messages between the two endpoints of
-        each entry of `pairs` are affected too, in both directions.
+        The mask `named` selects endpoints: all messages to or from them are affected. `pairs` lists further pairs of
+        endpoints, which are affected in both directions.
         """
         touched = AffectedPairs(named, np.ones_like(named), named)
         for one, other in pairs:
@@ -248,9 +249,9 @@ class NetworkFault(FaultKind, ABC):
         return self._touched is not None and now_ns in self._window
 
     def unchanged_ns(self, now_ns: int) -> tuple[int, int]:
-        """Return the (begin, end) times of the period around `now_ns` in which the fault neither starts nor stops.
+        """Return the (begin, end) of the period around `now_ns` in which the fault neither starts nor stops.
 
-        Call the method `on` with the same `now_ns` immediately before this one.
+        Call `self.on(now_ns)` immediately before this method.
         """
         begin_ns, end_ns = self._window.begin_ns, NEVER_NS if self._window.end_ns is None else self._window.end_ns
         if now_ns < begin_ns:
@@ -259,9 +260,9 @@ class NetworkFault(FaultKind, ABC):
 
     @property
     def off_ns(self) -> int | None:
-        """The time at which the fault's current active interval ends, or None if it never ends.
+        """The time at which the active fault next stops, or None if it never stops.
 
-        The current interval is the one that contains the time last passed to `on`.
+        Call `self.on(now_ns)` first, to set the current time.
         """
         return self._window.end_ns
 
@@ -295,9 +296,9 @@ class NetworkFault(FaultKind, ABC):
 
     @abstractmethod
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
-        """Apply the fault to some copies of a message, and return the number of copies changed.
+        """Drop or delay some copies of a message, and return how many were changed.
 
-        `due_ns` has each copy's arrival time, and is changed in place. The mask `hit` selects the copies.
+        `due_ns` has each copy's arrival time, and is changed in place. The mask `hit` selects the copies to affect.
         """
 
 
@@ -494,8 +495,10 @@ class Duplicate(RandomFault):
     on_clients = False
 
     def again(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> IntArray:
-        """Randomly choose the targets that get a second copy of a message, among those whose first copy was not
-        dropped."""
+        """Return a random subset of `targets` that will get a second copy of a message.
+
+        `due_ns` has the arrival times of the first copies. A copy that was dropped is never duplicated.
+        """
         if not self.on(now_ns) or self._touched is None:
             return targets[:0]
         hit = self._touched[source].take(targets) & ((due_ns >= 0) | (due_ns == UNDER_WAY))

@@ -36,11 +36,10 @@ class Forwarding(ABC):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Send a copy of a message to each target. On arrival, `actions[target]` is called with the payload `parcel`
-        and the time.
+        """Send a copy of the message `parcel` to each target, and return the arrival times.
 
-        Returns an array with an entry per target: the arrival time, a `Drop` code if the copy is lost at once, or
-        `UNDER_WAY` if the outcome is not yet known.
+        On arrival, `actions[target]` is called with the message and the time. In the result, a `Drop` code marks a copy
+        that is lost at once, and `UNDER_WAY` marks one whose outcome is not known yet.
         """
 
     def carry_few(
@@ -71,14 +70,12 @@ class Forwarding(ABC):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send a gossip announcement to a few targets.
+        """Send the gossip announcement `parcel` to a few targets.
 
-        A target needs only one copy, so an implementation may skip useless deliveries. Skipped deliveries must still
-        count as traffic. Two arguments show which deliveries are useless:
+        A subclass may skip a delivery that would have no effect, but must still count it as traffic.
 
-        - `deaf`: for each endpoint, whether it will ignore the announcement
-        - `first_ns`: for each endpoint, the earliest arrival time of any copy sent so far; updated in place, and may be
-          None
+        - `deaf[target]` is True if the target will ignore the announcement.
+        - `first_ns[target]` is when the target gets its earliest copy so far. This optional list is updated in place.
         """
         self.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
 
@@ -98,13 +95,10 @@ class Direct(Forwarding):
     ) -> None:
         """Set up message delivery at the arrival times that `channel` computes. `count` and `meter` record the traffic.
 
-        `idle_below_bytes` turns on a shortcut: redundant gossip announcements below that size are counted but not
-        delivered. The default of 0 turns it off. The shortcut is valid only if all of these hold:
-
-        - No replica is ever down, and no message is lost.
-        - Messages below that size delay no others.
-        - `count` is None.
+        To save time, redundant gossip announcements smaller than `idle_below_bytes` are counted but not delivered.
         """
+        # A positive `idle_below_bytes` is valid only if no replica is ever down, no message is lost, messages below
+        # that size delay no others, and `count` is None.
         assert not (idle_below_bytes and count), "whoever counts passages wants to see them all"
         self.copies = 0
         """Copies sent so far."""
@@ -172,8 +166,10 @@ class Direct(Forwarding):
         actions: Actions[Cargo],
         now_ns: int,
     ) -> None:
-        """Count one copy of a message as traffic, and schedule its delivery at `due_ns` unless that is a negative
-        `Drop` code."""
+        """Count one copy of a message as traffic, and schedule its delivery at `due_ns`.
+
+        A negative `due_ns` means that the copy was dropped, so it is only counted.
+        """
         self.copies += 1
         meter = self._meter
         if meter is not None:
@@ -196,11 +192,10 @@ class Direct(Forwarding):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send a gossip announcement to a few targets, skipping useless deliveries but still counting them as traffic.
+        """Send the gossip announcement `parcel` to a few targets. Useless copies are counted but not delivered.
 
-        - `deaf`: for each endpoint, whether it will ignore the announcement
-        - `first_ns`: for each endpoint, the earliest arrival time of any copy sent so far; only an earlier copy is
-          delivered
+        A copy is useless if the target ignores the announcement (`deaf[target]`), or gets another copy first.
+        `first_ns[target]` is the arrival time of the target's earliest copy so far.
         """
         # Announcements of `idle_below_bytes` or more are never skipped.
         if size_bytes >= self._idle_below_bytes:

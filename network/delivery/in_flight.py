@@ -93,7 +93,7 @@ class MulticastTree:
         self.members = members
 
     def below(self, link: Link) -> list[int]:
-        """Return the receivers in the subtree behind `link`."""
+        """Return the receivers that the multicast reaches through `link`."""
         found: list[int] = []
         links = [link]
         while links:
@@ -145,11 +145,11 @@ class MessageInFlight:
         member: int = NOWHERE,
         branches: MulticastTree | None = None,
     ) -> None:
-        """Create an in-flight message with the payload `parcel` and `size` bytes. `actions` has each receiver's
-        callback.
+        """Wrap the message `parcel`, of `size` bytes, for its trip over the links.
 
-        To send to one receiver, pass the receiver's index as `member` and the receiver's graph node as `target`. To
-        multicast, pass the multicast tree as `branches`.
+        - `actions` has the function to call at each receiver.
+        - For a unicast, `member` is the receiver and `target` is the network node that hosts the receiver.
+        - For a multicast, `branches` is the tree of links to follow.
         """
         self.parcel = parcel
         self.size = size
@@ -194,10 +194,9 @@ class MessageInFlight:
         return twin
 
     def still_coming(self, now_ns: int, complete_ns: int) -> Trail:
-        """Return the links that the rest of this message is still crossing, as (link, finish time) pairs.
+        """Return the links that later packets of this message are still crossing, as (link, finish time) pairs.
 
-        A long message can span several links at once. `now_ns` is when its first packet reached the current node, and
-        `complete_ns` is when its last packet will.
+        The message's first packet reached the current node at `now_ns`. Its last packet will do so at `complete_ns`.
         """
         # A link's finish time is when the message's last packet leaves that link.
         still = tuple(part for part in self.trail if part[1] > now_ns)
@@ -245,8 +244,10 @@ class Packets:
 
 @dataclass
 class Delays:
-    """The components of one-way delay in ns, each summed over all delivered message copies, and the longest queueing
-    time."""
+    """The total delay of all delivered messages, split into propagation, transmission, queueing and processing.
+
+    The longest queueing time of a single message is recorded too.
+    """
 
     propagation_ns: int = 0
     transmission_ns: int = 0

@@ -42,7 +42,7 @@ class Regions:
     down_mbps: tuple[float, ...]
 
     def mean_latency_ms(self) -> FloatArray:
-        """Return the mean latency between regions in ms, float64[from, to]."""
+        """Return a matrix of the mean latency in ms from each region (row) to each region (column)."""
         return np.array(self.latency_ms, dtype=np.float64)
 
 
@@ -97,7 +97,7 @@ class Internet(Channel):
         """Time at which each uplink becomes free."""
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Return the arrival times of a message at all targets, int64[targets], or `Drop.NO_ROUTE`."""
+        """Return the arrival time of a message at each target. A target without a route gets `Drop.NO_ROUTE`."""
         if len(targets) == 1 or size_bytes >= self._small_below_bytes:
             return np.array(self.carry_few(source, targets.tolist(), size_bytes, now_ns), np.int64)
         place = self._places[source]
@@ -145,7 +145,7 @@ class Internet(Channel):
 
     @property
     def longest_ns(self) -> int:
-        """A delay that only one small message in 10⁹ exceeds."""
+        """A practical upper bound on the random delay of a small message. At most one message in 10⁹ takes longer."""
         return int((self._least_ns * 1e-9**self._exponent).max()) + self._small_ns
 
     def latencies_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
@@ -166,13 +166,19 @@ class Internet(Channel):
         return latency_ns
 
     def soonest_ns(self, source: IntArray, target: IntArray, now_ns: IntArray) -> FloatArray:
-        """Return a lower bound on the arrival time of each small message, without drawing its latency."""
+        """Return the earliest possible arrival time of each message in a batch.
+
+        The messages must be small enough to bypass the queue at the sender's uplink.
+        """
         pair = self._place[source] * len(self._place) + target
         soonest_ns: FloatArray = self._least_ns.take(pair) + (now_ns + self._small_ns - 1)
         return soonest_ns
 
     def small_due_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """Return the arrival times of many small messages, which do not occupy the uplink."""
+        """Return the arrival time of each message in a batch.
+
+        The messages must be small enough to bypass the queue at the sender's uplink.
+        """
         return now_ns + self._small_ns + self.latencies_ns(source, target, size_bytes, now_ns)
 
     def due_ns(
@@ -184,10 +190,10 @@ class Internet(Channel):
         uplink: IntArray,
         free_ns: IntArray,
     ) -> IntArray:
-        """Return the arrival time of each message in a batch. The messages must be given in sending order.
+        """Return the arrival time of each message in a batch, which must be in sending order.
 
-        Large messages queue at their sender's uplink; small ones do not. `uplink` has the uplink index of each message.
-        `free_ns` has the time at which each uplink becomes free, and is updated in place.
+        Large messages first queue at the sender's uplink, whose index is given in `uplink`. `free_ns` has the time at
+        which each uplink becomes free, and is updated in place.
         """
         latency_ns = self.latencies_ns(source, target, size_bytes, now_ns)
         due_ns = now_ns + self._small_ns + latency_ns

@@ -41,10 +41,10 @@ class LinkLoads:
         )
 
     def add(self, link: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
-        """Record messages that were simulated in bulk, each in the time window in which it was sent.
+        """Add a batch of messages to the record of link traffic over time.
 
-        The arguments have one entry per message: the link's index, the size and the time. Precondition: the counters on
-        the `Link` objects already include these messages.
+        Message i has `size_bytes[i]` bytes, and was sent over `link[i]` at `now_ns[i]`. The links' own counters must
+        already include these messages.
         """
         count = len(self._wiring.links)
         keys, row = np.unique(now_ns // self._window_ns * count + link, return_inverse=True)
@@ -68,8 +68,8 @@ class LinkLoads:
         self._await_end(now_ns + self._window_ns)
 
     def _count(self, window: int) -> None:
-        """Record each link's traffic since the counters were last read, as part of the time window numbered
-        `window`."""
+        """Store each link's traffic since the previous reading. `window` is the index of the time window that it
+        belongs to."""
         counted = self._read_counters()
         news = counted.copy()
         news[: len(self._counted)] -= self._counted

@@ -52,9 +52,9 @@ class LinkTable:
         return self._present
 
     def within_ns(self, member: int) -> int:
-        """Return the delay of a local message, from the replica or client `member` to another one at the same location.
+        """Return the delay of a message from the endpoint `member` to another endpoint on the same satellite or site.
 
-        Returns `UNREACHABLE` while that satellite or ground site is down.
+        Returns `UNREACHABLE` while that satellite or site is down.
         """
         return int(self._mesh.within_ns[member])
 
@@ -92,7 +92,7 @@ class LinkTable:
         return found
 
     def forks(self, member: int, targets: IntArray) -> int:
-        """Return the number of links on which the sender `member` transmits when it multicasts to `targets`."""
+        """Return how many outgoing links the endpoint `member` uses to multicast a message to `targets`."""
         node = self.senders[member]
         return len(self.tree(node, targets)[0].links.get(node, ()))
 
@@ -111,7 +111,7 @@ class LinkTable:
         return vanished
 
     def catch_up(self) -> None:
-        """Bring the delay stored in each link up to date."""
+        """Update each link's stored delay, which changes as the satellites move."""
         # `change` postpones this work until a delay is needed.
         self._update_delays()
         self.behind = False

@@ -77,7 +77,7 @@ class Meter:
         return sent
 
     def peaks(self) -> IntArray:
-        """Return the most bytes that each endpoint sent in any whole second of the run, int64[endpoints]."""
+        """Return each endpoint's peak sending rate: the most bytes that it sent in one whole second of the run."""
         peaks = self._peaks.copy()
         for row in self._seconds.values():
             np.maximum(peaks, row, out=peaks)

@@ -65,13 +65,14 @@ class Fabric:
         meter: Meter | None = None,
         lost: Callable[[object, str, int], None] = ignore_drop,
     ) -> None:
-        """Set up the simulated links. `plan` says which links exist at each time; they stop changing after `until_ns`.
+        """Set up the simulated links. `plan` says which links exist at each time until `until_ns`.
 
-        - `vanished`: whether messages on a link that disappears are lost or rerouted
-        - `processing_ns_per_hop`: the part of each link's delay that is reported as processing
-        - `rng`: draws the random waits for access to ground links
-        - `lost`: called with the payload, the reason and the time whenever a message is dropped in flight
+        - `vanished` says whether messages on a disappearing link are lost or rerouted.
+        - `processing_ns_per_hop` is the part of each link's delay that is reported as processing.
+        - `rng` draws the random waits for access to ground links.
+        - `lost(message, reason, time)` is called whenever a message is dropped in flight.
         """
+        # After `until_ns`, the links stop changing.
         self._lost = lost
         self.account = FabricAccount()
         self.wiring = LinkTable(plan, buffer_bytes)
@@ -111,11 +112,10 @@ class Fabric:
     # Sending
 
     def admit(self, targets: IntArray, enters_ns: IntArray) -> list[tuple[int, IntArray]]:
-        """Group a message's targets by the time at which their copies enter the network, and return (time, targets)
-        pairs.
+        """Group a message's targets by the time at which their copies enter the network.
 
-        `enters_ns` has that time for each target. A negative entry is a `Drop` code: that copy is counted as dropped
-        and left out.
+        Returns (time, targets) pairs. A negative time in `enters_ns` marks a dropped copy, which is counted and left
+        out.
         """
         times_ns: list[int] = np.unique(enters_ns).tolist()
         for enter_ns in times_ns:
@@ -355,10 +355,11 @@ class Fabric:
         self._schedule_link_change()
 
     def _evict_from_link(self, flight: MessageInFlight, link: Link | None, now_ns: int) -> None:
-        """Reroute or drop a message copy because `link` has disappeared. Do nothing if `link` is None.
+        """Reroute or drop the message `flight`, because `link` disappeared while the message was crossing it.
 
-        The time that the copy has spent on the aborted transmission counts as queueing.
+        Does nothing if `link` is None.
         """
+        # The time that the copy has spent on the aborted transmission counts as queueing.
         if link is None:
             return
         flight.queueing_ns += now_ns - flight.begin_ns
@@ -384,7 +385,10 @@ class Fabric:
             self._route(copy, node, now_ns)
 
     def _copies_awaiting(self, stage: Action[MessageInFlight]) -> list[MessageInFlight]:
-        """Return the message copies in flight whose next scheduled event calls the method `stage`, earliest first."""
+        """Return the messages in flight that are scheduled to be handled by the method `stage`, such as `_arrive`.
+
+        The messages are listed in the order in which they are due.
+        """
         return [
             flight
             for action, flight in self._clock.pending()

@@ -39,9 +39,10 @@ class RelayBuffer:
         """Reservations that may not have ended yet; tracked only if the capacity is limited."""
 
     def try_reserve(self, stay: Stay, now_ns: int) -> bool:
-        """Reserve buffer space for the time interval and size in `stay`. Return False if there is not enough space.
+        """Reserve buffer space for one message, and return False if there is not enough.
 
-        Precondition: no later call reserves an interval that begins before `now_ns`.
+        `stay` gives the message's size and the time for which it is stored. Later calls must not reserve space before
+        `now_ns`.
         """
         if self._room_bytes < float("inf"):
             self._open = [each for each in self._open if each.end_ns > now_ns]

@@ -77,10 +77,11 @@ class _Outages:
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
     def out(self, phase: int) -> frozenset[Edge]:
-        """Return the links that are down during `phase`, the index of a period in which no outage begins or ends.
+        """Return the links that are down in one period, as (from, to) pairs of nodes.
 
-        Links are (from, to) pairs of nodes. The pair (node, node) means that the node itself is down.
+        `phase` is the index of the period. A pair (node, node) means that the node itself is down.
         """
+        # No outage begins or ends within a phase.
         if not self._rules.outages:
             return frozenset()
         if phase not in self._known:
@@ -97,7 +98,10 @@ class _Outages:
         return self._known[phase]
 
     def interrupts(self, leg: Leg, phase: int) -> bool:
-        """Return True if an outage that begins after `phase` takes down the link of `leg` during its transmission."""
+        """Return True if a new outage takes a link down before the hop `leg` has finished transmitting on that link.
+
+        `phase` is the index of the current period. Only later periods are checked.
+        """
         while self.end_ns(phase) < leg.sent_ns:
             phase += 1
             if (leg.before, leg.node) in self.out(phase):
@@ -136,7 +140,7 @@ class StoreAndForward(Channel):
         self._crossed: dict[tuple[int, int, int], list[int]] = {}
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Return the arrival time or `Drop` code of a message at each target, int64[targets]."""
+        """Return the arrival time of a message at each target, or a negative `Drop` code where the message is lost."""
         return np.array(self.carry_few(source, targets.tolist(), size_bytes, now_ns), dtype=np.int64)
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
@@ -186,19 +190,28 @@ class StoreAndForward(Channel):
 
 
 class IdleRoutes:
-    """Finds the routes of messages without size in a store-and-forward network with outages but no other traffic."""
+    """Finds the fastest routes in a store-and-forward network that carries no traffic.
+
+    Outages are taken into account, but message sizes are not.
+    """
 
     def __init__(self, rules: StoreAndForwardRules) -> None:
         self._channel = StoreAndForward(rules)
         self._members = rules.plan.members
 
     def from_member(self, source: int, now_ns: int) -> dict[int, Leg]:
-        """Return the last hop to each node of the routes that `source` plans at `now_ns`, around current outages."""
+        """Find the fastest routes from the endpoint `source` to all nodes, starting at `now_ns`.
+
+        The result maps each reachable node to the last hop of its route. The routes avoid links that are down now.
+        """
         out = self._channel.outages.out(self._channel.outages.phase(now_ns))
         return self._channel.graph.arrivals(self._members[source], now_ns, out=out)
 
     def first_reached(self, source: int, n: int, now_ns: int) -> int:
-        """Return the one of the first `n` members that a message from `source` reaches first; 0 if it reaches none."""
+        """Return the endpoint that a message from `source` can reach soonest, among endpoints 0 to `n` - 1.
+
+        Returns 0 if none of them is reachable.
+        """
         found = self.from_member(source, now_ns)
         arrivals_ns = [found[node].arrives_ns if node in found else FAR_NS for node in self._members[:n]]
         return arrivals_ns.index(min(arrivals_ns))
@@ -271,10 +284,11 @@ class _Journey:
         return held_ns
 
     def _travel(self, phase: int, out: frozenset[Edge], fragments: list[_Journey]) -> Drop | None:
-        """Move the message along its route. Return the `Drop` reason if the message is lost, otherwise None.
+        """Move the message along its route until it arrives or must be rerouted. Return a `Drop` reason if it is lost.
 
-        The message stops early if an outage or fault begins or ends. `phase` numbers the current period between such
-        events. `out` has the links that are currently down. If the message is split, its rest joins `fragments`.
+        - `phase` is the index of the current period, in which no outage or fault begins or ends.
+        - `out` has the links that are down in this period.
+        - `fragments` collects any part of the message that is split off to travel separately.
         """
         outages, graph, size_bytes, limit = self._channel.outages, self._channel.graph, self._size_bytes, None
         changes_ns = outages.end_ns(phase)
@@ -303,7 +317,10 @@ class _Journey:
         return None
 
     def _split(self, size_bytes: int, limit: Contact) -> _Journey:
-        """Shorten the message to `size_bytes`, which fill the contact `limit`, and return the journey of the rest."""
+        """Split the message in two: keep `size_bytes` in this journey, and return a new journey for the remainder.
+
+        `limit` is the contact (a link's time window) that is too short for the whole message.
+        """
         # Without this, a contact that the fragment misses because of a fault would split the rest again and again.
         self._used_up.add(limit)
         rest = copy(self)
@@ -311,11 +328,11 @@ class _Journey:
         return rest
 
     def _apply_faults(self, left_ns: int) -> Drop | None:
-        """Apply the faults that were active at `left_ns`, when the message left its previous node.
+        """Let network faults drop or delay the message on its last hop. Return the `Drop` reason if it is lost.
 
-        Each fault is applied at most once per message, or per fragment if it adds a delay. Returns the `Drop` reason if
-        the message is lost, otherwise None.
+        `left_ns` is the time at which that hop began. Only the faults that were active then apply.
         """
+        # Each fault is applied at most once per message, or once per fragment if it adds a delay.
         for place, fault in enumerate(self._channel.striking):
             if place not in self._struck and place not in self._delayed and fault.on(left_ns):
                 due_ns = self._apply_fault(fault, left_ns)

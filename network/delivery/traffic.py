@@ -27,16 +27,14 @@ _NOTHING: Final = np.zeros((0, 2), dtype=np.int64)
 
 @dataclass(frozen=True, eq=False)
 class Loads:
-    """The traffic of directed links over time, as a table with one row for each link and time window that had traffic.
+    """A table of the messages and bytes that crossed each directed link in each time window.
 
-    `links` lists the links in alphabetical order, each as the names of its two ends. Windows are `window_ns` long, and
-    the first begins at 0. The table's columns are:
-
-    - `link`: the link's index in `links`
-    - `window`: the window's index, ascending
-    - `messages`: the number of transmissions over the link
-    - `bytes`: the total size of those transmissions
+    It has one row per link and window with traffic. The columns are `link`, `window`, `messages` and `bytes`.
     """
+
+    # `links` lists the links in alphabetical order, each as the names of its two ends. The column `link` has indices
+    # into that list. The column `window` has ascending indices of windows, which are `window_ns` long and begin at time
+    # 0.
 
     links: Sequence[tuple[str, str]]
     link: IntArray
@@ -47,10 +45,13 @@ class Loads:
 
     @classmethod
     def summed(cls, names: Sequence[str], ends: IntArray, window: IntArray, amounts: IntArray, window_ns: int) -> Loads:
-        """Build the table of link traffic from raw records, adding up the records of the same link and time window.
+        """Build the table of link traffic by adding up the records that have the same link and time window.
 
-        Each array has one row per record. `ends` has the link's two ends as indices into `names`, `window` has the
-        window's index, and `amounts` has (messages, bytes).
+        Each array has one row per record:
+
+        - `ends`: the two ends of the link, as indices into `names`
+        - `window`: the index of the time window
+        - `amounts`: the number of messages and the number of bytes
         """
         codes, code = np.unique(ends[:, 0] * len(names) + ends[:, 1], return_inverse=True)
         named = [(names[one], names[other]) for one, other in zip(*divmod(codes, len(names) or 1), strict=True)]
@@ -96,10 +97,10 @@ class Traffic:
         self.drops: Counter[str] = Counter()
 
     def count(self, source: int, targets: IntArray | int, due_ns: IntArray | int, size_bytes: int, now_ns: int) -> None:
-        """Count the traffic and the dropped copies of one message that `source` sends to `targets`.
+        """Add a message from `source` to `targets` to the traffic statistics.
 
-        `due_ns` has each target's arrival time or `Drop` code. `targets` and `due_ns` are both arrays, or both ints for
-        a single target.
+        `due_ns` has the arrival time at each target, or a negative `Drop` code for a lost copy. For a single target,
+        pass ints instead of arrays.
         """
         reached = targets
         if isinstance(due_ns, int):
@@ -162,7 +163,11 @@ class Traffic:
         self._map_onto_links(key[0], *self._open.pop(key))
 
     def _map_onto_links(self, window: int, routes: Routes, messages: FloatArray, size_bytes: FloatArray) -> None:
-        """Map the traffic between pairs of endpoints onto the links of their routes, and store it for `window`."""
+        """Compute and store the traffic on each link in the time window with the index `window`.
+
+        `messages` and `size_bytes` give the traffic between each pair of endpoints. `routes` says which links that
+        traffic crosses.
+        """
         self._names = routes.names
         amounts = np.stack([routes.load(messages), routes.load(size_bytes)], axis=1).round().astype(np.int64)
         used = np.flatnonzero(amounts[:, 0])

@@ -46,11 +46,10 @@ class _Outgoing(NamedTuple):
 
 
 class _Handover(asyncio.Queue[aiomqtt.Message]):
-    """Takes the place of aiomqtt's queue of incoming messages, and passes each message to `receive` at once.
+    """A stand-in for aiomqtt's queue of incoming messages, which passes each message straight to a callback."""
 
-    Reading them from a queue would cost a task and several turns of the event loop per message. The socket is not read
-    while a message is handled, which applies backpressure to the sender.
-    """
+    # Reading messages from a queue would cost a task and several turns of the event loop per message. The socket is not
+    # read while a message is handled, which applies backpressure to the sender.
 
     def __init__(self, receive: Receive) -> None:
         super().__init__()
@@ -77,11 +76,12 @@ class MqttLink:
         will: Callable[[], tuple[str, bytes]] | None = None,
         patience_s: float = 30.0,
     ) -> None:
-        """Prepare the client; `run` connects it.
+        """Create an MQTT client without connecting it. Call `run` to connect.
 
-        `will` is called for each connection and returns the (topic, payload) of the MQTT last will. `run` raises
-        `BrokerError` if the broker refuses the client or is unreachable for `patience_s`.
+        - `will` returns the (topic, payload) of the MQTT last will. It is called anew for each connection.
+        - `patience_s` is how long the broker may be unreachable before `run` raises `BrokerError`.
         """
+        # `run` also raises `BrokerError` if the broker refuses the client.
         self.outages: list[tuple[int, int]] = []
         """The (begin, end) of each period without a connection, as Unix times in ns."""
         self.trouble = ""

@@ -64,7 +64,8 @@ class RealTimeClock:
             self._arm()
 
     async def run(self, settle: Callable[[], None]) -> None:
-        """Run scheduled actions until the end. `settle` is called directly after each action."""
+        """Run the scheduled actions in real time until the run ends. The callback `settle` is called after
+        each action."""
         self._settle = settle
         self._arm()
         try:
@@ -75,7 +76,7 @@ class RealTimeClock:
                 self._timer = None
 
     def stop(self, at_ns: int | None = None) -> None:
-        """End the run at `at_ns`, or now if that is None, unless its set end is earlier."""
+        """End the run early: at `at_ns`, or now if no time is given. This never extends the run."""
         self._end_ns = min(self._end_ns, max(0, self.passed_ns) if at_ns is None else at_ns)
         if self._timer is not None:
             self._arm()

@@ -29,8 +29,10 @@ class TransportChannel(Channel):
     """Computes the time at which each message is delivered over its TCP or QUIC connection."""
 
     def __init__(self, latency: Channel, rates: Rates, connections: Connections, rng: np.random.Generator) -> None:
-        """Create the channel. `latency` gives each message's one-way delay regardless of size; `rates` gives link
-        speeds."""
+        """Create a channel that sends messages over TCP or QUIC `connections`.
+
+        `latency` computes each message's one-way delay, ignoring its size. `rates` gives the speeds of the links.
+        """
         self._latency = latency
         self._paths = paths = connections.paths
         self._rates = rates
@@ -93,10 +95,11 @@ class TransportChannel(Channel):
         *,
         lost: bool = False,
     ) -> int:
-        """Send a message to one target over their connection. Return the arrival time, or a `Drop` code if it is lost.
+        """Send a message from `source` to `target` over TCP or QUIC. Return the arrival time, or a `Drop` code.
 
-        - `wait_ns` is how long the message first queues for the sender's link.
-        - `shared_ns_per_byte` is the transmission time per byte while copies for other targets share that link.
+        - `wait_ns` is how long the message queues for the sender's link.
+        - `shared_ns_per_byte` is the slower transmission time per byte during a broadcast, whose copies share that
+          link.
         - `lost` forces the loss of the message's first packet.
         """
         connections = self._connections
@@ -144,9 +147,9 @@ class TransportChannel(Channel):
     def _send_small(self, source: int, targets: IntArray, ideal_ns: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         """Send a one-packet message to many targets. Return the arrival times, or `Drop` codes for lost copies.
 
-        `ideal_ns` are the arrival times from latency alone. Lightly used connections are handled together with array
-        operations, and all others one by one.
+        `ideal_ns` has the time at which each copy would arrive if only latency delayed it.
         """
+        # Lightly used connections are handled together with array operations, and all others one by one.
         paths, row = self._paths, self._row(source)
         own_ns_per_byte, ns_per_byte = self._rates.of(source, now_ns)
         ns_per_byte = ns_per_byte.take(targets)

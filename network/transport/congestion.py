@@ -77,14 +77,18 @@ class Reno:
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window after a period of occasional one-packet messages. In Reno, they leave it unchanged."""
+        """The congestion window to use after the connection has carried only occasional one-packet messages.
+
+        Such messages do not change Reno's window.
+        """
         # The model does not update `window` for such messages. `Bbr` adds the growth that they would have caused.
         return self.window
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
-        """Return how many of the waiting `segments` to send as one group, and the time in ns over which to spread them.
+        """Decide how to pace the `segments` packets that are ready to be sent.
 
-        `waited` is True if they follow earlier segments without a pause.
+        Returns the number to send as one group, and the time in ns to spread them over. `waited` is True if the sender
+        has been transmitting without a pause.
         """
         if not self.rules.quic:
             return segments, 0.0
@@ -98,9 +102,9 @@ class Reno:
             self._limited, self._peak, self._peak_until_ns = False, in_flight, flight.last_ack_ns
 
     def on_window_full(self, until_ns: float) -> None:
-        """Record that the sender has data to send but the congestion window is full.
+        """Record that a full congestion window keeps the sender from sending.
 
-        `until_ns` is the time at which the next data to be sent will be acknowledged.
+        The sender counts as limited by the window until `until_ns`, when its next data will be acknowledged.
         """
         self._limited, self._peak_until_ns = True, until_ns
 
@@ -118,11 +122,11 @@ class Reno:
             self._avoid_congestion(flight, round_trip_ns)
 
     def on_loss(self, sent_ns: float, now_ns: float) -> None:
-        """Shrink the congestion window for a lost segment, unless the window has already shrunk since the segment was
-        sent.
+        """Shrink the congestion window because a packet sent at `sent_ns` was lost.
 
         Call this only for losses that `on_ack` does not see, such as a drop at a full queue.
         """
+        # Nothing changes if the window has already shrunk since the packet was sent.
         if sent_ns >= self._reduced_ns:
             self._reduce(now_ns)
 
@@ -133,11 +137,12 @@ class Reno:
         self.window = 2.0 if self.rules.quic else 1.0
 
     def on_idle(self, idle_ns: float, timeouts: float) -> None:
-        """Shrink the congestion window after an idle period that lasted `timeouts` retransmission timeouts.
+        """Shrink the congestion window after the connection has been idle, if the transport's settings ask for that.
 
-        Each timeout halves the window, but not below its initial size (Linux, tcp_cwnd_restart). Does nothing unless
-        `rules.restarts` is set.
+        `timeouts` is the idle time, counted in retransmission timeouts. Each of them halves the window, down to its
+        initial size.
         """
+        # As in Linux's tcp_cwnd_restart.
         if timeouts and self.rules.restarts:
             self.threshold = max(self.threshold, 0.75 * self.window)
             self.window = max(self.window / 2 ** min(timeouts, 60), min(self.window, self.rules.initial_window))
@@ -223,19 +228,20 @@ class Bbr(Reno):
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window after a period of occasional one-packet messages.
+        """The congestion window to use after the connection has carried only occasional one-packet messages.
 
-        While BBR is in its STARTUP state, the result is at least twice the initial window.
+        In BBR's STARTUP state, such messages grow the window to at least twice its initial size.
         """
         # The model does not update `window` for such messages, but real BBR grows it during its STARTUP state.
         return max(self.window, 2 * self.rules.initial_window) if self._phase is None else self.window
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:
-        """Return how many of the waiting `segments` to send as one group, and the time in ns over which to spread them.
+        """Decide how to pace the `segments` packets that are ready to be sent.
 
-        A group lasts at most one round trip, because the pacing rate may change after that. `waited` is True if the
-        segments follow earlier ones without a pause.
+        Returns the number to send as one group, and the time in ns to spread them over. `waited` is True if the sender
+        has been transmitting without a pause.
         """
+        # A group lasts at most one round trip, because the pacing rate may change after that.
         rate = self._rates[0][1]
         if self._phase is None:
             if not self._round:  # Linux does not pace the first window
@@ -273,18 +279,19 @@ class Bbr(Reno):
         super().on_timeout(now_ns)
 
     def _probed(self, flight: Flight, round_trip_ns: float) -> bool:
-        """Return True if sending the segments in `flight` kept the connection busy for at least a round trip.
+        """Return True if the group of packets `flight` counts as a completed bandwidth probe.
 
-        BBR then counts them as a completed bandwidth probe.
+        To count, the packets must have kept the connection busy for at least one round trip.
         """
         return not flight.app_limited and flight.end_ns - flight.start_ns >= round_trip_ns
 
     def _measure(self, rate: float, sent_ns: float, acked_ns: float, app_limited: bool) -> None:
-        """Add the delivery-rate sample `rate` to the bandwidth estimate, which is the maximum over recent round trips.
+        """Update BBR's bandwidth estimate with a newly measured delivery `rate`.
 
-        Also counts round trips, and ends the STARTUP state once the estimate stops growing (Linux, bbr_update_bw and
-        bbr_check_full_bw_reached).
+        The estimate is the highest rate of recent round trips. BBR leaves its STARTUP state once the estimate stops
+        growing.
         """
+        # As in Linux's bbr_update_bw and bbr_check_full_bw_reached, which also count the round trips.
         rates, new_round = self._rates, sent_ns >= self._round_ns
         if new_round:
             self._round, self._round_ns = self._round + 1, acked_ns

@@ -54,8 +54,7 @@ class Path:
     """The time at which the simulation stops. A message still unsent by then gets an arbitrary later arrival time."""
 
     def at(self, at_ns: float) -> Path:
-        """Return the network conditions at `at_ns`: this object if it is still valid then, and otherwise its
-        successor."""
+        """Return this connection's network conditions (delay, rate and loss) at the time `at_ns`."""
         return self if at_ns < self.until_ns or self.later is None else self.later(at_ns)
 
 
@@ -154,13 +153,12 @@ class Connection:
         return self.delivered_ns
 
     def send_sparse(self, now_ns: float, path: Path) -> float | None:
-        """Send an occasional one-packet message, such as a vote, without simulating congestion control or packet loss.
+        """Send a one-packet message, such as a vote, without simulating congestion control or packet loss.
 
-        Returns the time at which the packet leaves. If the path is down, or changes before that time, nothing is sent
-        and the result is None.
-
-        Call this only for a packet that is not lost at random, and only if `now_ns >= self.sparse_from_ns`.
+        Returns the time at which the packet leaves. Returns None, and sends nothing, if the path is down or changes
+        before then. The connection must be lightly used: `now_ns >= self.sparse_from_ns`.
         """
+        # The caller must already have decided that the packet is not lost at random.
         # Congestion control can be skipped because a few packets per round trip never fill the congestion window.
         # `SparseRow.send` is the array form of this method.
         rules, round_trip_ns, sent_ns = self.rules, path.round_trip_ns, self.sent_ns
@@ -178,7 +176,7 @@ class Connection:
         return left_ns
 
     def broken(self, handed_ns: float) -> bool:
-        """Return True if a message submitted at `handed_ns` is lost because the connection gives up before
+        """Return True if a message submitted at `handed_ns` is lost because the connection times out before
         sending it."""
         return handed_ns < self._broken_until_ns
 
@@ -221,9 +219,9 @@ class Connection:
 
     @property
     def awaited(self) -> Flight | None:
-        """The group of sent segments whose acknowledgement must arrive before more data can be sent.
+        """The oldest unacknowledged group of packets, if the sender must wait for its acknowledgement.
 
-        None if the congestion window and the send buffer both have room.
+        None if the sender can send now, because the congestion window and the send buffer both have room.
         """
         full = min(self.control.window, self.rules.buffer_segments) - self._in_flight < 1
         return self._flights[0] if full else None
@@ -289,10 +287,11 @@ class Connection:
             self._acknowledge()
 
     def _delivery_rate(self, sent_ns: float) -> float:
-        """Return the throughput, in segments per ns, that the sender will measure for a segment sent at `sent_ns`.
+        """Return the throughput that the sender will measure when a segment sent at `sent_ns` is acknowledged.
 
-        The sender takes this measurement when the segment is acknowledged (Linux, tcp_rate.c).
+        The unit is segments per ns.
         """
+        # As in Linux's tcp_rate.c.
         # Rate = segments in flight / (one round trip + the time from the previous ACK to `sent_ns`).
         segments, acked_ns = float(self._in_flight), self._acked_ns if self._acked_ns <= sent_ns else self._busy_from_ns
         if self._acked is not None:
@@ -317,11 +316,12 @@ class Connection:
                 self.clock_ns = sent_ns + self.rules.handshake_trips * self.path.round_trip_ns
 
     def _hold_last_segment(self, end_ns: float) -> float:
-        """Return the time at which a message's partly filled last segment may leave under Nagle's algorithm.
+        """Return the time at which Nagle's algorithm lets the last, partly filled packet of a message leave.
 
-        The segment is held until the previous partly filled segment is acknowledged, or until the next message fills it
-        up. The result is never earlier than `end_ns`.
+        `end_ns` is the time at which the packet would leave otherwise.
         """
+        # The packet is held until the previous partly filled one is acknowledged, or until the next message fills it
+        # up.
         # This is Minshall's variant, as in Linux's tcp_nagle_check.
         filled_ns = math.inf if self._small_message else self._handed_ns + self._gap_ns
         left_ns = max(end_ns, min(self._small_acked_ns, filled_ns))
@@ -400,15 +400,13 @@ class Connection:
             self.control.on_timeout(at_ns)
 
     def _timers_ns(self, size_bytes: int, last_ns: float) -> tuple[float, float, float]:
-        """Return three durations that determine when the sender retransmits `size_bytes` of data lost in an outage.
+        """Return the sender's three retransmission timers for `size_bytes` of data that were lost in an outage.
 
-        1. From the loss until the sender probes for an acknowledgement.
+        - The time from the loss to the first probe packet.
+        - The time from the loss to the first retransmission timeout.
+        - The pause between that timeout and the next attempt.
 
-        2. From the loss until the first retransmission timeout.
-
-        3. From that timeout until the next attempt.
-
-        `last_ns` is the time from the loss until the sender's last new message. New messages can postpone the timeout.
+        The sender keeps sending new messages for `last_ns` after the loss, which can postpone the timeout.
         """
         # New messages are assumed to leave at regular intervals. Each restarts the probe timer (RFC 9002, 6.2.1;
         # Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
@@ -422,11 +420,12 @@ class Connection:
         return probe_ns, max(timeout_ns, (last_ns if gap_ns < silence_ns else next_ns) + silence_ns), 2 * timeout_ns
 
     def _back_off(self, at_ns: float, pause_ns: float, size_bytes: int, *, random_loss: bool = False) -> float:
-        """Retransmit with exponential backoff, and return the time of the first attempt that succeeds (RFC 6298, 5.5).
+        """Retransmit lost data with exponential backoff, and return the time of the attempt that succeeds.
 
-        The first attempt is at `at_ns`, and the first pause is `pause_ns`. If no attempt succeeds in time, the
-        connection is closed. Attempts suffer random packet loss only if `random_loss` is set.
+        The first attempt is at `at_ns`, and the first pause is `pause_ns`. With `random_loss`, attempts can also be
+        lost at random. The connection is closed if no attempt succeeds in time.
         """
+        # RFC 6298, section 5.5.
         give_up_ns = min(at_ns + GIVE_UP_NS, self.path.end_ns)
         while True:
             path = self.path = self.path.at(min(at_ns, give_up_ns))

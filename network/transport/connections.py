@@ -42,10 +42,11 @@ class TransportAccount:
     """The part of `delay_ns` beyond propagation and transmission on an idle route, as [one-segment, larger]."""
 
     def count(self, large: bool, copies: int, delay_ns: float, idle_ns: float) -> None:
-        """Record `copies` delivered messages. `large` is True if each is larger than one segment.
+        """Add `copies` delivered messages to the statistics.
 
-        `delay_ns` is the sum of their delays. `idle_ns` is what that sum would be from propagation and transmission
-        alone.
+        - `large` is True if each message needs more than one packet.
+        - `delay_ns` is the sum of their actual delays.
+        - `idle_ns` is the sum of their ideal delays, from propagation and transmission alone.
         """
         self.messages[large] += copies
         self.delay_ns[large] += delay_ns
@@ -83,7 +84,10 @@ class Connections:
         self._reset_ns: dict[Connection, float] = {}
 
     def of(self, source: int) -> dict[int, Connection]:
-        """Return the connections of `source`, by target, for the currently selected class of messages (`self.lane`)."""
+        """Return the open connections from `source`, as a dict by target.
+
+        Each class of messages can have its own connections. `self.lane` selects the class.
+        """
         found = self._open.get((source, self.lane))
         return self._open.setdefault((source, self.lane), {}) if found is None else found
 

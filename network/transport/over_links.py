@@ -100,11 +100,13 @@ class LinkTransport(Forwarding):
         meter: Meter | None,
         lost: Lost,
     ) -> None:
-        """Create the transport. `make_fabric` builds the queued links, given a callback for dropped data.
+        """Set up TCP or QUIC over simulated links with queues.
 
-        `buffer_bytes` is the smallest buffer of any link. It limits the size of a burst of packets, because a link
-        accepts or drops a burst as a whole.
+        - `make_fabric` builds the links. Its argument is the function to call when a link drops data.
+        - `buffer_bytes` is the smallest buffer of any link.
+        - `lost` is called for each message that cannot be delivered.
         """
+        # The buffer limits the size of a burst of packets, because a link accepts or drops a burst as a whole.
         self.fabric = make_fabric(self._on_drop)
         self.sent = self.delivered = 0
         self.drops: Counter[str] = Counter()
@@ -184,8 +186,8 @@ class LinkTransport(Forwarding):
     def _begin(self, stream: _Stream, message: _Message) -> None:
         """Start sending `message` on the connection `stream`.
 
-        If the message is small and can bypass congestion control, this call schedules all of it. Otherwise, the caller
-        must go on to send it with `Connection.step`.
+        A small message may be sent completely by this call. If bytes remain, the caller must send them with
+        `Connection.step`.
         """
         connection, path, lost = stream.connection, message.path, False
         sparse = message.size_bytes <= connection.rules.segment_bytes and message.handed_ns >= connection.sparse_from_ns

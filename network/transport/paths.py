@@ -114,9 +114,9 @@ class Paths:
         return added_ns, np.maximum(round_trip_ns, LEAST_ROUND_TRIP_NS), loss
 
     def count_affected(self, source: int, targets: IntArray | int, now_ns: int) -> None:
-        """Update the fault statistics for a message that `source` sends to `targets` at `now_ns`.
+        """Count a message from `source` to `targets` in the statistics of each fault that affects it.
 
-        Each active fault's `affected` counter grows by the number of targets for which that fault impairs the path.
+        The message counts once per affected target.
         """
         for each in self.phase(now_ns).impairments:
             hit = each.touched[source][targets]
@@ -125,8 +125,10 @@ class Paths:
             each.fault.affected += int(np.count_nonzero(hit))
 
     def why_down(self, source: int, target: int, at_ns: int) -> Drop:
-        """Return the drop reason (partition, loss or no route) for a message sent at `at_ns` whose connection
-        gave up."""
+        """Return why the connection from `source` to `target` failed to deliver a message sent at `at_ns`.
+
+        The reason is a partition, packet loss or a missing route.
+        """
         for each in (*self.phase(at_ns).impairments, *self.phase(self.end_ns).impairments):
             if (each.loss and each.touched[source][target]) or (each.loss >= 1 and each.touched[target][source]):
                 return Drop.PARTITION if each.fault.divides else Drop.FAULT_LOSS
@@ -135,10 +137,8 @@ class Paths:
 
 
 def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, float]:
-    """Return the mean delays from `source` to `target` and back; a delay is negative if there is no route.
-
-    Routes to clients are not computed. If `source` is a client, the return delay is taken to equal the forward delay.
-    """
+    """Return the mean delay from `source` to `target`, and the mean delay back. A negative delay means no route."""
+    # Routes to clients are not computed. If `source` is a client, the return delay is taken to equal the forward delay.
     delay_ns, jitter = snapshot.delay_ns, snapshot.jitter
     back = (target, source) if source < delay_ns.shape[1] else (source, target)
     there_ns: float = delay_ns.item(source, target)
@@ -150,7 +150,10 @@ def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, flo
 
 
 def _row_ns(snapshot: Snapshot, source: IntArray | int, target: IntArray | int) -> FloatArray:
-    """Return the mean delays from one sender to many targets, or from many senders to one; negative without a route."""
+    """Return the mean delay from `source` to `target`, either of which may be an array of endpoints.
+
+    A negative delay means that there is no route.
+    """
     delay_ns: FloatArray = snapshot.delay_ns[source, target].astype(np.float64)
     if (jitter := snapshot.jitter) is not None:
         delay_ns += (delay_ns >= 0) * jitter.draws[source, target] * jitter.mean_ns[source, target]

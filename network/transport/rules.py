@@ -35,8 +35,8 @@ class TransportRules:
 
     @cached_property
     def segment_bytes(self) -> int:
-        """The payload bytes per packet: 1,448 of a 1,500-byte TCP packet with timestamps, or 1,160 of a 1,200-byte QUIC
-        datagram."""
+        """The number of payload bytes in a full packet."""
+        # TCP with timestamps carries 1,448 bytes in a 1,500-byte packet. QUIC carries 1,160 in a 1,200-byte datagram.
         return 1160 if self.quic else 1448
 
     @cached_property
@@ -46,15 +46,13 @@ class TransportRules:
 
     @cached_property
     def timeout_margin_ns(self) -> float:
-        """The amount by which the retransmission timeout exceeds the round-trip time.
-
-        For QUIC this is max_ack_delay. For TCP it is Linux's TCP_RTO_MIN plus one timer tick for rounding up.
-        """
+        """The time that is added to the round-trip time to get the retransmission timeout."""
+        # For QUIC this is max_ack_delay. For TCP it is Linux's TCP_RTO_MIN plus one timer tick for rounding up.
         return 25e6 if self.quic else 200e6 + TICK_NS
 
     @cached_property
     def restarts(self) -> bool:
-        """True if the window of an idle connection shrinks."""
+        """True if a connection's congestion window shrinks while the connection is idle."""
         return self.restart_after_idle and not self.quic and self.control != "bbr"
 
     @cached_property

@@ -16,17 +16,19 @@ class Rates:
         self._unlimited = np.zeros(members)
 
     def of(self, source: int, now_ns: int) -> tuple[float, FloatArray]:
-        """Return the transmission times in ns per byte for messages from `source`.
+        """Return how long it takes to transmit one byte from `source`, in ns, as a pair:
 
-        The first value is for the sender's own link. The second is an array for the slowest link on the route to each
-        receiver.
+        - The time on the sender's own link.
+        - An array with one time per receiver, for the slowest link on the route to that receiver.
         """
         return 0.0, self._unlimited
 
 
 class RouteRates(Rates):
-    """Transmission times taken from a delay map's routes. A sender's own link is assumed as fast as its
-    fastest route."""
+    """Gives the transmission time per byte on each route of the network.
+
+    A sender's own link is assumed to be as fast as the sender's fastest route.
+    """
 
     def __init__(self, plan: DelayMap) -> None:
         self._plan = plan

@@ -15,11 +15,9 @@ from quorbit.network.transport.rules import TransportRules
 
 
 class SparseRow:
-    """The state of one sender's connections, kept in an array so that a one-packet message can go to many targets at
-    once.
+    """Holds the state of one sender's connections in an array, to send a one-packet message to many targets at once."""
 
-    Each target has one array row, with four fields of its `Connection`. Each class of messages has its own instance.
-    """
+    # Each target has one array row, with four fields of its `Connection`. Each class of messages has its own instance.
 
     def __init__(self, rules: TransportRules, members: int) -> None:
         self._rules = rules
@@ -49,11 +47,10 @@ class SparseRow:
         round_trip_ns: FloatArray,
         until_ns: float,
     ) -> FloatArray:
-        """Send a one-packet message to the `targets` selected by the boolean mask `chosen`, and return the arrival
-        times.
+        """Send a one-packet message to the `targets` in the mask `chosen`, and return the arrival times.
 
-        A target is skipped if its packet could not leave before `until_ns`, and its entry in `chosen` is set to False.
-        Ignore the arrival times wherever `chosen` is False.
+        Targets whose packet cannot leave before `until_ns` are removed from `chosen`. Only the arrival times of the
+        targets that remain in `chosen` are valid.
         """
         rules, fields = self._rules, self._fields.take(targets, axis=0)
         sent_ns, delivered_ns, sparse_from_ns, idle_timeouts = fields.T

@@ -93,9 +93,10 @@ class Campaign:
             self.failures[number] = trial
 
     def take(self, number: int, task: Task, result: object) -> None:
-        """Record the `result` of a worker's `task`, which is task `number` of the campaign.
+        """Record the `result` of a finished fuzzing `task`.
 
-        Of all tasks that find a failure, the campaign remembers the one with the lowest number.
+        `number` is the task's position in the campaign. If several tasks fail, the lowest number counts as the first
+        failure.
         """
         before = self._count_failures()
         task.take(result)
@@ -132,18 +133,19 @@ def run_campaign(
     processes: int | None = None,
     progress: Callable[[Campaign], None] | None = None,
 ) -> Campaign:
-    """Fuzz `protocol` in worker processes for at most `seconds`, and return the counts and failures.
+    """Fuzz `protocol` in worker processes until a test fails or a limit is reached. Return the counts and failures.
 
-    These strategies are interleaved, so that an early stop has tried them all. A limit of None means no limit.
+    The limits are listed below. None means no limit.
 
-    - `runs` random scenarios.
-    - `steps` step schedules: random orders of single deliveries, timers and restarts.
-    - `schedules` enumerated and `schedules` random Twins schedules, in which one replica runs as two copies.
-    - The slow search for stalls (`fuzz.search`), only if `schedules` is positive and `runs` is None.
+    - `seconds`: the wall-clock time.
+    - `runs`: the number of random scenarios.
+    - `steps`: the number of runs with a random order of deliveries, timers and restarts.
+    - `schedules`: the number of systematic Twins tests, and of random ones. They run one replica as two copies.
 
-    No new task starts after a failure. Ctrl-C returns the results so far. Raises `ProtocolError` if the protocol ends a
-    worker process.
+    Ctrl-C returns the results so far. Raises `ProtocolError` if the protocol ends a worker process.
     """
+    # The strategies are interleaved, so that an early stop has tried them all. The slow search for stalls
+    # (`fuzz.search`) runs only if `schedules` is positive and `runs` is None.
     campaign = Campaign(protocol, seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
     tasks = enumerate(_interleave_tasks(campaign, schedules, runs, steps))
@@ -176,10 +178,11 @@ def run_campaign(
 
 
 def find_hidden_randomness(protocol: str, seed: int) -> str | None:
-    """Run a replica program twice on the first scenarios of a campaign, and describe the first line that differs.
+    """Check that a protocol written as an external program behaves the same in two runs.
 
-    Returns None if no line differs, or if the protocol is written in Python.
+    Returns a description of the first difference, or None if there is none. Python protocols are not checked.
     """
+    # The program is run on the first scenarios of the campaign with this seed.
     if command_of(protocol) is None:
         return None
     scenarios = (make_scenario(draw_for_campaign(protocol, seed, number)) for number in range(REPEATED_SCENARIOS))
@@ -244,9 +247,10 @@ def shrink_scenario(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
 
 
 def shrink_stall(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
-    """Shrink the scenario that stalled in run `number` of the campaign's search for liveness bugs.
+    """Shrink a scenario in which the fuzzer made a replica stop committing.
 
-    Returns the smaller scenario and the outcome of running it.
+    `number` identifies the failed run in the campaign's liveness search. Returns the smaller scenario and the outcome
+    of running it.
     """
     stop, facts = campaign.search.failures[number], load_protocol(campaign.protocol).facts
     return _shrink_failure(

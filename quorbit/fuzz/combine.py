@@ -70,11 +70,12 @@ ATTEMPTS = 30
 
 
 def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
-    """Draw random scenario `number` of this `seed` for fuzzing the simulator itself, with one of `protocols`.
+    """Draw a random scenario that mixes many features, to fuzz the simulator itself.
 
-    The scenario has at most f Byzantine replicas. Its delay bound Δ is long enough for a broadcast without queueing.
-    The run is not required to commit any block.
+    The scenario uses one of `protocols`. The same `seed` and `number` always give the same scenario.
     """
+    # The scenario has at most f Byzantine replicas. Its delay bound Δ is long enough for a broadcast without queueing.
+    # The run is not required to commit any block.
 
     def rng_for(name: str) -> random.Random:
         return python_random(seed, f"fuzz/engine/{number}/{name}")
@@ -192,8 +193,10 @@ def _add_censor(rng: random.Random, tables: Tables) -> None:
 
 
 def _add_orbital_fault(rng: random.Random, tables: Tables) -> None:
-    """Randomly duplicate one of the scenario's faults, and tie the duplicate to an orbital condition such as
-    eclipse."""
+    """Sometimes add a fault that is active only under an orbital condition, such as eclipse.
+
+    The new fault is a copy of a random fault that the scenario already has.
+    """
     if "shell" not in tables or not tables["fault"] or rng.random() > 0.5:
         return
     fault = {**rng.choice(tables["fault"]), "during": rng.choice(sorted(CONDITIONS))}
@@ -239,8 +242,10 @@ def _resolve_reference(schema: JsonSchema) -> JsonSchema:
 
 
 def _set_keys(rng_for: RngFactory, share: float, tables: Tables) -> None:
-    """Give each unset key of the scenario a random value with probability `share`, including the protocol's
-    parameters."""
+    """Give random values to some of the keys that the scenario `tables` leaves unset.
+
+    `share` is the probability that a key is chosen. The protocol's parameters are included.
+    """
     by_stake = load_protocol(tables["consensus"]["protocol"]).facts.by_stake
     for key, schema in _schema()["properties"].items():
         if key in NOT_FROM_SCHEMA:
@@ -259,11 +264,11 @@ def _set_keys(rng_for: RngFactory, share: float, tables: Tables) -> None:
 
 
 def _item_schema(items: JsonSchema, item: Tables) -> JsonSchema:
-    """Return the JSON Schema of `item`, one table in a scenario's list of tables.
+    """Return the JSON Schema that applies to the list entry `item`, such as one `[[shell]]` table of a scenario.
 
-    `items` is the schema for the entries of that list. If it offers alternatives, as for shells, the item's `pattern`
-    key selects one.
+    `items` is the schema of all entries of the list, and may offer several alternatives.
     """
+    # Among alternatives, the entry's `pattern` key selects one.
     kinds = [_resolve_reference(kind) for kind in items.get("oneOf", [items])]
     return next(kind for kind in kinds if len(kinds) == 1 or kind["properties"]["pattern"]["const"] == item["pattern"])
 
@@ -335,9 +340,9 @@ def _repair(rng: random.Random, tables: Tables) -> World:
 
 
 def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
-    """Fix the invalid key at `path` in the scenario `tables`, by removing the key or giving it a new value.
+    """Fix the invalid key at `path` in the scenario `tables`, by removing the key or giving it a random value.
 
-    A new value is random. If `late` is true, the key's default is used instead where there is one.
+    If `late` is true, the key's default is preferred to a random value.
     """
     # A key that `tables` sets is removed. Otherwise the rejected value is inherited, for example from a preset, and
     # must be overridden.
@@ -360,7 +365,8 @@ def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool
 
 
 def _broadcast_ms(world: World) -> float:
-    """Return a time in ms that suffices for any broadcast on the idle network at time 0, with a margin of 50 %."""
+    """Return a generous estimate of how long a broadcast takes at the start of the run, in ms."""
+    # The estimate covers the slowest broadcast on the idle network, with a margin of 50 %.
     start, network = world.plan.at(0), world.scenario.network
     slowest_ms = float(start.delay_ns.max(initial=0, where=start.reachable)) / 1e6
     return 1.5 * math.ceil(slowest_ms * delays_needed(network.dissemination, network.compact.enabled))

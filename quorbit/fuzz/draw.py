@@ -186,11 +186,12 @@ def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
 
 
 def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
-    """Draw a scenario with short epochs and perhaps followers, in which hosts crash and lie around the handovers.
+    """Draw a scenario that tests the handover between committees, with short epochs and faults around their ends.
 
-    At most f of all candidates are faulty, so every committee is within the fault bound. A protocol that cannot have
-    epochs gets only followers.
+    The scenario may also have followers, which copy the chain without voting. If the protocol does not support epochs,
+    only followers are tested.
     """
+    # At most f of all candidates are faulty, so every committee is within the fault bound.
     replica_class, rng = load_protocol(protocol), python_random(seed, f"fuzz/{protocol}/{number}/handovers")
     facts, delta_ms = replica_class.facts, 40
     n, changes = rng.choice(SIZES[facts.resilience][:-1]), not (isinstance(facts.shape, Dag) or facts.by_plane)
@@ -227,7 +228,10 @@ def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
 
 
 def _draw_boundary_fault(rng: random.Random, hosts: int, length_s: float, timeout_s: float) -> Tables:
-    """Draw a crash, a partition or message loss that begins around one of the first three ends of an epoch."""
+    """Draw a crash, a partition or message loss that begins near the end of an epoch.
+
+    Epochs last `length_s`, and the fault is placed at the end of one of the first three.
+    """
     begin_s = max(0.0, length_s * rng.randint(1, 3) + rng.uniform(-1, 1) * min(timeout_s, length_s / 2))
     window_s = [round(begin_s, 3), round(min(begin_s + 0.002 + rng.expovariate(1 / length_s), 4 * length_s), 3)]
     target = [f"replica/{host}" for host in sorted(rng.sample(range(hosts), rng.randint(1, max(1, hosts // 2))))]
@@ -264,7 +268,7 @@ def _weights(tables: Tables) -> tuple[float, ...]:
 
 
 def committee_of(tables: Tables, facts: ProtocolFacts) -> Committee:
-    """Return the committee that a scenario's tables describe."""
+    """Return the committee of the scenario `tables`, with the quorum rules of the protocol that `facts` describes."""
     weights = _weights(tables)
     plane_size = tables.get("consensus", {}).get("parameters", {}).get("plane_size")
     return Committee.of(
@@ -293,10 +297,9 @@ def faulty_replicas(tables: Tables) -> frozenset[int]:
 
 
 def is_within_fault_bound(tables: Tables, facts: ProtocolFacts) -> bool:
-    """Return True if the scenario `tables` demands no more than the protocol guarantees.
+    """Return True if a protocol is expected to pass the scenario `tables`, because it tolerates the faulty replicas.
 
-    The protocol must tolerate the scenario's faulty replicas. If the scenario expects progress, the protocol must also
-    guarantee progress despite those replicas.
+    `facts` describes the protocol. If the scenario expects commits, the protocol must guarantee liveness too.
     """
     faulty = faulty_replicas(tables)
     if facts.crashes_only and any(fault["kind"] == "byzantine" for fault in tables["fault"]):
@@ -309,7 +312,7 @@ def is_within_fault_bound(tables: Tables, facts: ProtocolFacts) -> bool:
 
 
 def _tolerates(faulty: Collection[int], committee: Committee, facts: ProtocolFacts) -> bool:
-    """Return True if the replicas in `faulty` are within the protocol's fault bound."""
+    """Return True if the protocol that `facts` describes tolerates the failure of all replicas in `faulty`."""
     replicas = [ReplicaId(replica) for replica in faulty]
     return (
         committee.bears(replicas) if facts.by_plane else committee.votes(replicas) <= _tolerated_votes(committee, facts)
@@ -322,10 +325,9 @@ def _tolerated_votes(committee: Committee, facts: ProtocolFacts) -> int:
 
 
 def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
-    """Return the `committee` section of the unfinished scenario `place`, sometimes with random stakes added.
-
-    The stakes are discarded if the `faulty` replicas would exceed the fault bound, or if one replica would be a quorum.
-    """
+    """Sometimes give random stakes to the replicas of the scenario `place`. Return its `committee` section."""
+    # The stakes are discarded if the `faulty` replicas would exceed the fault bound, or if one replica would be a
+    # quorum.
     groups: list[Tables] = place["committee"]
     if rng.random() >= STAKED:
         return groups
@@ -340,8 +342,9 @@ def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty
 def _draw_laboratory(rng: random.Random, n: int) -> tuple[Tables, float]:
     """Draw a network of `n` replicas with synthetic delays and no orbits.
 
-    Returns its scenario tables and a delay bound Δ in ms. Δ is at least the longest delay, and sometimes equals it.
+    Returns the scenario tables for the network, and an upper bound on its delays in ms.
     """
+    # The bound sometimes equals the longest delay.
     low_ms = rng.randint(1, 30)
     high_ms = low_ms + rng.randint(1, 60)
     model = rng.choice(["fixed", "fixed", "uniform", "uniform", "pairs", "pairs", "pairs"])
@@ -413,11 +416,13 @@ def _draw_faulty(rng: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
 
 
 def _draw_faulty_by_plane(rng: random.Random, planes: Planes) -> list[int]:
-    """Draw permanently faulty replicas for a protocol that agrees within each orbital plane, and then between planes.
+    """Draw a tolerable set of faulty replicas for a protocol that groups its replicas by orbital plane.
 
-    Up to f planes may have any number of faulty replicas. In every other plane fewer than a third are faulty, and the
-    first replica, which votes for the plane, is honest.
+    The replicas stay faulty for the whole run.
     """
+    # The protocol agrees within each plane, and then between planes. Up to f planes may have any number of faulty
+    # replicas. In every other plane fewer than a third are faulty, and the first replica, which votes for the plane, is
+    # honest.
     lost = rng.sample(planes, rng.randint(0, Committee.of(len(planes)).f))
     faulty: list[int] = []
     for plane in planes:
@@ -427,9 +432,9 @@ def _draw_faulty_by_plane(rng: random.Random, planes: Planes) -> list[int]:
 
 
 def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) -> bool:
-    """Return True if the protocol guarantees progress in this scenario although the replicas in `faulty` stay faulty.
+    """Return True if the protocol must keep committing in this scenario while the replicas in `faulty` stay faulty.
 
-    Only chained protocols can lack this guarantee, because they need several honest leaders in a row to commit.
+    `facts` describes the protocol. Only chained protocols may stall, because they need several honest leaders in a row.
     """
     if not isinstance(facts.shape, Chained):
         return True
@@ -445,10 +450,10 @@ def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) 
 def _draw_fault_kinds(
     rng: random.Random, rng_for: Callable[[str], random.Random], lottery: bool
 ) -> Iterator[tuple[random.Random, type[FaultKind]]]:
-    """Choose random kinds of temporary fault for a scenario, and yield a (random generator, kind) pair for each.
+    """Choose which kinds of temporary fault a random scenario gets.
 
-    The caller draws the fault's details from that generator. Set `lottery` for a longest-chain protocol, to leave out
-    network partitions.
+    Yields each kind together with the random generator for drawing its details. Set `lottery` for a longest-chain
+    protocol, which gets no network partitions.
     """
     # Most kinds share the generator `rng`. Some have their own, which `rng_for` returns for the kind's name.
     kinds = [kind for kind in FAULTS.values() if not (lottery and kind.divides)]
@@ -465,7 +470,10 @@ def _draw_fault_kinds(
 def _draw_temporary_fault(
     rng: random.Random, kind: type[FaultKind], n: int, heal_s: float, delta_ms: float, lottery: bool
 ) -> Tables:
-    """Draw a network fault or crash of this `kind` that ends by `heal_s`."""
+    """Draw a network fault or crash of this `kind` for some of `n` replicas. The fault ends by the time `heal_s`.
+
+    Set `lottery` for a longest-chain protocol, to keep any added delay within the delay bound `delta_ms`.
+    """
     begin_s = round(rng.uniform(0, heal_s * 0.9), 3)
     end_s = round(min(heal_s, begin_s + rng.expovariate(4 / heal_s) + 0.001), 3)
     members = rng.sample(range(n), 1 if kind.harms == "replicas" else rng.randint(1, n // 2))
@@ -502,11 +510,11 @@ def _draw_adversary(rng: random.Random, facts: ProtocolFacts, replica: int, n: i
 def _draw_extra_behaviours(
     rng_for: Callable[[str], random.Random], faults: Sequence[Tables], faulty: Sequence[int]
 ) -> Iterator[Tables]:
-    """Yield random faults that each give one more behaviour to a replica that is already Byzantine.
+    """Yield random extra faults, each of which gives another attack to a replica that is already Byzantine.
 
-    `faults` lists the scenario's faults so far, and `faulty` its faulty replicas. `rng_for` returns the random
-    generator for a behaviour's name.
+    `faults` has the scenario's faults so far, and `faulty` has the numbers of its faulty replicas.
     """
+    # Each behaviour has its own random generator, which `rng_for` returns.
     for behaviour in (name for name, each in BEHAVIOURS.items() if each.drawn_alone):
         rng = rng_for(behaviour)
         target = [f"replica/{rng.choice(faulty)}"]

@@ -67,10 +67,10 @@ def run_engine_campaign(
     seconds: float | None = None,
     progress: Callable[[Campaign], None] | None = None,
 ) -> tuple[Campaign, tuple[Tables, Trial] | None]:
-    """Fuzz Quorbit itself with random scenarios of `protocols`, until one fails or `runs` or `seconds` is reached.
+    """Fuzz the simulator itself with random scenarios of `protocols`, and stop at the first failure.
 
-    Returns a pair. The first item has the campaign's counts. The second is the shrunk failing scenario with its
-    outcome, or None if none failed. Ctrl-C returns the results so far.
+    `runs` and `seconds` limit the campaign, and Ctrl-C ends it early. Returns the campaign's counts and the failure, if
+    any. The failure is a shrunk scenario together with its outcome.
     """
     campaign = Campaign("the engine", seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
@@ -97,9 +97,9 @@ def run_engine_campaign(
 def _run_in_order(
     pairs: Sequence[WorkerPair], protocols: Sequence[str], seed: int, numbers: Iterator[int]
 ) -> Iterator[tuple[int, Tables, Trial]]:
-    """Draw a scenario for each of `numbers`, and run the scenarios in parallel on the worker `pairs`.
+    """Draw random scenarios, run them in parallel, and yield (number, scenario, outcome) for each, in order.
 
-    Yields each scenario's number, tables and outcome, in the order of `numbers`.
+    `numbers` says which scenarios of this `seed` to draw. Each runs on one of the `pairs` of worker processes.
     """
     under_way: deque[tuple[int, Tables, Callable[[], Trial]]] = deque()
     for number in numbers:

@@ -67,7 +67,7 @@ class Stall(NamedTuple):
 
 @dataclass
 class Search:
-    """The counts and failures of the liveness search."""
+    """The results of a search for Byzantine behaviour that stops honest replicas from committing."""
 
     runs: int = 0
     slowest: float = 1.0
@@ -98,7 +98,7 @@ class CommitCounter(Observer):
 
 
 class ShortRun(NamedTuple):
-    """The measurements of one short run of the liveness search."""
+    """How much the honest replicas committed in one short test run with a Byzantine replica."""
 
     commits: float
     """The mean number of commits per honest replica."""
@@ -108,11 +108,11 @@ class ShortRun(NamedTuple):
 
 
 def play_search(name: str, seed: int, begin: int, end: int) -> Search:
-    """Search for Byzantine behaviour that stalls the protocol `name`, in runs `begin` to `end` - 1 of this `seed`.
+    """Search for Byzantine behaviour that stops the protocol `name` from committing.
 
-    Each run is either random or a mutation of an earlier run of the same call. The search stops at the first confirmed
-    stall.
+    This call does the runs numbered `begin` to `end` - 1, and stops at the first confirmed stall.
     """
+    # Each run is either random or a mutation of an earlier run of the same call.
     protocol, rng, seen = load_protocol(name), python_random(seed, f"fuzz/{name}/search/{begin}"), Search()
     pool: list[tuple[float, Tables]] = []
 
@@ -205,10 +205,8 @@ def _with_silent_replica(tables: Tables) -> Tables:
 
 
 def _extend_scenario(tables: Tables) -> Tables:
-    """Return a longer copy of a scenario, to confirm a suspected stall.
-
-    The copy lasts `LONG` view timeouts, and requires commits after the first quarter of the run.
-    """
+    """Return a longer copy of the scenario `tables`, to confirm that a replica has really stopped committing."""
+    # The copy lasts `LONG` view timeouts, and requires commits after the first quarter of the run.
     duration_s = tables["duration_s"] / SHORT * LONG
     return tables | {"duration_s": duration_s, "expect": {"progress_after_s": duration_s / 4}}
 

@@ -23,11 +23,12 @@ MAX_CANDIDATES = 300
 def shrink(
     tables: Tables, fails: Callable[[Tables], bool], max_candidates: int = MAX_CANDIDATES, *, keys_too: bool = False
 ) -> Tables:
-    """Return the smallest scenario found for which `fails` is still true.
+    """Simplify the failing scenario `tables` step by step, and return the simplest version that still fails.
 
-    The search is greedy: it takes the first simplification that still fails, until none does or the limit on candidates
-    is reached. With `keys_too`, it also tries to remove optional keys.
+    `fails` tests one version, and is called at most `max_candidates` times. With `keys_too`, optional keys are removed
+    as well.
     """
+    # The search is greedy: it takes the first simplification that still fails, until none does.
     tried = 0
     smaller = True
     while smaller and tried < max_candidates:
@@ -107,10 +108,9 @@ def _without_one_replica(tables: Tables) -> Iterator[Tables]:
 
 
 def _weaken_fault(fault: Tables) -> Iterator[Tables]:
-    """Yield weaker variants of a scenario's `fault`, each with one change.
-
-    A variant has half the time window, or lacks one target, victim, attack, Twins round or partition.
-    """
+    """Yield weaker variants of a scenario's `fault`, for example with one target fewer or half the duration."""
+    # Each variant has one change. It has half the time window, or lacks one target, victim, attack, Twins round or
+    # partition.
     for names in (*_NAMES, "habits"):
         listed = fault.get(names, ())
         if len(listed) > 1:

@@ -32,9 +32,9 @@ class RunFeatures(Observer):
     recovered."""
 
     def __init__(self, heal_ns: int | None, awaited: frozenset[int]) -> None:
-        """Create an observer that expects each replica in `awaited` to commit after the network heals at `heal_ns`.
+        """Create an observer that checks whether the replicas in `awaited` commit again after the faults end.
 
-        If `heal_ns` is None, no commit counts as a recovery.
+        `heal_ns` is the time at which the faults end. Pass None if no recovery is expected.
         """
         self._heal_ns = heal_ns
         self._stuck = set(awaited)
@@ -76,7 +76,10 @@ class RunFeatures(Observer):
 
 
 class EpochFeatures(RunFeatures):
-    """The features of a run with epochs. It has recovered once a later committee and all followers commit."""
+    """An observer of a fuzzed run whose committee changes each epoch. It records whether the run recovers from faults.
+
+    To recover, the committee of a later epoch must commit a block, and so must all non-voting followers.
+    """
 
     def __init__(self, tables: Tables) -> None:
         heal_ns, hosts = _awaited(tables)

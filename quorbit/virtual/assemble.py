@@ -128,7 +128,10 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
 
 
 def _build_executors(config: RunConfig, trace: Trace) -> list[Executor | None]:
-    """Create the executor of each host's application; all are None in a run without one."""
+    """Create one executor per host, which applies committed blocks to the application.
+
+    If the run has no application, every entry is None.
+    """
     executors, chain = [], SharedChain()
     for host in range(config.hosts):
         archive = MemoryArchive()

@@ -74,9 +74,10 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
 def build_clients(
     rules: SubmissionRules, seed: int, network: NetworkModel, n: int, membership: Membership | None = None
 ) -> list[tuple[Stream, ChooseReplica]]:
-    """Return, for each client, its stream of transactions and a function that chooses the replica to submit them to.
+    """Create the clients of a run. Each is a stream of transactions and a function that picks the replica to send to.
 
-    The members of `network` must be the `n` hosts, and then the clients. With a `membership`, clients send to voters.
+    `network` must list the `n` hosts first, and then the clients. If `membership` is given, clients send only to
+    replicas that vote.
     """
     return [
         (

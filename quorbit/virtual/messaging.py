@@ -45,7 +45,10 @@ class Messaging:
 
 
 class ProposalMeter:
-    """A wrapper around the message bus that records how many bytes a proposer sends immediately for each proposal."""
+    """Wraps the message bus to measure how many bytes a leader sends when it proposes a block.
+
+    Only the bytes that are sent immediately count.
+    """
 
     def __init__(self, bus: VirtualBus, dissemination: Dissemination, compact: Compact | None) -> None:
         self.per_proposal = array("q")
@@ -89,11 +92,11 @@ def build_messaging(
     intake: Intake | None = None,
     ballots: Ballots | None = None,
 ) -> Messaging:
-    """Build the components that carry messages among the replicas' hosts, and from clients to hosts.
+    """Build the components that carry messages between replicas, and from clients to replicas.
 
-    The network's endpoints must list the hosts first, and then the clients. `intake` handles clients' transactions, and
-    sees each message before its host does. `ballots` counts votes in arrays instead of delivering each one. Both are
-    optional.
+    - `network` must list the replicas' `hosts` first, and then the clients.
+    - `intake`, if given, handles clients' transactions. It sees each message before the host does.
+    - `ballots`, if given, counts votes in bulk instead of delivering each one.
     """
     meter = Meter(len(network.delays.endpoints))
 
@@ -133,16 +136,19 @@ def build_messaging(
 
 def _build_compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:
     def sizes(parcel: object, size_bytes: int) -> tuple[int, int]:
-        """Return (bytes sent, bytes omitted) when `parcel`, a message or a gossiped copy, is sent as a
-        compact block."""
+        """Return (bytes sent, bytes saved) if the message `parcel` is sent as a compact block.
+
+        `parcel` may also be a gossip wrapper around the message.
+        """
         # A copy of gossip is (rumour, sender).
         return sizes_of(parcel[0].parcel if type(parcel) is tuple else parcel, size_bytes)
 
     @lru_cache(maxsize=64)  # each message in flight has hundreds of copies
     def sizes_of(parcel: object, size_bytes: int) -> tuple[int, int]:
-        """Return (bytes sent, bytes omitted) when short references replace the transactions in the message `parcel`.
+        """Return (bytes sent, bytes saved) if the transactions in the message `parcel` are replaced with short
+        references.
 
-        Nothing is omitted if the message has no transactions, or if the references would be no smaller.
+        The saving is 0 if the references would be no smaller than the transactions.
         """
         if type(parcel) is not Envelope or not parcel.message.payload_count:
             return size_bytes, 0

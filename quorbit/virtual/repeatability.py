@@ -25,9 +25,10 @@ _CONTEXT_BYTES: Final = 40
 
 
 def find_nondeterminism(scenarios: Iterable[Scenario], max_lines: int = MAX_LINES) -> str | None:
-    """Run scenarios of one replica program, and describe the first line that it answers differently in a replay.
+    """Check that an external replica program is deterministic, by recording `scenarios` and replaying its input.
 
-    Each run stops soon after `max_lines` lines. Returns None if all answers are the same.
+    Returns a description of the first answer that differs, or None if all are the same. About `max_lines` lines of
+    input are recorded per scenario.
     """
     inputs: list[bytes] = []
     outputs: list[bytes] = []
@@ -66,7 +67,11 @@ def _run_briefly(scenario: Scenario, recorded: list[bytes], limit: int) -> None:
 
 
 def _compare_answers(process: ProgramProcess, inputs: list[bytes], outputs: list[bytes]) -> str | None:
-    """Replay the recorded `inputs` after `hello`, and describe the first answer that differs from `outputs`."""
+    """Send the recorded `inputs` to a replica program again, and compare its answers with the recorded `outputs`.
+
+    Returns a description of the first difference, or None if there is none.
+    """
+    # The first input, `hello`, was already sent when the process started.
     timeout_s = handler_timeout_s()
     for index, expected in enumerate(outputs):
         try:
@@ -82,7 +87,8 @@ def _compare_answers(process: ProgramProcess, inputs: list[bytes], outputs: list
 
 
 def _parse(line: bytes) -> object:
-    """Parse a line, so that the order of an object's keys does not matter. Return invalid JSON unchanged."""
+    """Parse a line of JSON, so that two lines can be compared regardless of key order. Invalid JSON is
+    returned as is."""
     try:
         return msgspec.json.decode(line)
     except (ValueError, msgspec.MsgspecError, RecursionError):
@@ -90,7 +96,7 @@ def _parse(line: bytes) -> object:
 
 
 def _describe_line(inputs: list[bytes], index: int) -> str:
-    """Describe the line at `index` by its number, and by the event, replica and time to which it belongs."""
+    """Describe the input line at `index` for an error message, with its line number, event, replica and time."""
     earlier: list[dict[str, Any]] = [msgspec.json.decode(line) for line in reversed(inputs[: index + 1])]
     event = next(each for each in earlier if "event" in each)
     if "seat" not in event:

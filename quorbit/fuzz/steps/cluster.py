@@ -174,11 +174,12 @@ class _AnyPayload:
 
 
 class Node:
-    """One replica's persistent store and pending timers, under the control of the fuzzer.
+    """Wraps one replica for the fuzzer, and holds the replica's persistent store and pending timers.
 
-    The node is the clock of the replica's host. It also wraps the replica, to simulate a crash in the middle of an
-    event.
+    Through this wrapper, the fuzzer can fire a timer at any moment, or crash the replica in the middle of an event.
     """
+
+    # The replica's host uses this object as its clock.
 
     def __init__(self, cluster: Cluster, me: ReplicaId) -> None:
         self.me, self.store = me, MemoryStore()
@@ -200,10 +201,11 @@ class Node:
         return self._cluster.now_ns
 
     def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
-        """Set the timer `parcel`, due at `due_ns`. When the fuzzer fires the timer, `action` is called with that timer.
+        """Store a timer that is due at `due_ns`, so that the fuzzer can fire it later by calling `action`.
 
-        If `parcel` is None, no timer is set and `action` runs at once. The host uses this to start its replica.
+        `parcel` is the timer. Without one, `action` runs at once.
         """
+        # The host passes no timer when it starts its replica.
         if parcel is None:
             action(None, due_ns)
         else:

@@ -35,10 +35,11 @@ Path = tuple[str, ...]
 
 
 def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
-    """Yield a (path, key, value) triple for every field of the message `value`, including nested fields.
+    """Yield (path, key, value) for every field of the message `value`, including nested fields.
 
-    The key identifies the field by struct type and name, so that its values can be compared between messages.
+    A path looks like `("block", "height")`. The key identifies the same field in other messages.
     """
+    # A key consists of the struct's type and the field's name.
     inner: list[tuple[str, object, Any]]
     if isinstance(value, Struct):
         inner = [(name, (type(value), name), getattr(value, name)) for name in value.__struct_fields__]
@@ -58,10 +59,11 @@ def _fields(message: Message) -> list[tuple[Path, object, Any]]:
 
 
 def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
-    """Return a (path, key, value) triple for every field of `message`, including nested fields.
+    """Return (path, key, value) for every field of `message`, including nested fields.
 
-    The key identifies the field by struct type and name. The result is cached if the message is hashable.
+    A path looks like `("block", "height")`. The key identifies the same field in other messages.
     """
+    # The result is cached if the message is hashable.
     try:
         return _fields(message)
     except TypeError:
@@ -71,7 +73,7 @@ def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
 def draw_changes(rng: random.Random, message: Message, cycle: int) -> list[tuple[str, str]]:
     """Draw one mutation for every field of `message`, as (field path, change) pairs such as ("view", "+1").
 
-    Some mutations increase a number by `cycle`, the number of views after which the same replica leads again.
+    `cycle` is the number of views until the same replica leads again. Some mutations add it to a field.
     """
     # The order is random, but outer fields tend to come first.
     fields = sorted(fields_of(message), key=lambda each: rng.expovariate(1 / len(each[0])))
@@ -95,10 +97,10 @@ def _draw_change(rng: random.Random, path: Path, value: object, cycle: int) -> t
 
 
 def mutate(message: Message, field: str, change: str, known: Sequence[Message]) -> Message | None:
-    """Return an unsigned copy of `message` with `change`, such as "+1", applied to the field at the path `field`.
+    """Return an unsigned copy of `message` with one field changed, or None if the change does not fit the field.
 
-    Returns None if the change does not fit the field. The change "other k" takes its value from the messages in
-    `known`, which are listed oldest first.
+    `field` is a path such as "block.height", and `change` is a mutation such as "+1". `known` lists earlier messages,
+    oldest first, from which a mutation can borrow a value.
     """
     if change:
         fields = fields_of(message)
@@ -118,10 +120,10 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
 
 
 def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
-    """Return a replacement for a message field's value `old`, taken from the same field of a message in `known`.
+    """Return a different value for a message field, borrowed from the earlier messages in `known`.
 
-    `key` identifies the field. `age` picks the replacement: 0 is the newest, 1 the one before. Raises `IndexError` if
-    there is no replacement.
+    `key` identifies the field, and `old` is its current value. `age` selects among the values found, where 0 is the
+    newest. Raises `IndexError` if none is found.
     """
     # For a hash field, the ids of all known blocks are candidates too.
     values: list[Any] = []

@@ -39,11 +39,12 @@ def replay(script: Script, stalled: float = STALLED) -> Trial:
 
 
 def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
-    """Shrink a failing `script`. Return a shorter one that still fails the check named `check`, and its outcome.
+    """Remove steps from a failing fuzzer `script` for as long as it still fails the check named `check`.
 
-    Ever smaller sequences of steps are removed, as in delta debugging. To save time, replicas get only a quarter of the
-    usual time to recover in these attempts. The final script is checked again with the full time.
+    Returns the shortened script and the outcome of running it.
     """
+    # Ever smaller sequences of steps are removed, as in delta debugging. To save time, replicas get only a quarter of
+    # the usual time to recover in these attempts. The final script is checked again with the full time.
     shorter, events = [script], 0
     limit = SHRINKING_EVENTS if command_of(script.protocol) is None else PROGRAM_SHRINKING_EVENTS
 
@@ -123,9 +124,10 @@ class Narrator(Observer):
     def lines(self, *, whole: bool) -> list[Line]:
         """Return the log of the run as lines of text.
 
-        Every scripted event has a line. In the recovery phase after the script, only events with an effect have one.
-        That phase is cut off after `FAIR_LINES` lines unless `whole` is true.
+        The log covers the script's steps, and then the replicas' recovery. Unless `whole` is true, the recovery is cut
+        off after `FAIR_LINES` lines.
         """
+        # Every scripted event has a line. During the recovery, only events with an effect have one.
         steps: list[Line] = []
         fair: list[Line] = []
         for number, (at_ns, me, cause, is_fair, effects) in enumerate(self._events, 1):

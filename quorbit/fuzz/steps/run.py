@@ -183,8 +183,8 @@ class Run(Cluster):
         return min(timers, default=None)
 
     def _fire(self, me: int) -> None:
-        """Fire the earliest timer of replica `me`. The clock jumps to its due time, so other timers and messages may be
-        late."""
+        """Fire the earliest timer of replica `me`, and advance the clock to that timer's due time."""
+        # Other timers and messages may be overdue after this jump.
         timers = self.nodes[me].timers
         if timers:
             due_ns, fire, timer = timers.pop(min(timers, key=lambda name: timers[name][0]))
@@ -208,10 +208,11 @@ class Run(Cluster):
     # The Byzantine replica
 
     def forge(self, step: Step) -> Envelope | None:
-        """Build the forged message that `step` describes, by mutating one that the Byzantine replica sent or received.
+        """Build the forged message that the fuzzer's `step` describes. Return None if it cannot be built.
 
-        Returns None if there is no such message, or if the signatures of the result would not verify.
+        A forgery is an altered copy of a message that the Byzantine replica has sent or received.
         """
+        # It cannot be built if there is no such message, or if the signatures of the result would not verify.
         found = self.known.get((step.sender, step.kind))
         if not found or step.replica == self.script.byzantine:
             return None
@@ -247,11 +248,12 @@ class Run(Cluster):
     # The fair phase
 
     def _run_fairly(self, stalled: float) -> None:
-        """Test that the replicas recover after the script, by delivering all messages and firing all timers on time.
+        """Test that the replicas commit again after the fuzzer's script, once all messages and timers are on time.
 
-        The test ends when every honest replica has committed enough new blocks, or one has stalled. `stalled` is the
-        time allowed between commits, in view timeouts. Extra time is added for timeouts that grew during the script.
+        A replica counts as stalled if it commits nothing for `stalled` view timeouts, plus a grace period.
         """
+        # The grace period allows for timeouts that grew during the script. The test ends when every honest replica has
+        # committed enough new blocks, or one has stalled.
         script, progress = self.script, self.progress
         faulty = self.stopped | {me for me in range(self.n) if me == script.byzantine}
         awaited = [me for me in range(self.n) if me not in faulty]
@@ -311,7 +313,7 @@ class Run(Cluster):
         return True
 
     def _repeat_forged(self, me: int) -> None:
-        """Send replica `me` the recent forged messages again, because a timer may have made the replica forget them."""
+        """Resend the recent forged messages to replica `me`, which may have discarded them when its timer fired."""
         for to, envelope in self._forged if self.script.repeats else ():
             if to == me and not self._is_unsafe():
                 self._send_forged(to, envelope)

@@ -93,7 +93,10 @@ def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
 
 
 def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> Script:
-    """Draw a script's settings, such as its committee, parameters and Byzantine replica. Its steps are left empty."""
+    """Draw the settings of a fuzzer run, such as its committee and its Byzantine replica, as a script without steps.
+
+    With `ambush`, the settings suit an attack that tries to make replicas commit conflicting blocks.
+    """
     replica = load_protocol(protocol)
     facts, mined = replica.facts, isinstance(replica.facts.shape, Lottery)
     parameters = (
@@ -202,13 +205,14 @@ class Scheduler:
     ) -> Generator[Step, None, int | None]:
         """Yield the fuzzer's steps for one period in which some messages are held back.
 
-        - `apart`: the replicas that are cut off from the rest.
-        - `share`: the fraction of message classes to hold back. A class is, for example, one kind from one sender.
-        - `rounds`: the period's approximate length, in all-to-all exchanges of messages.
-        - `strikes`: the probability of ending early when a replica is the first to commit a height.
+        - `apart` has the replicas that are cut off from the rest.
+        - `share` is the probability that a group of similar messages is held back.
+        - `rounds` is the period's approximate length, in all-to-all exchanges of messages.
+        - `strikes` is the probability that a commit at a new height ends the period early.
 
-        Returns the replica whose commit ended the period early, or None.
+        Returns the replica whose commit ended the period, or None.
         """
+        # A group of similar messages is, for example, all those of one kind from one sender.
         run, rng, progress = self._run, self._rng, self._run.progress
         classify, favoured, fired = rng.choice(CLASSES), rng.randrange(run.n), 0
         is_held: defaultdict[Hashable, bool] = defaultdict(lambda: rng.random() < share)
@@ -243,7 +247,7 @@ class Scheduler:
         return None
 
     def _release(self) -> None:
-        """Return queued and held-back messages to the list of newly sent ones, so that they are scheduled afresh.
+        """Let the fuzzer schedule all queued and held-back messages afresh, as if they had just been sent.
 
         Some or all of the held-back messages may be dropped instead.
         """
@@ -252,9 +256,9 @@ class Scheduler:
         self._held = []
 
     def _take_next(self) -> Generator[Step, None, Step]:
-        """Choose the next step: deliver a queued message, or fire a timer, possibly before it is due.
+        """Choose the fuzzer's next step: deliver a queued message, or fire a timer, possibly early.
 
-        The step is yielded for execution, and is also the generator's return value.
+        This generator yields the step so that it is executed, and then also returns it.
         """
         run, rng = self._run, self._rng
         due_ns, owner = run.first_timer(self._frozen) or (0, 0)
@@ -297,10 +301,10 @@ class Scheduler:
             yield Step("stop", sender)
 
     def _restart_probability(self, step: Step) -> float:
-        """Return the probability of restarting the replica that has just handled `step`.
+        """Return the probability that the fuzzer restarts the replica that has just handled `step`.
 
-        Each run picks some kinds of message as triggers. The probability is much higher if the replica has just sent or
-        received one.
+        It is much higher after the replica has sent or received certain kinds of message, which each run picks at
+        random.
         """
         fresh = self._run.fresh
         triggered = fresh and (self._is_trigger["received", step.kind] or self._is_trigger["sent", fresh[-1][0][2]])
@@ -313,17 +317,16 @@ class Scheduler:
 
 
 class Queue:
-    """A queue of deliverable messages, ordered by random priority and then by age.
+    """A queue of the messages that the fuzzer may deliver, ordered by random priority and then by age."""
 
-    The idea is from PCT (Burckhardt et al., ASPLOS 2010). Priorities by receiver let one replica commit while the
-    others know as little as possible.
-    """
+    # The idea is from PCT (Burckhardt et al., ASPLOS 2010). Priorities by receiver let one replica commit while the
+    # others know as little as possible.
 
     def __init__(self, rng: random.Random, classify: Callable[[Link], Hashable] = len, hurry: float = 0.3) -> None:
-        """Create an empty queue, in which each class of messages gets a random priority.
+        """Create an empty message queue, in which each class of messages gets a random priority.
 
         - `classify` maps a message's (sender, receiver, kind) to its class. By default there is only one class.
-        - `hurry` is the probability of firing a timer next when only low-priority, repeated messages are queued.
+        - `hurry` is the probability of firing a timer when the queue holds only repeats of earlier messages.
         """
         self.ranks: defaultdict[Hashable, float] = defaultdict(rng.random)
         self._rng, self._classify, self._hurry = rng, classify, hurry
@@ -332,11 +335,12 @@ class Queue:
         self._added: Counter[Link] = Counter()
 
     def add(self, link: Link, envelope: Envelope, limited: bool) -> None:
-        """Queue the message `envelope`, whose (sender, receiver, kind) is `link`.
+        """Queue the message `envelope`. `link` is the message's (sender, receiver, kind).
 
-        If `limited` is true, all but the first two messages with the same `link` are demoted to the end of the queue.
-        This keeps an endless exchange of requests and replies from starving other messages.
+        If `limited` is true, only the first two messages with the same `link` get their normal priority. Later ones go
+        to the back.
         """
+        # The limit keeps an endless exchange of requests and replies from starving other messages.
         self._added[link] += limited
         entry = self._added[link] > 2, self.ranks[self._classify(link)], link, envelope
         insort(self._waiting, entry, key=itemgetter(0, 1))
@@ -344,8 +348,7 @@ class Queue:
     def timer_probability(self, usual: float) -> float:
         """Return the probability that the fuzzer fires a timer next instead of delivering a message.
 
-        The result is `usual` while an ordinary message is queued, and 1 if the queue is empty. If only repeated
-        messages are left, the queue's `hurry` setting applies.
+        The probability is `usual`, unless the queue is empty or holds only repeats of earlier messages.
         """
         return 1 if not self._waiting else self._hurry if self._waiting[0][0] else usual
 
@@ -411,10 +414,10 @@ class Ambush(Scheduler):
                 return
 
     def _steer(self, absent: int | None, weight: int) -> None:
-        """Prepare the next part of the attack: freeze the timers of replica `absent`, and redraw message priorities.
+        """Start the next stage of the attack, in which the timers of replica `absent` do not fire.
 
-        In runs where the fuzzer picks the leaders, it will pick the Byzantine replica `weight` times as often as an
-        honest one.
+        Messages get new random priorities. If the fuzzer picks the leaders, it picks the Byzantine replica `weight`
+        times as often as an honest one.
         """
         run, byzantine = self._run, self._run.script.byzantine
         self._frozen = absent
@@ -425,10 +428,11 @@ class Ambush(Scheduler):
                 self._leaders += [absent] * self._rng.choice([0, 0, 3])
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Drop all queued and newly sent messages, to keep what their senders know from the other replicas.
+        """Drop all queued and newly sent messages, and sometimes yield steps that restart replicas.
 
-        Sometimes this also yields steps that restart replicas. `link` is unused.
+        The argument `link` is unused.
         """
+        # Dropping the messages keeps what their senders know from the other replicas.
         self._run.fresh.clear()
         self._free.drain()
         yield from self._restart_several(0.15)
@@ -483,9 +487,9 @@ class Liar:
             yield from (lie._replace(verb="corrupt" if lasting else "forge", replica=to) for to in receivers)
 
     def lie_last(self, victim: int | None) -> Iterator[Step]:
-        """Yield steps that send a few final forged messages, just before the fuzzer tests that the replicas recover.
+        """Yield steps that send a few last forged messages, just before the fuzzer tests that the replicas recover.
 
-        The messages mainly target the honest replica with the shortest chain, or `victim` if no honest replica lags.
+        The main target is the honest replica that lags furthest behind. If none lags, it is `victim`.
         """
         heights = self._run.progress.heights
         behind = min(self._rng.sample(self._others, len(self._others)), key=heights.__getitem__)

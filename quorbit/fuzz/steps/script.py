@@ -120,9 +120,10 @@ def read_script(file: Path) -> Script:
 
 
 def _start_program(tables: dict[str, Any], folder: Path) -> str | None:
-    """Start the replica program that a script's `tables` name, remove its keys, and return the protocol's name.
+    """Start the external replica program that a fuzzer script names, and return the name of its protocol.
 
-    Returns None if the script has no `command`. Raises `ValueError` if the program cannot be used.
+    `tables` is the parsed script, from which the program's keys are removed. Returns None if the script names no
+    program. Raises `ValueError` if the program cannot be used.
     """
     if "command" not in tables:
         return None

@@ -38,10 +38,10 @@ class Arena:
     def __init__(
         self, protocol: type[Replica], space: Space, *, branching: bool = True, behaviours: Sequence[str] = ()
     ) -> None:
-        """Prepare the settings of every replica, for simulating `protocol` under the schedules in `space`.
+        """Prepare to test `protocol` with the Twins schedules in `space`, in which one replica runs as two copies.
 
-        `branching` allows a simulation to be copied midway, which works only for built-in protocols. Both copies of the
-        duplicated replica get the Byzantine behaviours named in `behaviours`.
+        - `branching` lets similar schedules share the start of one simulation. It works only for built-in protocols.
+        - `behaviours` names further Byzantine behaviours for both copies.
         """
         facts, committee = protocol.facts, space.committee
         assert facts.timeout_deltas is not None, "a protocol without views has no rounds"
@@ -88,8 +88,7 @@ class Arena:
         return make(seat)
 
     def schedule(self, choices: Choices) -> Schedule:
-        """Convert `choices`, a tuple of rounds with a leader and a partition each, to the `Schedule` that scenarios
-        use."""
+        """Convert the Twins schedule `choices` from a tuple of rounds to the `Schedule` object that scenarios use."""
         return Schedule(
             tuple(each.leader for each in choices),
             tuple(each.groups for each in choices),
@@ -98,9 +97,9 @@ class Arena:
         )
 
     def hearing(self, groups: Partition, told: tuple[int, ...] = ()) -> Hearing:
-        """Return a table of which nodes receive each node's messages when the network is partitioned into `groups`.
+        """Return a table of which nodes can hear each other when the network is partitioned into `groups`.
 
-        Nodes in `told` receive from all nodes, whatever their group.
+        The nodes in `told` are exempt: they receive messages from every group.
         """
         hearing = self._hearing.get((groups, told))
         if hearing is None:
@@ -113,8 +112,7 @@ class Arena:
         return self.hearing(groups, groups[0]) if groups else self.hearing(choice.groups)
 
     def rounds(self, choices: Choices) -> Rounds:
-        """Return a `Rounds` object, which maps the protocol's views and messages to the rounds of the schedule
-        `choices`."""
+        """Return an object that tells which round of the Twins schedule `choices` applies to each view and message."""
         return Rounds(self.schedule(choices), self.protocol, self.space.committee)
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:

@@ -29,20 +29,21 @@ Script = tuple[Choices, bool]
 def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
     """Simulate the Twins `schedules` in order and yield their outcomes.
 
-    The common prefix of neighbouring schedules is simulated only once, and its state is copied. The caller must stop
-    after an outcome in which the protocol raised an exception, because that state cannot be reused.
+    Stop iterating after an outcome in which the protocol raised an exception.
     """
+    # Neighbouring schedules share the simulation of their common prefix. After an exception, that state cannot be
+    # reused.
     remaining = ((choices, number % RECOVERING == 0) for number, choices in enumerate(schedules))
     while batch := list(islice(remaining, _BATCH)):
         yield from play_similar(arena, batch)
 
 
 def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Simulate Twins schedules and yield their outcomes.
+    """Simulate several Twins schedules and yield their outcomes.
 
-    Each of `scripts` is a pair: a schedule, and a flag that asks to test recovery after the schedule. If
-    `arena.branching` is set, initial rounds that several schedules share are simulated only once.
+    `scripts` has pairs of a schedule and a flag. The flag says whether to test that the replicas recover afterwards.
     """
+    # With `arena.branching`, initial rounds that several schedules share are simulated only once.
     if arena.branching:
         yield from _play_branches(arena, None, scripts)
     else:
@@ -50,10 +51,10 @@ def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
 
 
 def _play_branches(arena: Arena, trunk: Play | None, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Simulate the schedules in `scripts` from copies of the partly run simulation `trunk`, and yield their outcomes.
+    """Simulate the Twins schedules in `scripts` from a shared starting point, and yield their outcomes.
 
-    All schedules must agree on the rounds that `trunk` has already used. If `trunk` is None, they start from the
-    beginning.
+    `trunk` is a paused simulation of the rounds with which all the schedules begin. If it is None, they are simulated
+    from the start.
     """
     (first, recover), *others = scripts
     play = _start_play(arena, trunk, first)

@@ -94,10 +94,10 @@ class TwinsWatch:
         """The first block that an honest replica has committed at each height."""
 
     def ended(self, now_ns: int, recovering: bool) -> Outcome:
-        """Complete and return the outcome of the simulation, which ended at `now_ns`.
+        """Return the final outcome of the simulation, which ended at `now_ns`.
 
-        If `recovering` is true, honest replicas that committed no new block after the schedule's last round count as
-        stalled.
+        Set `recovering` to require a new commit from each honest replica after the last scheduled round. Replicas
+        without one are reported as stalled.
         """
         self.outcome.stalled = tuple(sorted(self.waiting)) if recovering else ()
         if recovering and not self.waiting:
@@ -133,7 +133,10 @@ class TwinsWatch:
             self.waiting.discard(node)
 
     def said(self, node: int, message: Message, number: int) -> None:
-        """Record and check the votes, proposal and certificates of a message that `node` sends in round `number`."""
+        """Check a message that `node` sends for double votes, equivocation and invalid certificates.
+
+        `number` is the round of the Twins schedule to which the message belongs.
+        """
         for vote in votes_in(message):
             self._voted(node, vote)
         honest = node not in self._copies
@@ -166,11 +169,9 @@ class TwinsWatch:
             self.violate(f"certificates: two of view {certificate.view} ({certificate.phase}) contradict each other")
 
     def _voted(self, node: int, vote: CastVote) -> None:
-        """Record a vote of `node`, and report a violation if an honest replica has cast two conflicting votes.
-
-        The vote is also compared with other nodes' votes, to note in the outcome whether the schedule caused
-        disagreement.
-        """
+        """Record a vote of `node`, and report a violation if an honest replica has cast two conflicting votes."""
+        # The vote is also compared with other nodes' votes, to note in the outcome whether the schedule caused
+        # disagreement.
         phase, view, height, block = vote
         place = (phase, view, height if self._by_height else 0)
         if node in self._copies:
@@ -182,9 +183,10 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:
-        """Record a proposal or vote of the Byzantine replica for `block`, and detect equivocation.
+        """Record that the Byzantine replica proposed or voted for `block`, and detect equivocation.
 
-        `place` is the message's (phase, view, height). Two different blocks with the same `place` are an equivocation.
+        `place` is the message's (phase, view, height). The replica equivocates if it backs two blocks in the same
+        place.
         """
         if self._of_copies.setdefault(place, block) != block:
             self.outcome.features.add(EQUIVOCATIONS)

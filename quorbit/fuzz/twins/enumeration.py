@@ -53,7 +53,7 @@ _TICKS = 10
 
 @dataclass
 class Enumeration:
-    """Counts over the Twins schedules played so far."""
+    """The results of a batch of Twins schedules: how many were simulated, which events occurred, and which failed."""
 
     schedules: int = 0
     features: Counter[str] = field(default_factory=Counter)
@@ -73,18 +73,21 @@ def has_schedules(protocol: type[Replica]) -> bool:
 
 
 def space_of(protocol: type[Replica]) -> Space:
-    """Return the space of Twins schedules for the smallest committee that tolerates one Byzantine replica."""
+    """Return the set of all Twins schedules with which to test `protocol`.
+
+    They use the smallest committee that tolerates one Byzantine replica.
+    """
     facts = protocol.facts
     committee = Committee.of(facts.resilience + 1, resilience=facts.resilience, two_rounds=facts.two_rounds)
     return Space(committee, ROUNDS)
 
 
 def play_enumerated(name: str, begin: int, end: int) -> Enumeration:
-    """Simulate the enumerated Twins schedules `begin` to `end` - 1 for the protocol `name`, until one fails.
+    """Test the protocol `name` with the Twins schedules numbered `begin` to `end` - 1, until one fails.
 
-    Schedules are numbered in the order of `Space.spread`. Call this in the main thread: a watchdog interrupts that
-    thread if the protocol hangs.
+    Call this in the main thread, so that a watchdog can interrupt a protocol that hangs.
     """
+    # Schedules are numbered in the order of `Space.spread`.
     protocol = load_protocol(name)
     arena = Arena(protocol, space_of(protocol), branching=name in PROTOCOLS)
     return _count(play_all(arena, islice(arena.space.spread(), begin, end)), begin)

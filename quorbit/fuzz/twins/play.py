@@ -56,7 +56,10 @@ None if they depend on the replicas' rounds at the time of arrival."""
 
 
 def _is_first(alarm: Alarm, delivery: Delivery) -> bool:
-    """Return True if the alarm is due before the message arrives. A tie goes to the one that was created first."""
+    """Return True if the timer `alarm` fires before the message `delivery` arrives.
+
+    At equal times, the event that was created first wins.
+    """
     due_ns, arrives_ns = alarm[0], delivery[0]
     return due_ns < arrives_ns or (due_ns == arrives_ns and alarm[1] < delivery[1])
 
@@ -147,17 +150,17 @@ class Play:
         self.watch.outcome.choices = choices
 
     def in_common(self, rounds: int) -> int:
-        """Return how many of this simulation's first events depend only on the first `rounds` rounds of its schedule.
+        """Return how many events of this simulation another Twins schedule can reuse.
 
-        Another schedule that begins with the same rounds can reuse those events.
+        `rounds` is the number of leading rounds that the two schedules have in common.
         """
         # A schedule that does not wait for recovery ends at `over`, even if this play went further.
         untouched = self.untouched[rounds] if rounds < len(self.untouched) else self.events
         return min(untouched, self.over) if self.over else untouched
 
     def leader(self, view: View) -> ReplicaId:
-        """Return the leader of `view`, and record that the simulation now depends on that view's round of the
-        schedule."""
+        """Return the leader that the Twins schedule assigns to `view`."""
+        # This also records that the simulation now depends on the schedule's round for that view.
         leader = self.leaders.get(view)
         if leader is None:
             self._use(self.rounds.place(view, 1))
@@ -165,7 +168,10 @@ class Play:
         return leader
 
     def _use(self, number: int) -> None:
-        """Record that round `number` of the schedule affects the current event."""
+        """Record that the simulation depends on round `number` of the Twins schedule from the current event on.
+
+        Earlier events can be shared with schedules that first differ in that round.
+        """
         if number <= self.length:
             while len(self.untouched) < number:
                 self.untouched.append(self.events - 1)
@@ -232,7 +238,10 @@ class Play:
                 self._deliver_to_self()
 
     def _fire_alarm(self, due_ns: int, serial: int, node: int, timer: str) -> None:
-        """Fire a timer, unless it was cancelled or replaced after this alarm was set."""
+        """Fire the timer named `timer` at `node`, unless it has been cancelled or set again.
+
+        `serial` identifies the call that set the timer.
+        """
         if self.timers[node].get(timer) == serial:
             del self.timers[node][timer]
             self.now_ns = due_ns
@@ -254,7 +263,8 @@ class Play:
         self._execute(node, replica.start(dict(self.stores[node]), self.now_ns))
 
     def _deliver(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
-        """Deliver `message` from `sender` to every node in `machines`, which has one tuple of nodes per machine."""
+        """Deliver `message` from `sender` to its receivers. `machines` lists them, grouped by the machine that they run
+        on."""
         # Each machine holds one node, except that the two copies of the duplicated replica share one. A machine handles
         # any messages that it sends to itself before the next machine gets `message`.
         receives, now_ns, own = self.receives, self.now_ns, self.own
@@ -337,9 +347,9 @@ class Play:
                 self.over = self.events
 
     def _begin_round(self, number: int) -> None:
-        """Set timers for the restarts and delayed messages that the schedule prescribes for round `number`.
+        """Set timers for the restarts and delayed messages in round `number` of the Twins schedule.
 
-        Call this when the first honest replica reaches that round. The timers of any skipped rounds are set too.
+        Call this when the first honest replica reaches that round. Any skipped rounds get their timers too.
         """
         honest = [final for node, final in enumerate(self.finals) if self.identity[node] != self.twin]
         if min(honest) < self._highest:
@@ -364,7 +374,7 @@ class Play:
         heappush(self.alarms, (at_ns, self.serial, node, timer))
 
     def _round_at(self, node: int) -> int:
-        """Return the round of the schedule that `node` is in, judged by its view and its committed height."""
+        """Return the number of the Twins round that `node` has reached, based on its view and committed height."""
         return self.rounds.place(self.views[node], self.finals[node] + 1)
 
     # Messages
@@ -397,10 +407,9 @@ class Play:
         self.queue.append((due_ns, self.serial, node, message, machines if number != _RECEIVERS else None, to))
 
     def _round_of(self, node: int, message: Message) -> int:
-        """Return the number of the round whose network partition applies to `message`, sent by `node`.
+        """Return the round of the Twins schedule whose network partition applies to a `message` from `node`.
 
-        There are two special results. `_OUTSIDE` means that no partition applies. `_RECEIVERS` means that each receiver
-        uses the partition of the round that it is in.
+        Returns `_OUTSIDE` if no partition applies. Returns `_RECEIVERS` if it depends on each receiver's current round.
         """
         kind = type(message)
         if kind is Fetch or kind is Ancestors:
@@ -411,18 +420,19 @@ class Play:
         return number
 
     def _receivers(self, sending_node: int, to: int) -> Machines:
-        """Return the nodes, grouped by machine, that receive a message that `sending_node` addresses to `to`.
+        """Return the nodes that receive a message from `sending_node` to the replica `to`, grouped by machine.
 
-        Use this only for messages without a view. For those, each receiver's current network partition decides whether
-        the message arrives.
+        Use this only for messages without a view number.
         """
+        # For such messages, each receiver's current network partition decides whether the message arrives.
         everybody = self.hearing[0]
         meant = everybody.all[sending_node] if to == _TO_ALL else everybody.one[sending_node][to]
         heard = (tuple(node for node in machine if self._is_near(node, sending_node)) for machine in meant)
         return tuple(machine for machine in heard if machine)
 
     def _is_near(self, node: int, sending_node: int) -> bool:
-        """Return True if `node` can receive from `sending_node` under the partition of the round that `node` is in."""
+        """Return True if the network partition currently lets `node` receive messages from `sending_node`."""
+        # The partition is that of the round that the receiver is in.
         number = self._round_at(node)
         in_force = 0 < number <= self.length and self.now_ns < number * self.round_ns
         if in_force:

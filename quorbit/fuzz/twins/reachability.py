@@ -17,8 +17,11 @@ class Hearing:
     """The receivers of each node's messages in one partition."""
 
     def __init__(self, groups: Partition, n: int, twin: int, told: tuple[int, ...] = ()) -> None:
-        """Compute the receivers for the partition `groups`. Nodes in `told` receive from all nodes, whatever their
-        group."""
+        """Compute which nodes can hear each other when the network is partitioned into `groups`.
+
+        There are `n` replicas, of which `twin` runs as two nodes. The nodes in `told` receive messages from every
+        group.
+        """
         self.near = near = {node: group for group in groups for node in group}
         """For each node, the group of nodes that hear it."""
 

@@ -45,10 +45,10 @@ def _copy_rng(rng: random.Random) -> random.Random:
 
 
 def _play_with_continuations(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
-    """Simulate the schedule `choices` and yield its outcome. If it is promising, also yield the outcomes of variants.
+    """Simulate the Twins schedule `choices` and yield its outcome, followed by the outcomes of any variants.
 
-    A schedule is promising if, in some round, one honest replica committed a block that another had not. Each variant
-    keeps the schedule up to that round, and continues with new rounds drawn by `aim`.
+    Variants are tried if one honest replica committed a block ahead of another. They keep the schedule up to that
+    point, and continue with random rounds from `aim`.
     """
     outcome = Play(arena, choices).run(recover=False)
     yield outcome
@@ -93,11 +93,12 @@ class Aim:
         return Round(self._rng.choice(self._honest), (self._everybody,))
 
     def _draw_adversarial_round(self, last: Round | None) -> Round:
-        """Draw a round with a harmful network partition, to follow the round `last`.
+        """Draw the next round of a Twins schedule, with a network partition that is meant to endanger safety.
 
-        The round is one of three kinds. Only one replica receives the votes; or the replica that learnt most in `last`
-        is cut off; or the partition is random.
+        `last` is the previous round, if there is one.
         """
+        # The round is one of three kinds: only one replica receives the votes, the replica that learnt most in `last`
+        # is cut off, or the partition is random.
         rng, space = self._rng, self._space
         groups: Partition = (self._everybody,)
         votes_reach: Partition = ()
@@ -121,16 +122,11 @@ class Aim:
         return Round(leader, groups, votes_reach, restarts, bool(restarts) and rng.random() < 0.5)
 
     def attack_on_lock(self) -> Choices:
-        """Draw a schedule that tempts replicas to abandon their locked block for an older certified one.
-
-        The Byzantine replica runs as two copies. The attack has three stages:
-
-        - Block A is certified, but only one Byzantine copy sees the certificate.
-        - The other nodes certify block B, and only one of them learns that B is final.
-        - The copy that knows A's certificate proposes to the remaining replicas.
-
-        Sometimes one round is replaced with a random adversarial round.
-        """
+        """Draw a Twins schedule that tempts replicas to abandon their locked block for an older certified one."""
+        # The Byzantine replica runs as two copies. First, block A is certified, but only one copy sees the certificate.
+        # Next, the other nodes certify block B, and only one of them learns that B is final. Last, the copy that knows
+        # A's certificate proposes to the remaining replicas. Sometimes one round is replaced with a random adversarial
+        # round.
         rng, twin, n = self._rng, self._space.twin, self._space.committee.n
         informed, late = rng.sample(self._honest, 2)
         hiding, other = rng.sample((twin, n), 2)
@@ -219,12 +215,12 @@ class Aim:
         return self._pad(rounds)
 
     def attack_after_restart(self) -> Choices:
-        """Draw a schedule in which one replica commits alone, the others restart, and the duplicated replica then
-        leads.
+        """Draw a Twins schedule that tests whether replicas keep their locks across a restart.
 
-        One copy of the duplicated replica was cut off before. That copy has no lock, and can support a conflicting
-        block.
+        One replica commits a block alone. The other honest replicas then restart, and the Byzantine replica leads.
         """
+        # One copy of the Byzantine replica was cut off before. That copy has no lock, and can support a conflicting
+        # block.
         rng, twin = self._rng, self._space.twin
         away = rng.choice((twin, self._space.committee.n))
         late = rng.choice(self._honest)
@@ -241,7 +237,8 @@ class Aim:
         )
 
     def attack_with_few(self) -> Choices:
-        """Draw a schedule that tests whether a leader with too little support can override a committed block."""
+        """Draw a Twins schedule that tests whether a leader can replace a committed block without a quorum's
+        support."""
         # The Byzantine replica runs as two copies. One copy and one honest replica miss a block. Another honest replica
         # alone learns that the block is final, and is cut off. The uninformed copy then leads, backed only by the
         # uninformed honest replica.
@@ -262,12 +259,12 @@ class Aim:
         )
 
     def attack_by_two_blocks(self) -> Choices:
-        """Draw a schedule in which the Byzantine replica proposes blocks A and B, and both are certified and extended.
+        """Draw a Twins schedule in which the Byzantine replica gets two conflicting blocks certified.
 
-        - Only the next leader sees A's certificate, and that leader is cut off.
-        - The others certify B, but only one of the Byzantine replica's two copies sees that certificate.
-        - One replica commits A alone, while the others continue with B.
+        The aim is that one honest replica commits the first block while the others build on the second.
         """
+        # Only the next leader sees the certificate of block A, and that leader is cut off. The others certify block B,
+        # but only one copy of the Byzantine replica sees that certificate. Both blocks are then extended.
         rng, twin, other = self._rng, self._space.twin, self._space.committee.n
         early, late = rng.sample(self._honest, 2)
         away = rng.choice([node for node in self._honest if node != early])
@@ -306,8 +303,10 @@ class Aim:
         )
 
     def _votes_only_to(self, *nodes: int) -> Partition:
-        """Return the partition of votes in which `nodes` receive all votes, and every other node receives
-        only its own."""
+        """Return a network partition for votes that lets only `nodes` collect them.
+
+        Every other node receives just its own vote.
+        """
         return nodes, *((node,) for node in self._everybody if node not in nodes)
 
     def _without(self, *nodes: int) -> Partition:

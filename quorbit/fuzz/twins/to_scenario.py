@@ -31,11 +31,9 @@ def schedule_tables(arena: Arena, name: str, outcome: Outcome) -> Tables:
 
 
 def _faults(arena: Arena, outcome: Outcome) -> list[Tables]:
-    """Return the scenario fault tables that reproduce the Twins schedule in `outcome`.
-
-    They describe the duplicated replica's Byzantine behaviours and delayed messages, each round's leader and partition,
-    and the restarts.
-    """
+    """Return the `[[fault]]` tables with which a scenario reproduces the Twins schedule in `outcome`."""
+    # They describe the duplicated replica's Byzantine behaviours and delayed messages, each round's leader and
+    # partition, and the restarts.
     schedule = arena.schedule(outcome.choices)
     target = [f"replica/{arena.space.twin}"]
     faults: list[Tables] = [

@@ -41,10 +41,10 @@ class ArrivalTable:
         self._end_ns = end_ns
 
     def add(self, block: Block, parent: int, came_ns: IntArray, turns: IntArray) -> None:
-        """Append a newly mined block, whose parent is in row `parent`.
+        """Add a newly mined block to the table. `parent` is the row of its parent block.
 
         `came_ns` has the block's arrival time at each miner, and `turns` breaks ties between equal times. Raises
-        `NeedsEventsError` if a miner would request the missing parent, because this table does not model requests.
+        `NeedsEventsError` if a miner would have to request the parent, which this table cannot simulate.
         """
         # A miner requests the parent once it has waited for it for Δ (the delay bound).
         row = len(self.blocks)
@@ -74,10 +74,9 @@ class ArrivalTable:
         del self._highest[row:]
 
     def tip(self, miner: int, now_ns: int) -> int:
-        """Return the row of the block that `miner` is extending at `now_ns`; -1 for genesis.
+        """Return the table row of the block on which `miner` is mining at `now_ns`, or -1 for the genesis block.
 
-        This is the highest block that the miner has with all its ancestors. Among equally high blocks, the first
-        received wins.
+        A miner mines on the longest chain that it has received in full. In a tie, the first one received wins.
         """
         best, height = -1, GENESIS.height
         for row in range(len(self.blocks) - 1, -1, -1):
@@ -91,9 +90,9 @@ class ArrivalTable:
         return best
 
     def order(self, row: int, miner: int) -> tuple[int, ...]:
-        """Return a sort key that says in which order `miner` accepts blocks of equal height, for the block in `row`.
+        """Return a sort key for the moment at which `miner` accepts the block in table row `row`.
 
-        The block with the lowest key is accepted first.
+        Among blocks of equal height, the one with the lowest key is accepted first.
         """
         # The key is (arrival time, tie-breaker). If the block had to wait for an ancestor, the parent's key is
         # prepended.

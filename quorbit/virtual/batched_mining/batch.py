@@ -50,15 +50,15 @@ class Spreading(Protocol):
         """A lower bound on the delay of any message."""
 
     def sizes(self, envelope: Envelope) -> tuple[int, int]:
-        """Return a block's full size, and the number of bytes that its compact form omits."""
+        """Return the full size of the block in `envelope`, and the bytes saved by sending it as a compact block."""
 
     def spread(self, mined: BlockBatch) -> BatchArrivals:
         """Spread a batch of blocks to all miners and return the arrival times."""
 
     def forget(self, rows: BoolArray) -> None:
-        """Discard the recorded traffic of the blocks in the boolean mask `rows`.
+        """Discard the recorded network traffic of the blocks that the mask `rows` selects.
 
-        This is needed before their spreading is simulated again, or if the run stops before they are mined.
+        Call this before simulating those blocks again, or if the run stops before they are mined.
         """
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:

@@ -43,9 +43,10 @@ class Replay:
     """Reconstructs the events of a longest-chain run from the table of when each block reached each miner."""
 
     def __init__(self, known: ArrivalTable, done_ns: IntArray, confirmations: int, end_ns: int) -> None:
-        """Sort all block arrivals by time, and derive which blocks each miner adopts as its chain head and commits.
+        """Work out when each miner switches to a new chain head and commits blocks.
 
-        `known` has the arrival times. `done_ns[block, miner]` is when the miner's CPU finishes processing the block.
+        `known` says when each block reaches each miner. `done_ns[block, miner]` is when the miner has finished
+        processing that block.
         """
         self._known = known
         self._n = done_ns.shape[1]
@@ -78,11 +79,10 @@ class Replay:
         return row, replica
 
     def _sort_orphans(self, row: IntArray, replica: IntArray, by: IntArray) -> None:
-        """Reorder `row` in place, so that blocks which waited for the same missing ancestor are accepted in the right
-        order.
+        """Sort blocks that arrived before their ancestors into the order in which their miners accept them.
 
-        Entry i says that `replica[i]` accepts block `row[i]`. `by[block, replica]` is the ancestor that the block
-        waited for.
+        Miner `replica[i]` accepts block `row[i]`, and the array `row` is sorted in place. `by[block, miner]` is the
+        ancestor that the block waited for.
         """
         # Only blocks of equal height that waited for the same ancestor at the same replica compete with each other.
         cause, height = by[row, replica], self._height[row]
@@ -110,10 +110,9 @@ class Replay:
                 self._check_descendants(pruned, mined_ns, last_ns)
 
     def _check_descendants(self, pruned: int, mined_ns: IntArray, last_ns: IntArray) -> None:
-        """Raise `NeedsEventsError` if a replica may receive a block of a branch that the replica has already deleted.
+        """Raise `NeedsEventsError` if a miner may receive a block that extends a fork which the miner has deleted.
 
-        Replicas delete losing branches from time to time to save memory. This call checks the deletion at height
-        `pruned`.
+        Miners regularly delete losing forks to save memory. `pruned` is the height of the deletion to check.
         """
         deep = pruned + self._confirmations - 1
         branch, finals = dict[int, int](), list[tuple[int, int]]()
@@ -129,9 +128,9 @@ class Replay:
                 raise NeedsEventsError(_FORGOTTEN)
 
     def _adopt(self) -> IntArray:
-        """Return the block that each replica adopts as its chain head at each height, indexed [height, replica].
+        """Return a matrix of the block that each miner (column) adopts as its chain head at each height (row).
 
-        Blocks are given as rows of the arrival table. The entry is -1 if the replica adopts no block at that height.
+        Blocks are numbered in mining order. An entry of -1 means that the miner adopts no block at that height.
         """
         by_height = np.split(np.argsort(self._height, kind="stable"), np.cumsum(np.bincount(self._height))[:-1])
         adopted = np.full((len(by_height), self._n), -1)
@@ -163,12 +162,11 @@ class Replay:
         return Commits(by[order], row[order], replica[order]), undone
 
     def _path(self, row: int, final: int) -> list[int]:
-        """Return the blocks that a replica must commit to get from its last committed block, `final`, to the block
-        `row`.
+        """Return the blocks that a miner must commit to reach the block `row`, oldest first.
 
-        The list starts just above the two blocks' common ancestor and ends with `row`. All blocks are given as row
-        numbers of the arrival table.
+        `final` is the block that the miner committed last. All blocks are identified by their numbers in mining order.
         """
+        # The list starts just above the two blocks' common ancestor and ends with `row`.
         path = []
         while row != final:
             if final < 0 or (row >= 0 and self._height[row] >= self._height[final]):
@@ -217,9 +215,10 @@ class Replay:
             watch.digest.add(records[written:].tobytes())
 
     def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:
-        """Encode the block arrivals numbered `begin` to `end - 1` as binary records for the run's trace hash.
+        """Encode the block arrivals numbered `begin` to `end - 1` as binary records, to be hashed into the run's
+        digest.
 
-        Return the records, and the index of each arrival's first record.
+        One arrival can give several records. Returns the records, and the index at which each arrival's records start.
         """
         # Each arrival gives one record, plus one for each commit or change of chain head that it causes.
         row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits

@@ -44,10 +44,11 @@ class FixedPoint:
     def __init__(
         self, machine: Machine, spreading: Spreading, timers: list[tuple[int, ReplicaId, int]], end_ns: int
     ) -> None:
-        """Prepare to compute all blocks' parents and arrival times. The first guess is that blocks arrive instantly.
+        """Prepare to compute the parent and the arrival times of every block in a run.
 
-        `timers` has one entry per block: (mining time if the CPU is idle, miner, index of that miner's random draw).
+        `timers` lists the blocks to mine, each as (due time, miner, the miner's count of random draws).
         """
+        # The due times assume that the miners' CPUs are idle.
         self._machine = machine
         self._spreading = spreading
         self._timers = timers
@@ -90,7 +91,10 @@ class FixedPoint:
         raise NeedsEventsError("too many blocks depend on when others arrive")
 
     def _mine(self) -> None:
-        """Rebuild the blocks that may still change, choosing each parent from the current estimate of arrival times."""
+        """Mine the blocks again, choosing each block's parent from the latest estimate of arrival times.
+
+        Blocks that can no longer change are kept.
+        """
         before, self.mined_blocks = self.mined_blocks, self.mined_blocks[: self._settled]
         if self._settled:
             self.known.truncate_from(self._settled)
@@ -160,10 +164,9 @@ class FixedPoint:
         self._left, self._group = self._left[:count], self._group[:count]
 
     def _check_timers(self) -> None:
-        """Check that the mining times, which were computed in advance for idle CPUs, are still valid.
+        """Raise `NeedsEventsError` if a busy CPU delayed a miner's block until after the miner's next block was due.
 
-        Raises `NeedsEventsError` if a busy CPU delayed a block so long that the same miner's next block was already
-        due.
+        The mining times were drawn in advance for idle CPUs, and would then be wrong.
         """
         sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
         for (at_ns, me, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):

@@ -56,13 +56,12 @@ class LinkCrossings(NamedTuple):
 
 
 class FloodArrays:
-    """Simulates the flooding of one batch of blocks.
+    """Simulates how a batch of blocks floods the network, with array operations instead of one event per message."""
 
-    Its arrays have one entry, called a cell, per (block, node) pair. A cell's index is `block * nodes + node`.
-    """
+    # The arrays have one entry, called a cell, per (block, node) pair. A cell's index is `block * nodes + node`.
 
     def __init__(self, links: LinkArrays, validation_ns: int, mined: BlockBatch, source: IntArray) -> None:
-        """Prepare to flood the `mined` blocks. `source` is the node at which each block starts, int64[blocks]."""
+        """Prepare to flood the `mined` blocks over the `links`. `source` has the node at which each block starts."""
         self._links = links
         self._validation_ns = validation_ns
         self._mined = mined
@@ -95,10 +94,9 @@ class FloodArrays:
         return LinkCrossings.together(self._crossed)
 
     def _due(self) -> IntArray:
-        """Select the next batch of forwardings, and return their indices. A forwarding is a (block, node) pair.
+        """Return the indices of the (block, node) pairs for which the node is next due to forward the block.
 
-        The selected forwardings are so close in time that none can cause another. They can therefore be processed
-        together.
+        These events are so close in time that none can cause another, so they can be processed together.
         """
         next_ns = self._next_ns.reshape(-1, self._nodes)
         if len(self._live) < len(next_ns):
@@ -141,9 +139,9 @@ class FloodArrays:
         self._count += len(block)
 
     def _cross(self, block: IntArray, life: IntArray, delay_ns: IntArray, now_ns: IntArray) -> LinkCrossings:
-        """Transmit block copies over links in FIFO order. Return each copy's queueing, transmission and arrival times.
+        """Send copies of blocks over queued links, and return a table of their waiting, sending and arrival times.
 
-        Each argument has one entry per copy. `life` identifies the link that the copy crosses.
+        Each argument has one entry per copy. `life` has the index of the link that the copy crosses.
         """
         links, size_bytes = self._links, self._mined.full_bytes[block]
         takes_ns = size_bytes * links.ns_per_byte[life]
@@ -180,9 +178,10 @@ class FloodArrays:
 
 
 def _split_into_rounds(server: IntArray) -> list[IntArray]:
-    """Split jobs into rounds in which no server has more than one job, and return the job indices of each round.
+    """Split queued jobs into batches that each have at most one job per server. Return each batch's job indices.
 
-    `server[i]` is the server of job i, and jobs are listed in arrival order. Round k has the k-th job of every server.
+    `server[i]` is the server of job i, with jobs in arrival order. The first batch has every server's first job, and so
+    on.
     """
     order = np.argsort(server, kind="stable")
     begins = np.diff(server[order], prepend=-1) != 0

@@ -32,9 +32,11 @@ class FloodCounters:
         crossed: LinkCrossings,
         end_ns: int,
     ) -> None:
-        """Classify each block copy in `crossed` as dropped by a full buffer, lost with its link, or delivered.
+        """Work out which flooded copies of blocks were delivered, and which were lost to a full buffer or a broken
+        link.
 
-        `crossed` must contain only the copies that were handed to a link by `end_ns`, the end of the run.
+        `crossed` lists the copies that were sent over links. It must not include any sent after the run's end,
+        `end_ns`.
         """
         fabric = machine.messaging.delivery.fabric
         assert fabric is not None, "a flood goes over links"
@@ -145,5 +147,5 @@ class FloodCounters:
 
 
 def _sums(place: IntArray, numbers: IntArray, count: int) -> IntArray:
-    """Return an array of length `count` whose entry i is the sum of the `numbers` for which `place` is i."""
+    """Sum `numbers` by group, and return the totals of all `count` groups. `place` has each number's group."""
     return np.bincount(place, numbers, count).astype(np.int64)

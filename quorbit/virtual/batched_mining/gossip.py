@@ -133,5 +133,5 @@ class BatchedGossip:
 
 
 def _sums(places: Numbers, numbers: Numbers, count: int) -> IntArray:
-    """Return an array of length `count` whose entry i is the sum of the `numbers` for which `places` is i."""
+    """Sum `numbers` by group, and return the totals of all `count` groups. `places` has each number's group."""
     return np.bincount(places, numbers, count).astype(np.int64)

@@ -81,8 +81,10 @@ class GossipArrays:
         cpu: Cpu,
         validation_ns: int,
     ) -> None:
-        """Convert the peer lists and rules to arrays. `validation_ns` is the delay between a block's arrival and its
-        handover to the CPU."""
+        """Store each miner's peers and gossip settings in arrays.
+
+        `validation_ns` is how long a received block waits before the miner's CPU verifies it.
+        """
         self.cpu = cpu
         self.validation_ns = validation_ns
         self.internet = internet
@@ -106,10 +108,9 @@ class GossipArrays:
 
 
 class GossipBatch:
-    """The state of one batch of blocks during gossip.
+    """Tracks how far each block of a batch has spread to each miner during gossip."""
 
-    The state has one entry, called a cell, per (block, miner) pair. A cell's index is `block * miners + miner`.
-    """
+    # The state has one entry, called a cell, per (block, miner) pair. A cell's index is `block * miners + miner`.
 
     def __init__(self, gossip: GossipArrays, mined: BlockBatch) -> None:
         self._gossip = gossip
@@ -181,8 +182,10 @@ class GossipBatch:
             self._accept(cells[complete], now_ns[complete])
 
     def _lack(self, cells: IntArray, now_ns: IntArray) -> BoolArray:
-        """Return, for each (block, miner) pair in `cells`, whether the miner lacks transactions of the
-        compact block."""
+        """Return a mask of the miners that lack some transactions of a compact block that they have received.
+
+        `cells` has the (block, miner) pairs to check.
+        """
         compact = self._gossip.compact
         assert compact is not None, "whole blocks have no header"
         block, member = np.divmod(cells, self._n)
@@ -202,10 +205,10 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _answer(self, cells: IntArray, now_ns: IntArray, again: BoolArray) -> None:
-        """Send the replies to miners' requests, for the (block, miner) pairs in `cells`.
+        """Send replies to miners that have requested a block. `cells` has one (block, miner) pair per request.
 
-        A first request is answered with the block. Where `again` is true, the request is a follow-up, and is answered
-        with the transactions that the miner lacks.
+        A reply normally carries the block. The mask `again` marks follow-up requests, whose replies carry the missing
+        transactions.
         """
         gossip, mined = self._gossip, self._mined
         # An uplink serves in order of arrival.
@@ -231,12 +234,12 @@ class GossipBatch:
         self._look_ahead(cells, due_ns, causes == HEADER)
 
     def _note_requests(self, cells: IntArray, due_ns: IntArray) -> None:
-        """Add miners' requests for blocks to the list of sent messages, once the requests have arrived.
+        """Record miners' requests for blocks as sent messages, for the traffic statistics.
 
-        Request i belongs to the (block, miner) pair `cells[i]`, and arrived at `due_ns[i]`.
+        `cells` has one (block, miner) pair per request, and `due_ns` has the requests' arrival times.
         """
-        # Until a request arrives, the simulation may find an earlier announcement, which changes the request's time and
-        # target.
+        # A request is recorded only once it has arrived. Until then, the simulation may find an earlier announcement,
+        # which changes the request's time and target.
         block, member = np.divmod(cells, self._n)
         sizes = np.full(len(cells), self._gossip.rules.request_bytes)
         causes, after = np.full(len(cells), REQUESTED), np.full(len(cells), TOLD)
@@ -246,10 +249,10 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _look_ahead(self, cells: IntArray, due_ns: IntArray, compactly: BoolArray) -> None:
-        """Process replies to block requests ahead of time, where no other event can change the outcome.
+        """Save time by handling the arrival of requested blocks now, where no other event can change the outcome.
 
-        Reply i is for the (block, miner) pair `cells[i]`, and arrives at `due_ns[i]`. The mask `compactly` marks the
-        replies that are compact blocks.
+        `cells` has the (block, miner) pairs, and `due_ns` has the arrival times. The mask `compactly` marks compact
+        blocks.
         """
         # A miner that lacks transactions of a compact block requests them. A miner with a complete block accepts it,
         # unless CPU time is modelled.

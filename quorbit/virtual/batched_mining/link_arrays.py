@@ -98,10 +98,10 @@ class LinkArrays:
         return following - 1
 
     def leaving(self, step: IntArray, node: IntArray) -> tuple[IntArray, IntArray]:
-        """List the outgoing links of many nodes at once.
+        """List the outgoing links of many nodes at once. `step[i]` is the time step at which to look up `node[i]`.
 
-        Query i asks for the links of `node[i]` in `step[i]`, where a step is a period between link updates. Return two
-        arrays with one entry per link found: the query's number, and the link's index in that step's graph.
+        Returns two arrays with one entry per link: the position i of the link's node, and the link's index in that time
+        step.
         """
         graph = self.graph_at[step]
         first = self._first[graph, node]
@@ -110,26 +110,26 @@ class LinkArrays:
         return np.repeat(np.arange(len(node)), count), np.arange(int(count.sum())) - np.repeat(begin - first, count)
 
     def life(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Return the index in `self.links` of link number `edge[i]` of the graph of `step[i]`, for every i.
+        """Convert link indices that hold for one time step to indices that hold for the whole run.
 
-        A step is a period between link updates, and each step's graph numbers its links separately. `self.links` covers
-        the whole run. A link that disappears and returns has a new entry there.
+        `edge[i]` is a link's index in the time step `step[i]`. The results are indices into `self.links`.
         """
+        # A step is a period between link updates. A link that disappears and returns has a new entry in `self.links`.
         lives: IntArray = self._lives[self._begin[self.graph_at[step]] + edge].astype(np.int64)
         return lives
 
     def delay_ns(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Return the delay of link `edge[i]` during `step[i]` (a period between link updates), for every i.
+        """Return the delay of each link `edge[i]` in the time step `step[i]`.
 
-        Call `least_ns` with these steps first. Each call of `least_ns` loads the delays that this method reads.
+        Call `least_ns(step)` first, which loads these delays.
         """
         delay_ns: IntArray = self._delay_ns[self._row[step], edge]
         return delay_ns
 
     def least_ns(self, step: IntArray) -> IntArray:
-        """Return the lowest delay of any link in each given step (period between link updates).
+        """Return the lowest delay of any link, for each time step in `step`.
 
-        This also loads all link delays of these steps into the cache that `delay_ns` reads.
+        This also loads the link delays of these steps, so that `delay_ns` can look them up.
         """
         if (self._row[step] < 0).any():
             needed = np.unique(step)

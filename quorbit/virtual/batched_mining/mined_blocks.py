@@ -40,12 +40,12 @@ class Timers:
 
     @property
     def next(self) -> tuple[int, ReplicaId, int]:
-        """The earliest mining timer, as (due time, miner, number of mining times that this miner has drawn so far)."""
+        """The next block to be mined, as (due time, miner, the miner's count of random draws)."""
         due_ns, me = self._due[0]
         return due_ns, ReplicaId(me), self._drawn[me]
 
     def go_on(self, now_ns: int) -> None:
-        """Remove the earliest mining timer, which its miner handled at `now_ns`, and draw that miner's next timer.
+        """Replace the earliest mining timer, which fired at `now_ns`, with a new random timer for the same miner.
 
         The new timer includes the time that the miner needs to sign its block.
         """

@@ -62,11 +62,12 @@ class Ballots:
     """Stores a run's votes in tables of arrival times, and schedules events only for votes that complete a quorum."""
 
     def __init__(self, clock: VirtualClock, n: int, cpu: Cpu, apart: frozenset[int], faulty: frozenset[int]) -> None:
-        """Set up vote batching for `n` replicas.
+        """Prepare to count the votes of `n` replicas in arrays, instead of delivering each vote as an event.
 
-        `apart` has the replicas that crash during the run, and `faulty` the Byzantine ones. Both kinds receive every
-        vote as a separate event. Votes sent by `faulty` replicas are never batched.
+        `apart` has the replicas that crash during the run, and `faulty` has the Byzantine ones. Both kinds still
+        receive their votes one by one.
         """
+        # Votes sent by `faulty` replicas are never batched.
         self.clock = clock
         self.cpu = cpu
         self.members = [ReplicaId(i) for i in range(n)]
@@ -146,7 +147,7 @@ class Ballots:
         self._same_stakes = self._same_stakes and (stakes is self._stakes or stakes == self._stakes)
 
     def _replace_processors(self) -> None:
-        """Give each replica that receives batched votes a CPU model that accounts for them."""
+        """Give the replicas a CPU model that includes the time to verify votes which are counted in bulk."""
         # That model slows down every event, so it is installed only once the protocol asks for batching.
         for host in self.hosts if self.cpu.takes_time else ():
             if not self._unbatched[host.me]:
@@ -249,11 +250,11 @@ class Ballots:
     # Completing quorums
 
     def recount(self, poll: Poll, receiver: int, sender: ReplicaId, votes: int) -> None:
-        """Update the vote table `poll` after `sender`'s vote reached `receiver` as a separate event.
+        """Update the vote table `poll` after a vote from `sender` was delivered individually to `receiver`.
 
-        `votes` is the receiver's new vote total. The receiver may now reach its quorum sooner, so the event for
-        reaching it is rescheduled.
+        `votes` is the receiver's new vote total.
         """
+        # The receiver may now reach its quorum sooner, so the event for reaching it is rescheduled.
         poll.note(receiver, sender)
         if votes >= poll.quorum[receiver]:
             self._advance_quorum(poll, receiver, votes)
@@ -269,9 +270,9 @@ class Ballots:
             self.clock.before(now_ns + STEP_NS, self._tick)
 
     def _wake(self, poll: Poll, receivers: Iterable[int]) -> None:
-        """Schedule, for each of the `receivers`, the delivery of the vote in table `poll` that completes its quorum.
+        """Schedule the delivery of the vote that completes each receiver's quorum.
 
-        Receivers for which that vote is not known yet are skipped.
+        The vote is looked up in the table `poll`. A receiver is skipped if its quorum is not in sight yet.
         """
         for receiver in map(int, () if poll.over else receivers):
             number = poll.find_completing_vote(receiver)
@@ -292,7 +293,10 @@ class Ballots:
         self.bringing = False
 
     def _advance_quorum(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Set the vote total that `receiver` waits for to the smallest quorum size above its current total, `votes`."""
+        """Make `receiver` wait for the next larger quorum in the vote table `poll`.
+
+        `votes` is the receiver's current vote total.
+        """
         # A protocol can have several quorum sizes. The receiver gets a delivery event only for a vote that completes
         # one.
         following = bisect_right(self._quorums, votes)
@@ -307,7 +311,7 @@ class Ballots:
             self._wake(poll, (receiver,))
 
     def go_on(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Schedule a delivery event for `receiver`'s next vote from the table `poll`, even if it completes no quorum.
+        """Deliver the next vote in the table `poll` to `receiver` as an event, even if the vote completes no quorum.
 
         `votes` is the receiver's current vote total.
         """
@@ -316,9 +320,9 @@ class Ballots:
     # Signatures
 
     def counted_in(self, envelope: Envelope) -> list[tuple[Poll, IntArray]]:
-        """Find the batched votes whose signatures the message in `envelope` carries, for example in a certificate.
+        """Find the votes whose signatures appear in the message `envelope`, for example in a certificate.
 
-        Return pairs of a vote table and the indices of those votes in it.
+        Only votes that are stored in vote tables are found. Returns (table, indices of the votes) pairs.
         """
         found = self._counted_in.get(envelope)
         if found is None:
@@ -352,8 +356,10 @@ class CountedTally(Tally):
         self._ballots = ballots
 
     def brought(self, slot: Slot) -> Iterable[ReplicaId]:
-        """Return the senders whose votes for `slot`, a (phase, view, height, block) tuple, arrived as
-        separate events."""
+        """Return the replicas whose votes were delivered individually, instead of being counted in bulk.
+
+        `slot` is the (phase, view, height, block) that the votes are for.
+        """
         return self._votes.get(slot, ())
 
     def add(self, sender: ReplicaId, vote: Vote) -> QuorumCertificate | None:
@@ -385,8 +391,8 @@ class CountedTally(Tally):
     def _count_all(self, poll: Poll, come: BoolArray, brought: Iterable[ReplicaId]) -> int:
         """Return the total weight of the votes that this replica has received, counting each sender once.
 
-        `come` is a mask of the batched votes in `poll` that have arrived. `brought` has the senders whose votes arrived
-        as separate events.
+        The mask `come` selects the votes in the table `poll` that have arrived. `brought` lists the senders whose votes
+        were delivered individually.
         """
         numbers = ((sender, poll.number.get(sender)) for sender in brought)
         alone = sum(poll.stake(sender) for sender, number in numbers if number is None or not come[number])
@@ -452,7 +458,7 @@ class CountedBallot(Ballot):
 
 
 class CountingDirect(Direct):
-    """Delivers messages directly to their receivers, but hands broadcast votes to `ballots` to be counted in arrays."""
+    """Delivers messages to their receivers, except that broadcast votes are counted in bulk where possible."""
 
     def __init__(
         self, ballots: Ballots, clock: VirtualClock, channel: Channel, count: Count | None, meter: Meter

@@ -30,9 +30,9 @@ class CountedVotes(Protocol):
         """The current event's time, and its position among the events of that instant."""
 
     def counted_in(self, envelope: Envelope) -> Sequence[tuple[Poll, IntArray]]:
-        """Find the batched votes whose signatures the message in `envelope` carries, for example in a certificate.
+        """Find the votes whose signatures appear in the message `envelope`, for example in a certificate.
 
-        Return pairs of a vote table and the indices of those votes in it.
+        Only votes that are stored in vote tables are found. Returns (table, indices of the votes) pairs.
         """
 
 
@@ -48,7 +48,10 @@ class BatchedCpu(Processor):
     __slots__ = ("_ballots", "_early", "_me", "_since", "_since_before", "_until")
 
     def __init__(self, ballots: CountedVotes, me: int, previous: Processor) -> None:
-        """Continue the work of `previous`, the CPU model of replica `me` before any vote was batched."""
+        """Create a CPU model for replica `me` that takes over the state of its `previous` CPU model.
+
+        `ballots` holds the batched votes that this CPU must also verify.
+        """
         for name in Processor.__slots__:
             setattr(self, name, getattr(previous, name))
         self._ballots = ballots
@@ -63,7 +66,7 @@ class BatchedCpu(Processor):
         in `_seen` or `_seen_before`, unless they have been evicted."""
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Charge the CPU for verifying and hashing a message, and return the finishing time.
+        """Spend simulated CPU time on verifying and hashing a message, and return the time at which that work ends.
 
         Batched votes that arrived earlier are verified first.
         """
@@ -79,7 +82,8 @@ class BatchedCpu(Processor):
         return now_ns
 
     def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
-        """Charge the CPU for hashing `size_bytes` of incoming transactions, and return the finishing time.
+        """Spend simulated CPU time on hashing `size_bytes` of transactions, and return the time at which that work
+        ends.
 
         Batched votes that arrived earlier are verified first.
         """
@@ -100,27 +104,27 @@ class BatchedCpu(Processor):
         return super().work(by_ns)
 
     def needs(self, poll: Poll) -> bool:
-        """Return True if this CPU may still read the vote table `poll`, to verify votes or to recognise
-        verified ones."""
+        """Return True if this CPU may still need to read the vote table `poll`."""
         # That is the case if some of the votes are not verified yet, or their signatures may still count as cached.
         return (self._since_before if self._verifies else self._until)[0] <= poll.last_ns
 
     def copy_signatures_from(self, poll: Poll) -> None:
-        """Copy signatures from the vote table `poll` into this CPU's cache of verified signatures.
+        """Copy recently verified signatures from the vote table `poll` into this CPU's signature cache.
 
-        Call this before the table is freed. Only signatures that still count as cached are copied.
+        Call this before the table is freed.
         """
+        # Only signatures that still count as cached are copied.
         self._catch_up()
         if self._verifies:
             self._load_into_cache(poll, np.arange(len(poll.places)))
             self._early.pop(poll, None)
 
     def _load_into_cache(self, poll: Poll, numbers: IntArray) -> None:
-        """Copy signatures from the vote table `poll` into this CPU's cache of verified signatures.
+        """Add the signatures of some votes in the table `poll` to this CPU's cache of verified signatures.
 
-        `numbers` has the indices of the votes to copy. Votes that have not arrived, or are too old for the cache, are
-        skipped.
+        The argument `numbers` selects the votes by index.
         """
+        # Votes that have not arrived, or are too old for the cache, are skipped.
         come = poll.come(self._me, self._until)
         if early := self._early.get(poll):
             come[list(early)] = False
@@ -130,7 +134,8 @@ class BatchedCpu(Processor):
             seen.update(poll.envelopes[number].message.signature for number in numbers[which[numbers]].tolist())
 
     def _catch_up(self) -> None:
-        """Charge for verifying all batched votes that arrived between the previous event and the current one."""
+        """Spend simulated CPU time on verifying the batched votes that have arrived since the replica's
+        previous event."""
         after, (now_ns, turn) = self._until, self._ballots.now
         by = now_ns, turn - 1
         if by > after:
@@ -182,9 +187,9 @@ class BatchedCpu(Processor):
             begin = end
 
     def _place(self, polls: Sequence[Poll], serial: int) -> int:
-        """Return the tie-breaker that orders a vote's arrival at this replica among simultaneous events.
+        """Return a vote's position among the events that happen at the same time as its arrival at this replica.
 
-        `serial` is the vote's run-wide serial number, which is looked up in the vote tables `polls`.
+        `serial` identifies the vote, which must be in one of the vote tables `polls`.
         """
         for poll in polls:
             number = int(np.searchsorted(poll.serials[: len(poll.places)], serial))

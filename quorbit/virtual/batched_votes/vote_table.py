@@ -89,11 +89,11 @@ class Poll:
         return 1 if self._stakes is None else int(self._stakes[sender])
 
     def enter(self, envelope: Envelope, receivers: IntArray, after_ns: IntArray, place: int, serial: int) -> IntArray:
-        """Add a vote to the table, and return the receivers whose quorum it may complete in the current millisecond.
+        """Add the vote `envelope` to the table. Return the receivers that may now reach a quorum in this millisecond.
 
-        - `after_ns`: the vote's arrival time at each of the `receivers`, measured from the table's start time.
-        - `place`: the vote's position among events that happen at the same time.
-        - `serial`: the vote's number among all votes of the run.
+        - `after_ns` has the vote's arrival time at each of the `receivers`, relative to the table's start time.
+        - `place` breaks ties with other events at the same time.
+        - `serial` numbers the vote among all votes of the run.
         """
         number, last_ns = len(self.places), int(after_ns.max())
         column = np.full(len(self.quorum), LOST, np.uint32)
@@ -133,16 +133,17 @@ class Poll:
         return np.flatnonzero((self.ahead >= self.quorum) & (self.waking_ns == LOST))
 
     def note(self, receiver: int, sender: ReplicaId) -> None:
-        """Count `sender`'s vote for `receiver`, which got it as a separate event instead of through this table."""
+        """Record that the vote of `sender` was delivered to `receiver` individually, and add it to the receiver's
+        count."""
         brought = self.brought.setdefault(receiver, set())
         if sender not in brought:
             brought.add(sender)
             self.ahead[receiver] += self.stake(sender)
 
     def come(self, receiver: int, by: Moment) -> BoolArray:
-        """Return a boolean mask of the votes that have reached `receiver` up to and including the moment `by`.
+        """Return a boolean mask of the votes that have reached `receiver` by the moment `by`, inclusive.
 
-        `by` is a pair of a time and a tie-breaker among simultaneous events.
+        A moment is a (time, position) pair. The position orders events that happen at the same time.
         """
         if self._arrived is not None:
             return np.unpackbits(self._arrived[receiver], count=len(self.places)).view(np.bool_)
@@ -163,9 +164,9 @@ class Poll:
         return int(self._stakes[self.senders[: len(come)][come]].sum())
 
     def find_completing_vote(self, receiver: int) -> int | None:
-        """Return the index of the vote that completes `receiver`'s quorum by the end of the current millisecond.
+        """Return the index of the vote that gives `receiver` a quorum.
 
-        Return None if no vote sent so far does.
+        Returns None if the votes sent so far give no quorum by the end of the current millisecond.
         """
         row, brought = self.due_ns[receiver, : len(self.places)], self.brought.get(receiver, ())
         if twice := [self.number[sender] for sender in brought if sender in self.number]:
@@ -187,7 +188,7 @@ class Poll:
         return int(same[before - np.count_nonzero(row < due_ns)] if len(same) > 1 else same[0])
 
     def all_votes(self) -> list[Vote]:
-        """Return the votes in sending order. After `end(keep=False)` has discarded them, the list is empty."""
+        """Return the votes in sending order. The list is empty if the table was closed without keeping them."""
         return self.votes if self.over else [cast(Vote, envelope.message) for envelope in self.envelopes]
 
     def end(self, keep: bool) -> None:
