@@ -49,7 +49,7 @@ def init(
     application: Annotated[bool, typer.Option("--application", help="Write an application, not a protocol.")] = False,
     language: Annotated[str, typer.Option(metavar="|".join(LANGUAGES), help="Language of the protocol.")] = "python",
 ) -> int:
-    """Write a starter protocol or application, and its scenario."""
+    """Write a starter protocol or application."""
     if language not in LANGUAGES:
         raise typer.BadParameter(f"{language}: must be one of {', '.join(LANGUAGES)}", param_hint="--language")
     if application and language != "python":

@@ -12,7 +12,7 @@ def schema(
         str | None, typer.Argument(metavar="[scenario|result|replica]", help="Print only this schema.")
     ] = None,
 ) -> int:
-    """Print the JSON Schema of scenarios, results and replicas."""
+    """Print a JSON Schema: scenario, result or replica."""
     from quorbit.result.schema import SCHEMAS, schema_text
 
     if which not in (None, *SCHEMAS):

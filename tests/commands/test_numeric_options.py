@@ -30,6 +30,8 @@ BOUNDED_OTHERWISE = {
     "--between",  # by the length of the run
     "--minutes",  # a campaign may go on until Ctrl-C
     "--seed",  # costs nothing
+    "--port",  # by its declared range, as is the next one
+    "amount",
 }
 
 

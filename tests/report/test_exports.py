@@ -247,7 +247,7 @@ def test_mistakes_are_sentences(run: Result, tmp_path: Path, capsys: pytest.Capt
         ("run", "run.kml", ".czml (Cesium), .graphml"),
         ("run", "bocks.csv", "no such table; there are blocks.csv"),
         ("run", "no/run.czml", "cannot be written: No such file"),
-        ("laboratory", "run.czml", "have no place on Earth"),
+        ("laboratory", "run.czml", "have no location"),
     ):
         assert main(["export", str(tmp_path / folder), str(tmp_path / file)]) == 2
         out, err = capsys.readouterr()

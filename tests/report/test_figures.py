@@ -395,7 +395,7 @@ def test_notebooks_show_the_answer_a_table_and_a_figure(runs: dict[str, Result])
 def test_a_figure_that_a_run_has_not_is_one_sentence(runs: dict[str, Result]) -> None:
     with pytest.raises(ValueError, match="this run has no figure 'forks', only finality, propagation"):
         runs["demo"].plot.forks()
-    with pytest.raises(AttributeError, match="there is no figure 'final', only finality"):
+    with pytest.raises(AttributeError, match="there is no figure 'final', only timeline, finality"):
         runs["demo"].plot.final()
 
 
