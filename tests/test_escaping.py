@@ -122,7 +122,8 @@ def test_numbers_stay_numbers_in_csv():
 @given(TEXTS)
 def test_gml(text):
     graph = f"graph [\n  node [\n    id 0\n    label {gml_string(text)}\n  ]\n]"
-    assert nx.parse_gml(graph.encode("ascii").decode(), label="id").nodes[0]["label"] == text
+    # networkx reads the strings "[]" and "()" as an empty list and tuple, however they are escaped.
+    assert str(nx.parse_gml(graph.encode("ascii").decode(), label="id").nodes[0]["label"]) == text
 
 
 @given(TEXTS)

@@ -304,7 +304,8 @@ def is_within_fault_bound(tables: Tables, facts: ProtocolFacts) -> bool:
     faulty = faulty_replicas(tables)
     if facts.crashes_only and any(fault["kind"] == "byzantine" for fault in tables["fault"]):
         return False
-    if (epochs := tables["consensus"].get("epochs")) is not None:  # the faulty replicas may all be in one committee
+    if (epochs := tables.get("consensus", {}).get("epochs")) is not None:
+        # The faulty replicas may all be in one committee.
         committee = committee_of({"committee": [{"count": epochs["count"]}]}, facts)
         return len(faulty) <= _tolerated_votes(committee, facts)
     few = _tolerates(faulty, committee_of(tables, facts), facts)

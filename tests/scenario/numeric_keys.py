@@ -68,6 +68,11 @@ _USES = (
     (r"network\.terrestrial_rate_gbps", [(ORBIT, "network.hybrid=true", *more) for more in ((), (_LINKS,))]),
     (r".*_rate_[gm]bps.*", [(ORBIT,), (ORBIT, _LINKS), (ORBIT, *_WAITING)]),
     (r"(shell|ground_station|network)\..*", [(ORBIT,)]),
+    (
+        r"consensus\.epochs\..*",
+        [(LABORATORY, "committee.0.count=6", "consensus.epochs={count=4,lead_s=0}")],
+    ),
+    (r"follower\..*", [(LABORATORY, "follower.0={on='laboratory',count=1}")]),
     (r"duration_blocks", [(LABORATORY, *_MINED)]),
     (r"workload\.(transaction|block_max|block)_bytes", [(LABORATORY,), (ORBIT, _LINKS)]),
     (r"workload\.(mempool|share).*|client\..*", [(LABORATORY, _CLIENT)]),

@@ -22,7 +22,7 @@ FREE = {
     # The number of replicas, satellites or stations caps these.
     "shell.0.isl_per_satellite", "network.isl_terminals", "network.gsl_best", "network.gsl_terminals",
     "network.gossip.peers", "network.gossip.push", "network.gossip.lazy", "network.shreds.fanout",
-    "consensus.parameters.leaders", "consensus.parameters.plane_size",
+    "consensus.parameters.leaders", "consensus.parameters.plane_size", "ground_station.0.antennas",
     # The length of the run caps these.
     "network.gossip.rounds", "network.update_interval_s", "network.reconfiguration_interval_s",
     "network.message_lifetime_s", "consensus.parameters.checkpoint_interval", "consensus.parameters.confirmations",

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario.booking_files import read_bookings
 from quorbit.scenario.data_files import (
     TableError,
     read_delays,
@@ -285,6 +286,10 @@ def test_warnings_about_files_reach_the_run(write):
 def test_the_examples_on_the_page_about_files_are_read_without_a_warning(write):
     page = (Path(__file__).parents[2] / "docs/files.md").read_text(encoding="utf-8")
     examples = re.findall(r"```csv\n(.*?)```", page, re.DOTALL)
-    readers = [read_stations, read_rtts, read_rtts, lambda file: read_transactions(file, 250), read_regions, read_peers]
+
+    def transactions(file):
+        return read_transactions(file, 250)
+
+    readers = [read_stations, read_rtts, read_rtts, read_bookings, transactions, read_regions, read_peers]
     for read, text in zip(readers, examples, strict=True):
         assert not getattr(read(write(text)), "warnings", ())

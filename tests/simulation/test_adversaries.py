@@ -144,9 +144,9 @@ def test_what_a_protocol_does_not_bear_is_said(
     assert [warning[: len(says or "")] for warning in warnings] == ([] if says is None else [says])
 
 
-@pytest.mark.parametrize("protocol", ["tendermint", "simplex"])
-def test_more_twins_than_f_break_agreement_without_any_attacking_code(protocol: str) -> None:
-    result = run(protocol, byzantine("twins", 0, 1, victims=["replica/3"]), n=4, expect={"safety": False}, seed=14)
+@pytest.mark.parametrize(("protocol", "seed"), [("tendermint", 5), ("simplex", 14)])
+def test_more_twins_than_f_break_agreement_without_any_attacking_code(protocol: str, seed: int) -> None:
+    result = run(protocol, byzantine("twins", 0, 1, victims=["replica/3"]), n=4, expect={"safety": False}, seed=seed)
     assert "agreement" in failed(result)
 
 

@@ -156,8 +156,8 @@ def hidden_lock() -> Script:
     script.say(1, vote(PREVOTE, 0, RED), 2, 3)
     script.say(1, vote(PREVOTE, 0, None), 0)
     assert [script.replicas[i].locked is not None for i in (0, 2, 3)] == [False, True, True]
-    script.fire("prevote", 0)
     script.passes = lambda source, target, message: not isinstance(message, Standing)
+    script.fire("prevote", 0)
     script.fire("precommit", 0, 2, 3)
     return script
 
