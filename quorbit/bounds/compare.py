@@ -125,10 +125,10 @@ def compare(
 ) -> tuple[BoundComparison, BlockBounds]:
     """Compare a run's measured finality with the lower bound that the network's delays impose.
 
-    Return two values: the result's `bound` section, and a table with the lower bound of each final block. The table is
-    empty if the run has no lower bound, or if its message delays are random. In a run with epochs,
-    `epochs` has each epoch's own metrics.
+    Return the result's `bound` section and a table of per-block bounds. If the committee changes during the run, pass
+    each epoch's own metrics as `epochs`.
     """
+    # The table is empty if the run has no lower bound, or if its message delays are random.
     if isinstance(setup.facts.shape, Lottery):
         forks, stale = _predict_fork_rates(setup, metrics) or (None, None)
         return _no_bound("a longest chain has only probabilistic finality", forks, stale), NO_BLOCKS
@@ -167,7 +167,11 @@ def _no_bound(why: str, forks: Prediction | None = None, stale: Prediction | Non
 
 
 def _bounds_by_epoch(setup: Setup, chain: BlockMetrics, epochs: Mapping[int, BlockMetrics]) -> BlockBounds:
-    """Compute the lower bound of each final block with its own epoch's committee, for the rows of `chain`."""
+    """Compute each final block's lower bound on finality, in a run whose committee changes between epochs.
+
+    `epochs` has the metrics of each epoch, and `chain` has those of the whole run.
+    """
+    # Each block is bounded with its own epoch's committee. The returned rows refer to the ledger of `chain`.
     assert setup.config.membership is not None, "only such runs have epochs"
     parts, rows = [NO_BLOCKS], []
     for epoch, metrics in epochs.items():
@@ -183,11 +187,11 @@ def _bounds_by_epoch(setup: Setup, chain: BlockMetrics, epochs: Mapping[int, Blo
 
 
 def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, voters: Sequence[int] | None = None) -> BlockBounds:
-    """Compute the lower bound on the finality of each final block.
+    """Compute the least time in which each final block could have become final, given the network's delays.
 
-    A block counts as final once half of the replicas that were honest and up at its proposal have committed it.
-    `voters` are the hosts of the committee, if it is that of an epoch.
+    If the committee changes between epochs, call this once per epoch and pass that epoch's replicas as `voters`.
     """
+    # A block counts as final once half of the replicas that were honest and up at its proposal have committed it.
     ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns, voters)
     rows, measured_ns = metrics.finality_ns
     start_ns = ledger.proposed_ns[rows]
@@ -238,10 +242,10 @@ def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
 
 
 def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None) -> Proposals:
-    """Collect the proposal times, leaders and participating replicas of the blocks in the ledger's `rows`.
+    """Collect the proposal time, leaders and participating replicas of some final blocks.
 
-    A replica participates in a block if it was up at any time between the proposal and `final_ns`, when the block
-    became final.
+    `rows` selects the blocks in the ledger, and `final_ns` says when each became final. A replica participates if it
+    was up at any time while the block was pending.
     """
     start_ns = ledger.proposed_ns[rows]
     epochs = 1 + int((final_ns - start_ns).max()) // epoch_ns if epoch_ns else 0
@@ -271,12 +275,12 @@ def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
 def _incidents(
     setup: Setup, ledger: Ledger, rows: IntArray, proposals: Proposals, final_ns: IntArray, missed: BoolArray
 ) -> list[str]:
-    """Return, for each block, the event that exempts it from the check against its lower bound, or "" for none.
+    """Return, for each block, the name of an event that the lower bound on finality does not model; "" for none.
 
-    The bound does not model these events between a block's proposal and its finality: Byzantine behaviour, a view
-    change, a fetched ancestor, and a missed round of a DAG protocol. The mask `missed` marks the blocks with a missed
-    round.
+    Such an event, for example a view change, exempts the block from the check against its bound. `missed` is True for a
+    DAG block if some replica skipped its round.
     """
+    # Only events between a block's proposal and its finality count.
     start_ns = ledger.proposed_ns[rows]
     misbehaving = np.zeros(len(rows), dtype=np.bool_)
     for adversary in setup.config.adversaries:
@@ -298,7 +302,7 @@ def _incidents(
 
 
 def _next_view_change_ns(ledger: Ledger, rows: IntArray) -> IntArray:
-    """Return the time of the first view change that moved past each block's view.
+    """Return, for each block, when a view change first led to a view later than the block's own.
 
     `rows` selects the blocks in the ledger. The time is `FAR` (never) if there was no such view change.
     """
@@ -410,9 +414,9 @@ def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
 def _predict_fork_rates(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
     """Predict a longest chain's fork rate and stale-block rate from the mean delay between miners.
 
-    If links have queues or broadcasts are relayed, that delay is the run's measured propagation time. Otherwise it
-    comes from the network model. Return None if the delay is unknown, for example because some miner is unreachable.
+    Return None if that delay is unknown, for example because some miner is unreachable.
     """
+    # If links have queues or broadcasts are relayed, the delay is measured. Otherwise the network model gives it.
     network = setup.world.network
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
     if network.queues or DISSEMINATIONS[setup.scenario.network.dissemination].relayed:

@@ -127,10 +127,10 @@ def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
 
 
 def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
-    """Yield a warning if the scenario's faults may delay messages for longer than the default delay bound Δ.
+    """Yield a warning if faults may delay messages beyond Δ, the maximum delay that the protocol assumes.
 
-    The default is derived from the network without faults. `found` has the timing settings that were derived in this
-    way. If the scenario sets Δ itself, there is no warning.
+    `found` has the timing settings that were derived automatically, from the network without faults. There is no
+    warning if the scenario sets Δ itself.
     """
     kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
     if kinds and "delta_ms" in found:
@@ -210,7 +210,10 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
 
 
 def timing_span_ns(world: World) -> int:
-    """Return the time until which contacts influence the derived timing settings; 0 without store-and-forward."""
+    """Return how far ahead the link schedule must be known to derive a store-and-forward run's default timeouts.
+
+    Return 0 for other kinds of network.
+    """
     if world.network.contacts is None:
         return 0
     return wait_horizon_ns(world) + max(DAY_NS, MAX_DECISION_STEPS * (longest_wait_s(world) or 0) * SECOND_NS)
@@ -221,9 +224,10 @@ def slowest_decision_s(
 ) -> float | None:
     """Estimate the longest time from a proposal until a quorum commits it, in an idle store-and-forward network.
 
-    Return None if some proposal is never committed. If the contacts come from a file, proposals that are too late for
-    its last contacts do not count.
+    `longest_wait_s` is the longest time that a message waits for links. Return None if some proposal is never
+    committed.
     """
+    # If the contacts come from a file, proposals that are too late for its last contacts do not count.
     # The estimate is within a factor of `TIMEOUT_MARGIN` of the true maximum, unless the search exhausts
     # `SEARCH_BUDGET`.
     over_ns, committee = wait_horizon_ns(world), committee_of(world, protocol)
@@ -256,7 +260,7 @@ def _search_longest_ns(
 ) -> int:
     """Estimate the longest time from a proposal to its commit, over all `views` and proposal times `starts_ns`.
 
-    The function `committed_ns` gives the commit time of each proposal. The search tries at most about `most` proposals.
+    The callback `committed_ns` gives the commit time of each proposal. The search stops after about `most` proposals.
     """
     # This is a bisection. Unless it reaches `most`, it ends within a factor of `TIMEOUT_MARGIN` of the true maximum.
     first, last = np.zeros(len(views), dtype=np.int64), np.full(len(views), len(starts_ns) - 1)

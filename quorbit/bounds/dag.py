@@ -53,9 +53,10 @@ class DagRounds:
     def commits_ns(self, arrive: Arrive, numbers: IntArray, proposers: IntArray, committee: Committee) -> IntArray:
         """Return the earliest time at which each replica can commit each block, indexed [block, replica].
 
-        Block i is the one that `proposers[i]` made in round `numbers[i]`. A block gets the sentinel `FAR` (never) if no
-        leader's block descends from it.
+        `numbers` has each block's round, and `proposers` has each block's author. A block that never becomes final gets
+        the time `FAR`.
         """
+        # A block never becomes final if no leader's block descends from it.
         deciding = self._deciding_rounds(arrive, numbers, proposers)
         rounds, row = np.unique(numbers, return_inverse=True)
         made_ns, final_ns = self.made_ns[rounds], np.full((len(numbers), committee.n), FAR)
@@ -73,7 +74,8 @@ class DagRounds:
     def _next_round_ns(self, arrive: Arrive, made_ns: IntArray, numbers: IntArray, committee: Committee) -> IntArray:
         """Return the earliest time at which each replica can make its block of the next round.
 
-        Row i of `made_ns` has the replicas' block creation times in round `numbers[i]`. The result has the same shape.
+        `made_ns` has the block creation times of several rounds, with one row per round and one column per replica.
+        `numbers` has the round number of each row.
         """
         leaders = self.leaders[numbers]
         led_ns = np.take_along_axis(made_ns, leaders, axis=1)

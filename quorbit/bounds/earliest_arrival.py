@@ -159,10 +159,10 @@ class PlanArrivals:
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 
     def within(self, first: int, last: int, times: int = MANY) -> EarliestArrivals | SparseArrivals:
-        """Return a function that gives the earliest arrival times of messages during the steps `first` to `last`.
+        """Return a function that gives the earliest arrival times of messages during one part of the run.
 
-        A step is a period in which the network's delays are constant. The function is valid only for these steps.
-        `times` estimates the number of distinct send times that will be looked up; it affects only speed.
+        The run is divided into numbered periods of constant delay, and the function covers periods `first` to `last`.
+        `times` is the expected number of distinct send times, and affects only speed.
         """
         settled = self._links is None and self._passing_on is None
         if settled and self._jumps is not None and last - first > times:
@@ -190,10 +190,11 @@ class PlanArrivals:
         return max(step + 1, int(self.steps(self.begins_ns[step + 1] + longest_ns)))
 
     def _least_ns(self, first: int, last: int) -> IntArray:
-        """Return the matrix of end-to-end delays if every hop has its lowest delay of the steps `first` to `last`.
+        """Return the lowest possible delay between each pair of replicas during one part of the run.
 
-        A step is a period between delay updates.
+        The run is divided into numbered periods of constant delay, and the result covers periods `first` to `last`.
         """
+        # Every hop is given its lowest delay of these periods.
         delay_ns = self._known.get((first, last))
         if delay_ns is None:
             times_ns: list[int] = self.begins_ns[first : last + 1].tolist()
@@ -219,8 +220,8 @@ def earliest_arrivals(
 ) -> PlanArrivals | ContactArrivals:
     """Return an object that computes the earliest arrival times of messages between replicas, up to `until_ns`.
 
-    Omit `until_ns` to predict arrival times without running the scenario. `voters` are the hosts of an epoch's
-    committee, by seat; by default the replicas are those of the first committee.
+    Omit `until_ns` to predict arrival times without running the scenario. `voters` lists the replicas to cover, by
+    default those of the first committee.
     """
     # A prediction uses the routes at time 0. In a store-and-forward network it instead uses the link schedule, extended
     # beyond the scenario's duration.
@@ -245,12 +246,13 @@ def earliest_arrivals(
 def shortest_delays_ns(
     meshes: Sequence[Mesh], plan: MeshSource, members: int | Sequence[int], slack_ns: int = 0
 ) -> IntArray:
-    """Return lower bounds on the delays among some endpoints of `plan`, indexed [source, target].
+    """Return a matrix of lower bounds on the delays between endpoints, over a period in which links change.
 
-    `members` lists these endpoints, or is the number of the first ones.
-    `meshes` are snapshots of the link graph at different times. They are merged into one graph, in which each link has
-    its lowest delay minus `slack_ns`. The bounds are the shortest paths in that graph.
+    `meshes` are snapshots of the link graph during that period. `members` lists the endpoints to cover; an integer n
+    means the first n.
     """
+    # The snapshots are merged into one graph, in which each link has its lowest delay minus `slack_ns`. The bounds are
+    # the shortest paths in that graph, indexed [source, target].
     nodes = len(plan.node_names)
     ends = np.concatenate([mesh.graph.tail * nodes + mesh.graph.head for mesh in meshes])
     links, place = np.unique(ends, return_inverse=True)

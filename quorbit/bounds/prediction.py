@@ -105,8 +105,8 @@ class MonteCarlo(NamedTuple):
 def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
     """Estimate the mean lower bound on finality in a network with random delays, by sampling blocks.
 
-    Take `at_least` samples, and continue until the mean's standard error is small enough. Sampling always stops at
-    `MAX_SAMPLES`.
+    `at_least` is the minimum number of samples. Sampling then continues until the mean's standard error is small
+    enough. It always stops at `MAX_SAMPLES`.
     """
     scenario, draws = world.scenario, world.network.draws
     assert draws is not None, "only random delays need drawing"
@@ -163,7 +163,10 @@ def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float |
 
 
 def shape_of(facts: ProtocolFacts) -> Shape | None:
-    """Return the message pattern from which a protocol's lower bound is computed, or None if it has no known bound."""
+    """Return a protocol's message pattern, such as all-to-all voting, for computing its lower bound on finality.
+
+    Return None if the protocol has no known bound.
+    """
     shape = facts.shape
     has_none = isinstance(shape, Dag) and not isinstance(shape, LaneCuts) and shape.decided_after is None
     return None if has_none else shape
@@ -252,9 +255,9 @@ def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: 
 def _add_statistics(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
     """Return a copy of the prediction `found` with statistics of commit times added.
 
-    The statistics cover four milestones: a block is committed by one replica, by half of them, by a quorum, and by all.
-    `commits_ns[block, replica]` is the least time from the block's proposal to its commit at that replica.
+    `commits_ns[block, replica]` is the least time from proposal to commit. `leaders` is the number of sampled leaders.
     """
+    # The statistics cover four milestones: a block is committed by one replica, by half, by a quorum, and by all.
     n = committee.n
 
     def at(votes: int, stakes: Sequence[int] | None = None) -> Summary | None:

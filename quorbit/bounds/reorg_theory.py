@@ -35,20 +35,22 @@ secret and the public branch."""
 
 
 def _selfish(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Decide how a selfish miner's race stands, given the lengths of its `own` secret branch and the `public` branch.
+    """Decide whether a selfish miner has won its race against the public chain, and whether it gives up.
 
-    Return two boolean arrays: (has won, gives up). The attacker loses all ties. Source: Eyal and Sirer, FC 2014,
-    algorithm 1.
+    `own` has lengths of the miner's secret branch, and `public` has those of the public branch. Return the two answers
+    as boolean arrays.
     """
+    # The attacker loses all ties. Source: Eyal and Sirer, FC 2014, algorithm 1.
     return (public >= 1) & (own == public + 1), own < public
 
 
 def _private(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Decide how a private-chain attack stands, given the lengths of the attacker's `own` branch and the `public` one.
+    """Decide whether a private-chain attacker has won its race against the public chain, and whether it gives up.
 
-    Return two boolean arrays: (has won, gives up). The attacker gives up when it is more than `confirmations` blocks
-    behind. Source: Nakamoto 2008, section 11.
+    `own` has lengths of the attacker's secret branch, and `public` has those of the public branch. Return the two
+    answers as boolean arrays.
     """
+    # The attacker gives up when it is more than `confirmations` blocks behind. Source: Nakamoto 2008, section 11.
     return (public >= confirmations) & (own > public), public - own > confirmations
 
 
@@ -145,9 +147,9 @@ def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, fr
 def add_reversals(
     found: ConsensusMetrics, setup: Setup, metrics: BlockMetrics, stale: Prediction | None
 ) -> ConsensusMetrics:
-    """Add block reversal rates and Byzantine miners' revenues to a copy of a longest-chain run's metrics, `found`.
+    """Return a copy of the metrics `found` with block reversal rates and Byzantine miners' revenues added.
 
-    The values that theory predicts are added too, if the predicted rate of stale blocks (`stale`) is given.
+    `stale` is the predicted rate of stale blocks. If it is given, predicted reversal rates and revenues are added too.
     """
     weights = np.array(setup.committee.weights)
     honest = np.isin(np.arange(len(weights)), sorted(setup.honest))
@@ -192,9 +194,9 @@ def _with_predictions(
 def _race_of(setup: Setup, delays: float, revenues: Sequence[MinerRevenue], deepest: int) -> Race | None:
     """Predict the block reversal rates and the revenue of the scenario's attacking miner.
 
-    The theory covers a single Byzantine miner that uses selfish mining or a private-chain attack for the whole run.
-    Return None for any other scenario. `delays` is the mean message delay divided by the block interval.
+    `delays` is the mean message delay divided by the block interval. Return None if theory does not cover the scenario.
     """
+    # The theory covers a single Byzantine miner that uses selfish mining or a private-chain attack for the whole run.
     # `delays` determines how much hash power the honest miners lose to forks.
     adversaries = setup.config.adversaries
     if len(revenues) != 1 or len(adversaries) != 1:

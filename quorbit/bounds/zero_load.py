@@ -70,8 +70,8 @@ class Proposals:
 def turns_needed(facts: ProtocolFacts, epochs: int) -> int:
     """Return how many consecutive leaders it can take to make a block final, including the block's proposer.
 
-    `epochs` is the largest number of epochs that a block may need to become final. It matters only for protocols with
-    epochs of fixed length, such as Streamlet.
+    `epochs` matters only for protocols such as Streamlet, which change leader at fixed intervals. It is the largest
+    number of intervals that a block may need.
     """
     if isinstance(facts.shape, Chained):
         return facts.shape.chain + 1
@@ -198,7 +198,10 @@ def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -
 
 
 def _restrict_to(arrive: Arrive, members: IntArray) -> Arrive:
-    """Return a version of the arrival-time function `arrive` in which replica i stands for replica `members[i]`."""
+    """Wrap the arrival-time function `arrive` for a subgroup of replicas, which are renumbered 0, 1, 2 and so on.
+
+    `members` has the subgroup's original replica numbers.
+    """
     return lambda sent_ns, source, target: arrive(sent_ns, members[source], members[target])
 
 
@@ -207,8 +210,8 @@ def lane_cuts(
 ) -> IntArray:
     """Return each block's earliest commit time at each replica in the Autobahn protocol.
 
-    Every replica is tried as the leader that proposes the block. The leader that gives the lowest median commit time is
-    used. The mask `counted` selects the replicas for that median.
+    Each block is given the leader that minimises its median commit time. The mask `counted` selects the replicas for
+    that median.
     """
     # Any replica can create a block, and a leader proposes the block on receiving it. The leader decides after one
     # round of votes from all replicas, or after two rounds of votes from a quorum. It then announces the decision.
@@ -290,7 +293,8 @@ def _quorum_announced_ns(
 ) -> IntArray:
     """Return when each replica learns that a quorum has voted for each block, indexed [block, replica].
 
-    Replicas send their votes at `held_ns` to the block's `collector`, which broadcasts the news once it has a quorum.
+    Replicas vote at the times `held_ns`. One replica per block, the `collector`, gathers the votes and announces the
+    quorum to all.
     """
     return _broadcast_ns(arrive, _quorum_collected_ns(arrive, held_ns, collector, committee), collector, up)
 
@@ -305,7 +309,7 @@ def _quorum_collected_ns(arrive: Arrive, held_ns: IntArray, collector: IntArray,
 
 
 def _at(times_ns: IntArray, replica: IntArray) -> IntArray:
-    """Select `times_ns[block, replica[block]]` for each block."""
+    """Pick one replica's time for each block from the matrix `times_ns`. `replica` says which replica, per block."""
     return np.take_along_axis(times_ns, replica[:, None], axis=1)[:, 0]
 
 
@@ -318,8 +322,10 @@ def _broadcast_ns(arrive: Arrive, start_ns: IntArray, leader: IntArray, up: Bool
 
 
 def phase(arrive: Arrive, sent_ns: IntArray, committee: Committee) -> IntArray:
-    """Return the time at which each replica completes an all-to-all phase: it has voted and has received a quorum of
-    votes."""
+    """Return when each replica completes an all-to-all voting phase, if replicas vote at the times `sent_ns`.
+
+    A replica completes the phase once it has voted and has received a quorum of votes.
+    """
     return np.maximum(quorum_received_ns(arrive, sent_ns, committee), sent_ns)
 
 
@@ -361,10 +367,11 @@ def _relay_certificates(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, fr
 
 
 def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
-    """Return a quantile of each row of `times_ns`, using only the entries in the mask `counted`.
+    """Return the `share` quantile of each row of `times_ns`; 0.5 gives the median.
 
-    Of m such entries, the ⌈share·m⌉-th smallest is returned. A `share` of 0.5 gives the median.
+    Entries for which the mask `counted` is False are ignored.
     """
+    # Of m counted entries, the ⌈share·m⌉-th smallest is returned.
     ascending = np.sort(np.where(counted, times_ns, 2 * FAR), axis=1)
     position = np.maximum(1, np.ceil(share * counted.sum(axis=1) - 1e-9).astype(np.int64)) - 1
     ranked: IntArray = np.take_along_axis(ascending, position[:, None], axis=1)[:, 0]
@@ -374,8 +381,8 @@ def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
 def batches(first: IntArray, last: IntArray, at_most: int) -> Iterator[slice]:
     """Group consecutive blocks into batches that are close together in time, and yield the slice of each batch.
 
-    Block i is in flight from step `first[i]` to step `last[i]`, where a step is a period of constant network delays. A
-    batch of several blocks spans at most `at_most` steps.
+    Time is counted in periods of constant network delay. `first` and `last` give each block's first and last period in
+    flight. A batch of several blocks spans no more than `at_most` periods.
     """
     # A long gap between blocks also starts a new batch.
     begin, lowest, highest = 0, int(first[0]), int(last[0])

@@ -23,12 +23,12 @@ _REPLICA_NUMBERS = re.compile(r"(?<=replica )\d+|(?<=replicas )\d+ and \d+")
 
 
 class OneChain(Check):
-    """Checks that all honest hosts commit the same sequence of blocks across all epochs, each block once.
+    """Checks that all honest hosts commit the same chain, each block once, while the committee changes between epochs.
 
-    - A block is first committed by a voter of its epoch, and not before the time in its stamp.
-    - An epoch ends with its first block that is stamped at or past its scheduled end.
-    - An epoch's first block continues with the transactions after the previous epoch's last block.
-    - A host skips blocks only by a snapshot that was sent to it, and a follower never does.
+    - A block is first committed by a replica of its epoch's committee, and not before its timestamp.
+    - An epoch's last block is the first one whose timestamp reaches the epoch's scheduled end.
+    - No transaction is lost or repeated between two epochs.
+    - A host may skip blocks only if it was sent a snapshot. Hosts that only follow the chain may never skip any.
     """
 
     name = "one chain"
@@ -87,11 +87,14 @@ class OneChain(Check):
 
 
 class EpochVoters(Check):
-    """Checks that honest hosts act only in their own epochs, and rely only on sound proofs of finality.
+    """Checks that honest hosts obey the rules for handing the chain from one epoch's committee to the next.
 
-    - A host sends protocol messages and attestations only for epochs in which it votes.
-    - It starts an epoch only after voters with more than f votes have attested the previous epoch's last block.
-    - A proof that it passes on has more than f votes of the proof's own epoch.
+    An attestation is a signed statement that a block is final. A proof of finality needs attestations from replicas
+    with more than f votes, where f is the number of tolerated faults.
+
+    - A host sends protocol messages and attestations only for epochs in which it is on the committee.
+    - A host starts an epoch only after the previous epoch's last block has enough attestations for a proof.
+    - A host forwards only proofs that have enough votes from the right epoch's committee.
     """
 
     name = "epoch voters"
@@ -147,7 +150,7 @@ class EpochVoters(Check):
         return seats[epoch].get(host) if 0 <= epoch < len(seats) else None
 
     def _check_start(self, now_ns: int, replica: ReplicaId, epoch: int) -> None:
-        """Record a violation unless the last block before `epoch` has enough attestations for a proof."""
+        """Record a violation if `replica` starts `epoch` before the previous epoch's last block can be proven final."""
         if epoch < len(self._chain.anchors):
             last, _ = self._chain.anchors[epoch]
             seats = [seat for seat, position in self._attested[epoch - 1].items() if position >= last]
@@ -167,10 +170,16 @@ class EpochVoters(Check):
 
 
 class InEachEpoch(Check):
-    """The combined outcome of one kind of check over all epochs. It converts seats to host numbers in violations."""
+    """Combines the outcomes of a check that runs once per epoch into one outcome for the whole run.
+
+    Each epoch numbers its replicas from 0. Reported violations use the run's host numbers instead.
+    """
 
     def __init__(self, example: Check, *, numbered: bool) -> None:
-        """Take the name from `example`. If `numbered`, each violation says in which epoch it happened."""
+        """Create an empty combined check with the same name as the check `example`.
+
+        If `numbered` is true, each violation says in which epoch it happened.
+        """
         super().__init__()
         self.name, self.subject = example.name, example.subject
         self._numbered = numbered
@@ -178,7 +187,7 @@ class InEachEpoch(Check):
         self._first_verdict: Verdict | None = None
 
     def begin(self, epoch: int, check: Check, voters: Sequence[ReplicaId]) -> None:
-        """Include `check`, which observes one epoch and numbers replicas by their index in `voters`."""
+        """Register the `check` that observes one epoch. `voters` has the host number of each replica in that epoch."""
         self._running[epoch] = check, voters
 
     def finish(self, epoch: int) -> None:

@@ -64,7 +64,10 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
 
 
 def _antenna_warning(setup: Setup) -> Iterator[str]:
-    """Yield a warning if the site of a client on fibre also has satellite passes in a store-and-forward network."""
+    """Yield a warning if a client uses fibre, although its site is also a ground station that links to satellites.
+
+    This applies only to store-and-forward networks that are joined with fibre.
+    """
     scenario = setup.scenario
     if setup.world.network.contacts is None or not scenario.network.hybrid:
         return

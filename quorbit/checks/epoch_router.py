@@ -38,29 +38,37 @@ CHECKED_EPOCHS: Final = 3
 
 
 class _EpochNotary:
-    """Verifies the signatures in one epoch's unwrapped messages, which name replicas by seat."""
+    """Verifies signatures for the checks of one epoch.
+
+    Those checks see messages without their epoch tag, and number replicas by committee position. This class restores
+    the form that was signed.
+    """
 
     def __init__(self, notary: Notary, wrap: type[InEpoch], epoch: int) -> None:
         self._notary, self._wrap, self._epoch = notary, wrap, epoch
 
     def check(self, envelope: SeatedEnvelope) -> bool:
-        """Return True if all signatures in the wrapped form of the message are valid."""
+        """Return True if all signatures in the message are valid, judging it as it was sent: with its epoch tag."""
         return self._notary.check(envelope.wrapped)
 
     def vouches(self, evidence: Iterable[Evidence]) -> bool:
-        """Return True if every (seat, statement, signature) in `evidence` is valid for this epoch."""
+        """Return True if all signatures in `evidence` are valid for this epoch.
+
+        Each entry is (signer's position in the committee, statement, signature).
+        """
         voters, epoch = self._wrap.committees[self._epoch], self._epoch
         return self._notary.vouches((voters[seat], self._wrap(epoch, said), proof) for seat, said, proof in evidence)
 
 
 class _EpochPool:
-    """Validates one epoch's payloads, the first of which continues after the previous epoch's last block."""
+    """Validates the transactions in one epoch's blocks, treating the epoch as a continuation of the previous one."""
 
     def __init__(self, pool: Pool, chain: OneChain, epoch: int) -> None:
         self._pool, self._anchors, self._epoch = pool, chain.anchors, epoch
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if the payload's transactions were submitted by `now_ns` and directly follow the chain's."""
+        """Return True if the payload's transactions were submitted by `now_ns` and come next after the block
+        `parent`."""
         if not parent.height and self._epoch < len(self._anchors):
             _, parent = self._anchors[self._epoch]
         return self._pool.valid(payload, parent, now_ns)
@@ -78,9 +86,9 @@ class _Epoch:
 
 
 class EpochRouter(Observer):
-    """Forwards the events of each epoch's voters to that epoch's checks, and to the ledger of the whole chain.
+    """Forwards each replica's events to the checks of its epoch, and to the ledger that records the whole chain.
 
-    In that ledger, a column is a seat. A seat counts as down while its holder in the current epoch is down.
+    That ledger has one column per committee position. A column counts as down while the host in that position is down.
     """
 
     def __init__(
@@ -108,18 +116,18 @@ class EpochRouter(Observer):
         return {number: epoch.ledger for number, epoch in sorted(self._epochs.items())}
 
     def honest_seats(self, epoch: int) -> frozenset[int]:
-        """Return the seats that honest hosts hold in `epoch`."""
+        """Return the committee positions that honest hosts hold in `epoch`."""
         return frozenset(seat for host, seat in self._membership.seats[epoch].items() if host in self._setup.honest)
 
     def observers(self) -> list[Observer]:
-        """Return this router, and an observer of arrivals if the message recorder needs them."""
+        """Return the observers to attach to the run: this router and, if needed, one that records message arrivals."""
         if type(self._recorder).received is Observer.received:
             return [self]
         self._unwrapped = Cache(limit=1 << 16)
         return [self, _Arrivals(self._membership, self._unwrapped, self._recorder)]
 
     def _open(self, number: int) -> _Epoch:
-        """Create the observers of an epoch, and stop checking the oldest one if there are too many."""
+        """Create the observers of the epoch with this `number`, and stop checking epochs that are too old."""
         voters = self._membership.committees[number]
         pool, notary = _EpochPool(self._pool, self._chain, number), _EpochNotary(self._notary, self._wrap, number)
         checks = self._make_checks(self.honest_seats(number), cast("Pool", pool), cast("Notary", notary))
@@ -145,7 +153,10 @@ class EpochRouter(Observer):
         return self._epochs[number]
 
     def _route(self, epoch: int, host: ReplicaId) -> tuple[Trace, ReplicaId] | None:
-        """Return the trace of `epoch` and the seat of `host` in it; None if the host does not vote in that epoch."""
+        """Return where to report an event of `host`: the epoch's observers, and the host's position in that committee.
+
+        Return None if the host is not on the committee of `epoch`.
+        """
         seats = self._membership.seats
         seat = seats[epoch].get(host) if 0 <= epoch < len(seats) else None
         return None if seat is None else ((self._epochs.get(epoch) or self._open(epoch)).trace, seat)
@@ -221,7 +232,7 @@ class EpochRouter(Observer):
                 self._hand_over(now_ns)
 
     def _hand_over(self, now_ns: int) -> None:
-        """Give each seat of the chain's ledger the state, up or down, of its holder in the next epoch."""
+        """Advance to the next epoch, and tell the ledger which positions in the new committee are up or down."""
         old, new = self._membership.committees[self.current : self.current + 2]
         self.current += 1
         for seat, (before, after) in enumerate(zip(old, new, strict=True)):
@@ -243,7 +254,10 @@ class EpochRouter(Observer):
             observer.restarted(now_ns, seat)
 
     def _seats_of(self, host: ReplicaId) -> Sequence[tuple[Observer, ReplicaId]]:
-        """Return each observer in which `host` has a seat, with that seat."""
+        """Return the observers that must be told when `host` crashes or restarts.
+
+        Each observer is paired with the committee position by which it knows the host.
+        """
         seats, terms = self._membership.seats, self._membership.terms.get(host, ())
         found: list[tuple[Any, ReplicaId]] = [
             (self._epochs[e].trace, seats[e][host]) for e in terms if e in self._epochs
@@ -254,7 +268,7 @@ class EpochRouter(Observer):
 
 
 class _Arrivals(Observer):
-    """Tells the message recorder of each arrival of a protocol message, by seat."""
+    """Reports each arrival of a protocol message to the message recorder, naming the receiver by committee position."""
 
     def __init__(self, membership: Membership, unwrapped: Cache[int, SeatedEnvelope], recorder: Recorder) -> None:
         self._seats, self._unwrapped, self._recorder = membership.seats, unwrapped, recorder

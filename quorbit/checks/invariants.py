@@ -91,10 +91,9 @@ class Check(Observer):
             self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
 
     def commits_alike(self, commits: int) -> None:
-        """Add `commits` to the number of checked commits, without examining them. The base class does nothing.
+        """Count `commits` further commits as checked, because they are identical to those of a replica already checked.
 
-        The simulator calls this for replicas whose commits are identical to those of a replica that was already
-        checked.
+        The base class does nothing.
         """
 
     def verdict(self) -> Verdict:
@@ -248,9 +247,9 @@ class Confirmations(Check):
             self.first_reversal = _violation("reversals", sentence, now_ns, [replica], [replaced.id, block.id])
 
     def _deep_enough(self, tip: Block, block: Block) -> bool:
-        """Return True if `block` has enough confirmations on the chain that ends at `tip`, the replica's chain head.
+        """Return True if `block` has enough confirmations on a replica's chain, whose newest block is `tip`.
 
-        Also return True if `tip` is genesis, which means that the replica has never reported a chain head.
+        If the replica has never reported a newest block, `tip` is genesis and every block passes.
         """
         confirmed = self._confirmed.get(tip.id)
         if confirmed is None:
@@ -480,7 +479,10 @@ def progress_verdict(
 def reversals_verdict(
     reversed_blocks: int, committed: int, at_most: int | None, first: Violation | None = None
 ) -> Verdict:
-    """Check that a longest chain reversed no more than `at_most` committed blocks. `first` is the first reversal."""
+    """Check that a longest chain reversed no more than `at_most` of its committed blocks.
+
+    `first` describes the run's first reversal, and is reported if the check fails.
+    """
     detail = f"{reversed_blocks:,} of {committed:,} committed blocks were reversed"
     if at_most is None:
         return _not_applicable("reversals", f"{detail}, and expect.reversals_at_most sets no limit")
@@ -512,11 +514,12 @@ def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: 
 def something_happened_verdict(
     n: int, deliveries: int, faults: Iterable[tuple[str, str]], *, stopped_early: bool = False
 ) -> Verdict:
-    """Return the outcome of the check that the run delivered messages and that each of its faults can have an effect.
+    """Check that a run was meaningful: it delivered messages, and each of its faults can have an effect.
 
-    No delivery is required if the run was stopped early or has only one replica. `faults` has pairs of a fault's name
-    and the reason why it cannot have an effect. The reason is "" for a valid fault.
+    `faults` has (name, problem) pairs. The problem says why the fault cannot have an effect, and is "" for a valid
+    fault.
     """
+    # No delivery is required if the run was stopped early or has only one replica.
     faults = list(faults)
     violations = [f"fault {name} changed nothing: {mistake}" for name, mistake in faults if mistake]
     if n > 1 and not deliveries and not stopped_early:

@@ -108,7 +108,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
 
 
 def _protocol_checks(setup: Setup, honest: frozenset[int], mempool: Pool, notary: Notary) -> list[Check]:
-    """Create the safety checks for one instance of the protocol, in which the replicas `honest` are honest."""
+    """Create the safety checks for one committee. `honest` has the numbers of its honest replicas."""
     facts, committee = setup.facts, setup.committee
     order: list[Check] = [Agreement(frozenset(range(committee.n)) - honest)]
     if isinstance(facts.shape, Lottery):
@@ -144,7 +144,10 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
 
 
 def _first_epoch_with(warn: Callable[[Setup, Sequence[int], int], Iterator[str]], setup: Setup) -> Iterator[str]:
-    """Yield the warning that `warn(setup, voters, end_ns)` gives for the first committee for which it gives one."""
+    """Call `warn` for each epoch's committee in turn, and yield only the first warning that it gives.
+
+    `warn` receives the setup, the committee's hosts, and the epoch's end time in ns.
+    """
     membership = setup.config.membership
     for epoch, voters in enumerate([range(setup.committee.n)] if membership is None else membership.committees):
         end_ns = (membership and membership.end_ns(epoch)) or NEVER_NS

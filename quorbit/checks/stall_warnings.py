@@ -51,8 +51,10 @@ def cause_warnings(
     network: NetworkMetrics,
     effects: Sequence[FaultEffect],
 ) -> Iterator[str]:
-    """Yield warnings that explain why blocks or transactions did not become final. The load is blamed only if no other
-    cause is found."""
+    """Yield warnings that explain why blocks or transactions did not become final.
+
+    A growing backlog is blamed on overload only if no other cause is found.
+    """
     oversized = list(_oversized_block_warning(setup, metrics))
     timeouts = oversized or list(_slow_transport_warning(setup, metrics))
     yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
@@ -120,7 +122,7 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
 
 
 def _short_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Yield a warning if the chain falls ever further behind the schedule of its epochs."""
+    """Yield a warning if epochs are too short for a change of committee, so that the chain falls behind schedule."""
     membership, epochs = setup.config.membership, setup.scenario.consensus.epochs
     if membership is None or epochs is None:
         return
@@ -137,7 +139,8 @@ def _short_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
 
 
 def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:
-    """Return the times of the view changes, except those during a handover, when voters may still be missing."""
+    """Return the times of a run's view changes, leaving out those that a change of committee may explain."""
+    # Until an epoch's first block is final, some of its voters may still be missing.
     ledger, membership = metrics.ledger, setup.config.membership
     if membership is None or membership.length_ns is None:
         return ledger.view_changes_ns.values()

@@ -8,9 +8,9 @@ from quorbit.node.trace_observers import Execution
 
 
 class StateRoots(Check):
-    """Checks that honest replicas have the same state root, and gave the same replies, at the same position.
+    """Checks that the applications of all honest replicas have the same state hash and replies after each block.
 
-    A replica that replays its blocks after a restart is compared again, also with its own earlier results.
+    A replica that replays its blocks after a restart must also match its own earlier results.
     """
 
     name = "state roots"
@@ -45,7 +45,10 @@ class StateRoots(Check):
 
 
 def _describe_difference(first: ReplicaId, expected: Execution, second: ReplicaId, found: Execution) -> str:
-    """Describe how the results of two replicas differ at one position, and name the cause."""
+    """Describe how two replicas' application results differ at the same chain height, and name the cause.
+
+    Replica `first` got the result `expected`, and replica `second` got `found`.
+    """
     again = "after its restart " if first == second else ""
     difference = f"replica {first} has root {_format_root(expected.root, found.root)}, {again}replica {second} has "
     difference += _format_root(found.root, expected.root)
@@ -58,5 +61,5 @@ def _describe_difference(first: ReplicaId, expected: Execution, second: ReplicaI
 
 
 def _format_root(root: bytes, other: bytes) -> str:
-    """Format a state root in hex, shortened to 8 digits if those differ from the `other` root's."""
+    """Format a state hash in hex. Use only 8 digits if that is enough to tell it from the `other` hash."""
     return (root.hex()[:8] if root[:4] != other[:4] else root.hex()[:64]) or "(empty)"

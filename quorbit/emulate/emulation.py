@@ -107,10 +107,10 @@ class Emulation:
         interrupted: Callable[[], bool] = lambda: False,
         store: Callable[[EmulationResult], None] = lambda result: None,
     ) -> EmulationResult:
-        """Run the emulation and return its result. All of its processes are stopped afterwards.
+        """Run the emulation, stop all of its processes, and return its result.
 
-        The run ends early once `interrupted()` returns True. Searching the logs for events may take long, so `store` is
-        called with a preliminary result before that search.
+        The run ends early once `interrupted()` returns True. `store` is called with a preliminary result before the
+        slow search of the logs for events.
 
         Raises `IsolationError` if network namespaces are unavailable, and `FolderError` if the folder cannot be used.
         """
@@ -219,10 +219,9 @@ class Emulation:
         self._start_next_when_ready(table, self._forwarder.now_ns)
 
     def _start_next_when_ready(self, table: int, now_ns: int) -> None:
-        """Start the next program once `scenario.program[table]` is ready on all of its hosts.
+        """Start the scenario's next program once the program with the index `table` is ready on all of its hosts.
 
-        While that program is not ready, this method schedules itself again. If all programs exit during the wait, the
-        run ends.
+        Until then, this method schedules itself again. If all programs exit during the wait, the run ends.
         """
         programs = self._world.scenario.program
         if self._stopping:

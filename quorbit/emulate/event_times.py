@@ -83,11 +83,7 @@ COLUMNS: Final = {
 
 
 def log_events_table(rows: Sequence[EventRow]) -> Table:
-    """Build the Arrow table `log_events` from `rows`.
-
-    Each row has an event's name, key (such as a block hash), host and time. It also has the host that logged the key
-    first, and the time since then.
-    """
+    """Convert `rows`, the events found in the programs' logs, into the Arrow table `log_events`."""
     import pyarrow as pa
 
     return pa.table(
@@ -133,8 +129,8 @@ def _expand_up_to_events(
 ) -> None:
     """Expand each cumulative log event, such as "final up to block 7", into one event per block.
 
-    The cumulative events are read from `logged`, and the per-block events are added to `happened`. `first` maps each
-    block number to the (host, time) of its first appearance in any log.
+    The events are read from `logged` and added to `happened`. `first` says on which host, and when, each block first
+    appeared in a log.
     """
     keys = sorted(key for key in first if not isinstance(key, str))
     left: dict[tuple[str, int], list[float]] = defaultdict(keys.copy)
@@ -156,9 +152,10 @@ def _text(key: str | float) -> str:
 
 
 def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
-    """Return the log rows that show how long a block (or other logged item) took to spread, grouped by event name.
+    """Select the log events that measure a delay, and group them by event name.
 
-    Delays are measured from an item's first appearance in any log. Rows that only mark that origin are left out.
+    For example, a block's first appearance in any log only starts the clock, so it is left out. Its arrival at another
+    host is kept.
     """
     firsts = {row.key: row for row in reversed(rows)}
     elsewhere = {(row.event, row.key) for row in rows if row.member != row.first_member}
@@ -231,10 +228,11 @@ def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
 
 
 def _delays_ns(rows: Sequence[EventRow], plan: DelayMap) -> dict[EventRow, int]:
-    """Return, for each log row, the network delay in ns from the host `row.first_member` to the host `row.member`.
+    """Return the network delay that applies to each log event, for comparison with its measured delay.
 
-    The delay map `plan` is read at the time when the row's key, such as a block hash, was first logged.
+    If host A logged a block first and host B logged this event for it, that is the delay from A to B.
     """
+    # The delay map `plan` is read at the time when the row's key, such as a block hash, was first logged.
     found = {}
     # Look up the delays in time order, because each new instant is expensive.
     for row in sorted(rows, key=lambda row: row.at_ns - row.after_ns):

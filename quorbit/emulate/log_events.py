@@ -80,11 +80,11 @@ class LogPattern:
         self._whole_seconds = "start" not in self._time_s.names  # a time computed from a slot is exact
 
     def matches(self, lines: Sequence[str], log: str, first: int) -> dict[int, re.Match[str]]:
-        """Search log lines with this pattern's regular expression, and return {index in `lines`: match}.
+        """Search log lines with this pattern's regular expression, and return the matches by line index.
 
-        A search that exceeds `PATTERN_LIMIT_S` of CPU time is abandoned, and all later searches find nothing. The
-        warning about that uses `log`, the file's name, and `first`, the line number of `lines[0]`.
+        `log` is the file's name and `first` is the number of the first line; both are used only in warnings.
         """
+        # A search that exceeds `PATTERN_LIMIT_S` of CPU time is abandoned, and all later searches find nothing.
         found: dict[int, re.Match[str]] = {}
         if self.stopped_at:
             return found

@@ -69,7 +69,8 @@ class PacketAccount:
         self.windows.append(PacketWindow(now_ns, self._square(self._packets), self._square(self._bytes)))
 
     def miss(self, packets: int) -> None:
-        """Count packets that were lost because a device's queue overflowed. Their lateness is taken as infinite."""
+        """Count packets that were lost because a device's queue overflowed. Statistics treat them as
+        infinitely late."""
         self._missed += packets
         if packets:
             self.lost["too_late"] += packets
@@ -97,13 +98,14 @@ class PacketAccount:
     def judged_ns(self) -> float:
         """Return the 99th percentile of how late packets were delivered, which decides whether the run is valid.
 
-        A run with few packets uses a lower percentile, so that at least `TOLERATED_OUTLIERS` late packets are excused.
+        A run with few packets uses a lower percentile, so that a handful of outliers cannot invalidate it.
         """
+        # At least `TOLERATED_OUTLIERS` late packets are excused.
         packets = self.total + self._missed
         return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
 
     def _lateness_of(self, wanted: int) -> float:
-        """Return how late, in ns, the `wanted`-th most punctual packet was delivered."""
+        """Rank all packets from most to least punctual, and return how many ns late the one at rank `wanted` was."""
         reached = np.cumsum(np.array(self._lateness, dtype=np.int64))
         if wanted <= 0:
             return 0.0

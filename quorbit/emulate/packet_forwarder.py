@@ -109,8 +109,10 @@ class PacketForwarder:
         self._clock.at(due_ns, action, parcel)
 
     def restart_time(self, clock: VirtualClock, transport: Forwarding) -> None:
-        """Restart at time 0 with another clock and transport. Packets in flight are delivered at once, and counters are
-        reset."""
+        """Switch to a new clock and network model (`transport`), and start again at time 0.
+
+        Packets still in flight are delivered at once, and the packet counters are reset.
+        """
         while self._clock.next_ns is not None:
             self._clock.run(self._clock.next_ns, _SLICE)
         self._clock, self._transport, self.account = clock, transport, PacketAccount(self.account.members)

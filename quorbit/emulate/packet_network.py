@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 
 
 def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
-    """Build a static, fault-free transport with the delays of time 0, for use while programs get ready."""
+    """Build the network model that carries packets while programs start up.
+
+    It has no faults, and its delays stay as they are at time 0.
+    """
     conditions = conditions_of(world).undisturbed()
     plan = build_delay_map(world.scenario, world.plan.endpoints, world.topology, ())
     stack = channels(conditions, Timetable.of(plan, EVERYBODY, 0), partial(numpy_random, world.scenario.seed))

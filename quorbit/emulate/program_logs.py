@@ -39,9 +39,10 @@ class ProgramLogs:
         return self.folder / f"{member}-{name}.log"
 
     def follow(self, member: int, name: str) -> None:
-        """Start recording when lines are added to a program's log, if the program's events need those times.
+        """Start recording the time at which the program `name` prints each log line on the host `member`.
 
-        Raises `IsolationError` if inotify is unavailable.
+        Does nothing if no event pattern of the program needs those times. Raises `IsolationError` if inotify is
+        unavailable.
         """
         if not any(map(needs_clock, self._programs[name].event)):
             return
@@ -82,9 +83,9 @@ class ProgramLogs:
         return last_line(self.file(member, name))
 
     def events(self, ran: Sequence[tuple[int, str]], began: RunStart) -> tuple[list[LoggedEvent], list[str]]:
-        """Return the events found in the programs' logs, and warnings about the patterns that search for them.
+        """Search the programs' logs for events. Return the events, and warnings about the search patterns.
 
-        `ran` lists the logs to read, as (host number, program name).
+        `ran` lists the logs to read, as (host number, program name). `began` is the start time of the run.
         """
         told: list[tuple[LogPattern, LoggedEvent]] = []
         doubts: list[str] = []

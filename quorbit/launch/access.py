@@ -34,10 +34,12 @@ class Access:
 def broker_named(
     value: str | None, environment: Mapping[str, str], password_file: Path | None = None
 ) -> Broker | BrokerAddress:
-    """Return the MQTT broker that `value` selects: the URL of an external broker, or the name of one to start.
+    """Return the MQTT broker that the user chose with `value`.
 
-    None selects the best installed broker. Credentials for an external broker come from `environment` and
-    `password_file`. Raises ValueError with a message for the user, or OSError for a file that cannot be read.
+    `value` is an external broker's URL, the name of a broker to start, or None for the best installed one. Credentials
+    for a URL come from `environment` and `password_file`.
+
+    Raises ValueError with a message for the user, or OSError for a file that cannot be read.
     """
     if value is None:
         return choose_broker()
@@ -54,11 +56,11 @@ def open_broker(
     cleanup: CleanupProcess,
     host: str = LOOPBACK,
 ) -> Access:
-    """Return MQTT broker addresses with credentials for the launcher and each node.
+    """Start the `chosen` MQTT broker on `host`, and return addresses with credentials for the launcher and each node.
 
-    `groups` lists the replicas of each node; its account may publish only as those replicas.
-    Unless `chosen` is the address of an external broker, the chosen broker is started first, listening on `host`.
+    If `chosen` is the address of an external broker, nothing is started. `groups` lists the replicas of each node.
     """
+    # On a broker that is started here, a node's account may publish only as that node's replicas.
     if isinstance(chosen, BrokerAddress):
         return Access(chosen.url, chosen, (chosen,) * len(groups))
     reads = (f"{topics.root(run)}/#",)

@@ -49,7 +49,10 @@ class ClientTraffic(Observer):
 
 
 def client_configs(setup: Setup) -> list[ClientConfig | None]:
-    """Compute for each replica the transactions that clients send to it. All entries are None without clients."""
+    """Precompute the transactions that clients will send, and return one configuration per receiving replica.
+
+    Every entry is None if the run has no clients.
+    """
     rules, n = setup.submissions, setup.hosts
     if rules is None:
         return [None] * n
@@ -67,9 +70,9 @@ def client_configs(setup: Setup) -> list[ClientConfig | None]:
 def client_traffic(
     setup: Setup, traces: Mapping[ReplicaId, Sequence[TraceRecord]], until_ns: int
 ) -> ClientTraffic | None:
-    """Rebuild the mempools from the replicas' `traces`, and count what clients sent and lost up to `until_ns`.
+    """Reconstruct what happened to the clients' transactions in a finished run on real nodes, up to `until_ns`.
 
-    Returns None if the run has no clients.
+    The mempools are rebuilt from `traces`, the replicas' event logs. Returns None if the run has no clients.
     """
     rules = setup.submissions
     if rules is None:
@@ -111,9 +114,9 @@ def client_traffic(
 def _simulate_clients(
     setup: Setup, lanes: Lanes, trace: Trace, arrive: Callable[[Intake, int, Transaction, int], None], until_ns: int
 ) -> ChannelStack:
-    """Simulate the clients alone up to `until_ns`, and return the channels that carried their transactions.
+    """Simulate only the clients, without replicas, up to `until_ns`. Return the network model that they used.
 
-    `arrive(intake, replica, transaction, due_ns)` is called for each transaction that reaches a replica.
+    The callback `arrive` is called for each transaction that reaches a replica's location.
     """
     rules, config, network, n = setup.submissions, setup.config, setup.world.network, setup.hosts
     assert rules is not None, "the run has clients"

@@ -27,7 +27,10 @@ class ClockOffset(NamedTuple):
 
 
 def estimate_offset(probes: Sequence[Probe]) -> ClockOffset:
-    """Return the clock offset that `probes` show, without assuming that requests and replies take equally long."""
+    """Estimate how far a remote clock is ahead of the local one, from timed requests for its time (`probes`).
+
+    Requests and replies need not take equally long.
+    """
     # The remote clock was read between sending and receiving, so each probe bounds the offset from both sides. The
     # bounds cross only if a clock was adjusted meanwhile; then the widest bounds are the only safe ones.
     lower = [probe.remote_ns - probe.received_ns for probe in probes]

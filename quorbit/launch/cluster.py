@@ -101,7 +101,10 @@ class Cluster:
         return any(worker.loss and replica in worker.copies for worker in self._workers)
 
     def place(self, spec: NodeSpec) -> RemoteProcess:
-        """Assign a node process to the worker that would have the fewest replicas per thread."""
+        """Assign a node process to the least loaded Dask worker, and return a handle on the process.
+
+        Load is measured in replicas per thread, including the new ones.
+        """
         worker = min(self._workers, key=lambda each: (len(each.copies) + len(spec.keys)) / each.threads)
         worker.copies |= {replica: NodeReport([], []) for replica in spec.keys}
         return RemoteProcess(worker, spec)
@@ -114,9 +117,9 @@ class Cluster:
         await asyncio.wrap_future(self._on_each(self._used, lambda worker: worker.open(broker)))
 
     async def report(self, *, complete: bool) -> list[WorkerReport]:
-        """Measure the workers' clocks a second time, and return a report on each worker that had nodes.
+        """Return an end-of-run report on each Dask worker that ran nodes, including a new measurement of its clock.
 
-        If the run was `complete`, all traces have arrived, so no worker is reported as lost.
+        Pass `complete=True` if all nodes' event logs have arrived. No worker is then reported as lost.
         """
         reports = await asyncio.wrap_future(self._on_each(self._used, _Worker.report))
         return [replace(each, loss=None) for each in reports] if complete else reports
@@ -124,7 +127,10 @@ class Cluster:
     def _on_each(
         self, workers: Iterable[_Worker], step: Callable[[_Worker], Coroutine[None, None, Answer]]
     ) -> Future[list[Answer]]:
-        """Run `step` for all `workers` concurrently. If any fails, the future has the first error once all are done."""
+        """Run the coroutine function `step` for all `workers` concurrently, and return a future of the results.
+
+        The future waits for all workers, even if one fails. It then raises the first error.
+        """
 
         async def run_all() -> list[Answer]:
             tasks = [asyncio.create_task(step(worker)) for worker in workers]
@@ -216,7 +222,8 @@ class _Worker:
                 await self.copy_traces()
 
     async def copy_traces(self) -> None:
-        """Append the new trace records of the worker's replicas to `copies`, so that they survive a loss."""
+        """Fetch the newest event records of this worker's replicas into `self.copies`, in case the worker is lost
+        later."""
         async with self._copying:
             asked_ns, after = time.time_ns(), {replica: self._positions.get(replica, 0) for replica in self.copies}
             chunks = await self.call(WorkerSession.read_traces, after)
@@ -236,7 +243,10 @@ class _Worker:
         return WorkerReport(self.address, sorted(self.copies), self.clock, clock_at_end, loss, self._copied_unix_ns)
 
     async def close(self) -> None:
-        """End the run's processes on the worker. A lost worker does that itself, when it dies or its lease expires."""
+        """End the run's processes on the Dask worker.
+
+        An unreachable worker is ignored, because it ends them itself when it dies or stops hearing from the launcher.
+        """
         if self._poller is not None:
             self._poller.cancel()
             with suppress(WorkerLostError):

@@ -172,7 +172,7 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
 def _targets(
     record: SentRecord[Message] | CarriedRecord | CopiesRecord, sender: int, directions: Directions
 ) -> Sequence[int]:
-    """Return the receivers of the message that `sender` has recorded in `record`."""
+    """Return the receivers of the sent message in `record`, expanding a broadcast into a list of replicas."""
     return record.targets if isinstance(record, CopiesRecord) else directions.targets(sender, record.to).tolist()
 
 
@@ -202,9 +202,9 @@ def replay(
     trace: Trace,
     count_copies: Callable[[ReplicaId, CopiesRecord], None] = lambda sender, record: None,
 ) -> None:
-    """Pass the events in all nodes' `traces` to the observers of `trace`, in time order.
+    """Merge the nodes' event logs (`traces`) in time order, and pass each event to the observers in `trace`.
 
-    `count_copies` receives the transmissions of gossip, for which observers have no event.
+    Records of gossip transmissions go to the callback `count_copies` instead.
     """
     ordered = sorted(
         (record.now_ns, _precedence(record), replica, number)

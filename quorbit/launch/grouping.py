@@ -38,11 +38,14 @@ def group_replicas(
     by_hand: Collection[int] = (),
     cores: int | None = None,
 ) -> Grouping:
-    """Distribute `n` replicas evenly over `processes` node processes: by default one per core, or per replica if few.
+    """Distribute `n` replicas evenly over node processes.
 
-    Replicas that are started `by_hand` get additional processes, and so do up to `MAX_KILLED` `crashing` replicas.
-    The `byzantine` replicas never share a process with honest ones, even if that takes one process more.
+    By default there is one process per CPU core, or one per replica in a small committee. `byzantine` replicas never
+    share a process with honest ones. Replicas that the user starts (`by_hand`) get their own processes, and so do
+    `crashing` ones if they are few.
     """
+    # Those own processes are in addition to `processes`. "Few" means at most `MAX_KILLED`. Separating the Byzantine
+    # replicas may take one more process.
     if processes is None:
         processes = n if n <= SMALL_COMMITTEE else cores or usable_cores()
     alone = {*by_hand, *(crashing if len(crashing) <= MAX_KILLED else ())}

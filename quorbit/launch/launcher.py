@@ -168,7 +168,10 @@ def _group(setup: Setup, options: Options) -> Grouping:
 
 
 def _estimate(setup: Setup, grouping: Grouping, options: Options) -> float:
-    """Estimate the time scale that the run needs. A cluster's cores are assumed to be as fast as this machine's."""
+    """Estimate the factor by which the run must be slowed down for its node processes to keep up.
+
+    A cluster's cores are assumed to be as fast as this machine's.
+    """
     machine = Machine.measure()
     if options.cluster is not None:
         machine = replace(machine, cores=options.cluster.cores)
@@ -176,7 +179,10 @@ def _estimate(setup: Setup, grouping: Grouping, options: Options) -> float:
 
 
 def _with_time_scale(setup: Setup, scale: float) -> Setup:
-    """Return `setup` with `scale` written into its scenario, so that the stored scenario repeats the run."""
+    """Return `setup` with its slowdown factor, `mqtt.time_scale`, set to `scale`.
+
+    The saved scenario then repeats the run at the same speed.
+    """
     scenario = setup.scenario
     scenario = scenario.model_copy(update={"mqtt": scenario.mqtt.model_copy(update={"time_scale": scale})})
     return replace(setup, world=replace(setup.world, scenario=scenario))
@@ -238,7 +244,10 @@ class _Run:
                 self._nodes[-1].before_restart = partial(self.served.restart_applications, group)
 
     def explain(self, errors: BaseExceptionGroup[BaseException]) -> str:
-        """Return the message of the first error that ended the run, with the log of an application that it names."""
+        """Return the message of the first error that ended the run.
+
+        If the message names an ABCI application, the end of that application's log is appended.
+        """
         message = _first_error_message(errors)
         return message if self.served is None else message + self.served.application_log(message)
 
@@ -314,7 +323,10 @@ class _Run:
             raise LaunchError(sentence) from None
 
     async def _until_reported(self, group: asyncio.TaskGroup, background: list[asyncio.Task[None]]) -> bool:
-        """Start the run when all nodes are ready, and wait for their reports; returns False if it is partial."""
+        """Start the run once all nodes are ready, and wait for their reports. Returns False if the run was cut short.
+
+        Helper tasks, such as scheduled crashes, are created in `group` and appended to `background`.
+        """
         channel = self._channel
         timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self._grouping.groups)
         timeout_s += 0 if self.served is None else APPLICATION_TIMEOUT_S
@@ -349,11 +361,11 @@ class _Run:
     async def _until_all(
         self, done: Callable[[int], bool], what: str, timeout_s: float, *, interruptible: bool = True
     ) -> bool:
-        """Wait until `done(replica)` is true for every node. Returns True, or False if the wait was interrupted.
+        """Wait until `done(replica)` is true for every replica. Returns False if the wait was interrupted.
 
-        Ctrl-C and the loss of a Dask worker interrupt it if `interruptible` is set. Raises `LaunchError` after
-        `timeout_s`. `what` names the awaited action in the error message, such as "get ready".
+        Raises `LaunchError` after `timeout_s`. `what` names the awaited action for that error, such as "get ready".
         """
+        # If `interruptible` is set, Ctrl-C and the loss of a Dask worker interrupt the wait.
         deadline_s, told = time.monotonic() + timeout_s, False
         while late := [i for i in range(self._n) if not done(i)]:
             if interruptible and (self._interruption.requested or (self._cluster is not None and self._cluster.loss)):

@@ -116,7 +116,7 @@ class LauncherChannel:
 
     @property
     def refusals(self) -> str:
-        """Text to append to an error message, counting the frames that nodes and launcher dropped; "" if none."""
+        """A note for error messages that says how many frames the nodes and the launcher rejected; "" if none."""
         return refusal_text(sum(map(Counter, self.refused_by.values()), self.refused))
 
     def has_report(self, replica: int) -> bool:
@@ -137,7 +137,7 @@ class LauncherChannel:
         self._update(msgspec.structs.replace(self._status, stopped=True, end_ns=end_ns))
 
     def reconfigure(self, configs: Sequence[NodeConfig]) -> None:
-        """Replace the nodes' configurations by `configs`, which have the delays of a later period."""
+        """Publish new configurations for the nodes. A long run uses this to send them the upcoming network delays."""
         self._configs = self._sign_configs(configs)
         self._publish_all()
 
@@ -232,7 +232,7 @@ class LauncherChannel:
 
 
 def _latest_records(records: list[bytes]) -> list[bytes]:
-    """Return the last of a node's block records that fit the limits for a served chain."""
+    """Return a node's newest block records, limited in number and total size so that an endless run stays bounded."""
     latest = records[-SERVED_RECORDS:]
     count = sum(size <= SERVED_RECORD_BYTES for size in accumulate(map(len, reversed(latest))))
     return latest[len(latest) - count :]

@@ -22,11 +22,12 @@ def node_configs(
     watched: bool = False,
     period_ns: tuple[int, int] | None = None,
 ) -> Iterator[NodeConfig]:
-    """Yield the configuration of each replica, in replica order.
+    """Yield the configuration that the launcher sends to each replica, in replica order.
 
-    `members` holds the public keys of all replicas. The replicas in `simulated` crash inside their processes. With
-    `watched`, replicas report their blocks every second, for a live view. `period_ns` limits the delays to the
-    period (begin, end).
+    - `members`: the public keys of all replicas.
+    - `simulated`: the replicas whose crashes are simulated, without killing their process.
+    - `watched`: True if replicas should report their blocks every second, for a live view.
+    - `period_ns`: if given, only the network delays of this (begin, end) period are included.
     """
     network, rules, gossip = setup.world.network, setup.messaging, None
     if isinstance(rules.spreading, GossipRules):

@@ -179,7 +179,10 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
 def _observe(
     setup: Setup, gathered: Gathered, mempool: Pool, traces: Mapping[ReplicaId, Sequence[TraceRecord]]
 ) -> tuple[Watch, NetworkUsage]:
-    """Replay the `traces` of replicas and clients to the run's observers; return those, and the traffic counts."""
+    """Replay the event logs of a run on real nodes (`traces`) through the usual checks and metrics.
+
+    Return the observers that saw the events, and the network traffic counts.
+    """
     config, network, n = setup.config, setup.world.network, setup.hosts
     scheme: SignatureScheme = Modelled(n, seed_bytes(config.seed, "keys"))
     if config.signatures == "ed25519":
@@ -212,9 +215,9 @@ def _decode_traces(
 def _cut_at_loss(
     gathered: Gathered, traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int
 ) -> tuple[Gathered, dict[ReplicaId, list[TraceRecord]]]:
-    """Drop all events and crashes after `end_ns`, the time up to which the traces of lost Dask workers are known.
+    """Shorten a run's data after a Dask worker was lost, by dropping all events and crashes after `end_ns`.
 
-    Raises `LaunchError` if nothing is left.
+    `end_ns` is the last time for which all event logs are complete. Raises `LaunchError` if nothing is left.
     """
     # Later events of the other replicas would refer to proposals and votes that are in no trace.
     if end_ns <= 0:
@@ -289,7 +292,10 @@ def _engine_report(
     lateness: Lateness,
     missing: int,
 ) -> dict[str, object]:
-    """Build the part of the report that is specific to real nodes. `missing` counts messages that never arrived."""
+    """Build the result entries that only runs on real nodes have, such as broker outages and delivery delays.
+
+    `missing` is the number of messages that never arrived.
+    """
     shares = (("p50", 0.5), ("p99", 0.99), ("max", 1.0))
     lateness_ms = {name: lateness.at(share, missing) / 1e3 for name, share in shares}
     p99_ms, budget_ms, invalid = lateness_ms["p99"], mqtt.lateness_budget_ms, None

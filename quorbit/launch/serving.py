@@ -45,7 +45,7 @@ class Serving:
 
 
 def claim_ports(wanted: Sequence[int]) -> tuple[int, ...]:
-    """Check that the `wanted` loopback ports are free, and return them with a free port in place of each 0.
+    """Check that the `wanted` loopback ports are free, and return them. A 0 is replaced by any free port.
 
     Raises ValueError for a port that cannot be used.
     """
@@ -76,10 +76,11 @@ class ServedRun:
         cleanup: CleanupProcess,
         configs: Callable[..., Iterable[NodeConfig]],
     ) -> None:
-        """Build the genesis for replicas with the public `keys`, and start the scenario's ABCI commands, if any.
+        """Prepare a chain that serves RPC: build its genesis, and start the scenario's ABCI applications, if any.
 
-        `configs(period_ns=…)` builds the nodes' configurations without the settings for serving.
+        `keys` has the replicas' public keys. `configs` is a function that builds the nodes' basic configurations.
         """
+        # The function is called as `configs(period_ns=…)`, and leaves out the settings for serving.
         scenario, config = setup.scenario, setup.config
         assert scenario.application is not None, "only an application can be served"
         assert config.application is not None
@@ -106,7 +107,7 @@ class ServedRun:
             self._config = msgspec.structs.replace(config, application=application)
 
     def configs_at(self, now_ns: int) -> list[NodeConfig]:
-        """Build each node's configuration, with the delays for the `LOOKAHEAD_S` that follow `now_ns`."""
+        """Build each node's configuration, with the network delays of the next `LOOKAHEAD_S` seconds from `now_ns`."""
         for plan in filter(None, (self.setup.world.whole_plan, self._plan)):
             plan.forget()
         lookahead_ns = round(LOOKAHEAD_S * 1e9 / self._scale)
@@ -124,16 +125,17 @@ class ServedRun:
         ]
 
     async def renew_delays(self, channel: LauncherChannel) -> None:
-        """Keep sending the nodes the delays of the near future, until cancelled."""
+        """Periodically send the nodes their upcoming network delays, until this task is cancelled."""
         while True:
             await asyncio.sleep(LOOKAHEAD_S / 3)
             # In a thread, so that the launcher can still crash nodes on schedule.
             channel.reconfigure(await asyncio.to_thread(self.configs_at, self._passed_ns(channel.start_unix_ns)))
 
     def end(self, start_unix_ns: int) -> int | None:
-        """Shorten the scenario so that the run, which began at `start_unix_ns`, ends in a moment. Returns that end.
+        """Shorten the scenario so that the run ends in a moment, and return the end time in ns of run time.
 
-        Returns None if the run has not begun or has not yet reached the times of all faults. Its result is partial.
+        `start_unix_ns` is when the run began. Returns None if it is too early for a complete result, because the run
+        has not begun or a fault is still ahead.
         """
         world, now_ns = self.setup.world, self._passed_ns(start_unix_ns)
         end_s = min(round(now_ns / 1e9 + NOTICE_S / self._scale, 3), world.scenario.duration_s)
@@ -154,7 +156,8 @@ class ServedRun:
                 self._cleanup.restart(log)
 
     def application_log(self, message: str) -> str:
-        """Return the end of an application's log to append to the error `message`, or "" if it names no application."""
+        """Return the last log lines of the ABCI application whose address appears in the error `message`; "" if none
+        does."""
         logs = [log for address, log in self._logs.items() if f"{address} " in message]
         return f"\nthe application's log ends:\n{tail(logs[0])}" if logs else ""
 
@@ -173,7 +176,8 @@ class ServedRun:
         return ClientRoute(self._plan.endpoints[-1], times_ns, delays_ns(-1, replica), delays_ns(replica, -1))
 
     def _start_applications(self) -> tuple[str, ...]:
-        """Start the scenario's command for each replica, if it has one, and return the applications' addresses."""
+        """Return the address of each replica's ABCI application, first starting them if the scenario gives a
+        command."""
         table, n = self.setup.scenario.application, self._config.committee.n
         assert table is not None
         templates = (table.abci,) * n if isinstance(table.abci, str) else table.abci

@@ -103,7 +103,10 @@ class _Workload(Observer):
                 self._add_frame(now_ns, replica, None)
 
     def _add_frame(self, now_ns: int, sender: int, to: int | None) -> list[int]:
-        """Add the work of sending and receiving one frame, and return the processes that receive it."""
+        """Record the CPU work of sending and receiving one MQTT message, and return the processes that receive it.
+
+        `to` is the receiving replica, or None for a broadcast.
+        """
         receivers = list(range(len(self._verified))) if to is None else [self._process_of[to]]
         self.steps.append((now_ns, self._process_of[sender], SEND, False))
         self.steps += ((now_ns, process, RECEIVE, False) for process in receivers)
@@ -111,7 +114,7 @@ class _Workload(Observer):
 
 
 def round_up(scale: float) -> float:
-    """Return the smallest round time scale, such as 1, 1.25, 2.5 or 40, that is at least `scale`."""
+    """Round a slowdown factor up to a convenient value, such as 1, 1.25, 2.5 or 40."""
     return next((each for each in _round_scales() if each >= scale), _LARGEST_SCALE)
 
 
@@ -120,7 +123,11 @@ def _round_scales() -> Iterator[float]:
 
 
 def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> float:
-    """Return the smallest round time scale, 1 or more, at which the predicted lateness is within the limit."""
+    """Estimate the factor by which a run on real nodes must be slowed down for `machine` to deliver messages on time.
+
+    The factor is at least 1, and is rounded up to a convenient value such as 2.5.
+    """
+    # "On time" means that the predicted 99th percentile of lateness is within `mqtt.lateness_budget_ms`.
     spreading = setup.messaging.spreading
     work = _Workload(grouping, spreading if isinstance(spreading, GossipRules) else None)
     cpu_ns, wall_ns = _sample(setup, work)
@@ -146,7 +153,10 @@ def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> f
 
 
 def _sample(setup: Setup, work: _Workload) -> tuple[int, int]:
-    """Run the beginning of the scenario in virtual time for the observer `work`; return its CPU and wall time in ns."""
+    """Simulate the beginning of the scenario, so that the observer `work` can record the load on each node.
+
+    Return the CPU time and the wall time that the simulation took, in ns.
+    """
     # `work` counts the verifications, so real signatures would only be paid for twice.
     compute = setup.scenario.compute.model_copy(update={"signatures": "modelled"})
     world = replace(setup.world, scenario=setup.scenario.model_copy(update={"compute": compute}))
@@ -163,7 +173,10 @@ def _sample(setup: Setup, work: _Workload) -> tuple[int, int]:
 
 
 def _waits_ns(at_ns: FloatArray, cost_ns: FloatArray) -> FloatArray:
-    """Return how long each step waits for a core that serves steps in order of their times `at_ns`."""
+    """Return how long each job waits for a single CPU core that serves jobs in order of arrival.
+
+    `at_ns` has the jobs' arrival times, ascending, and `cost_ns` has their CPU times.
+    """
     # Lindley's recursion, solved: a step waits for the work since the core was last idle.
     slack_ns = at_ns - (np.cumsum(cost_ns) - cost_ns)
     waits_ns: FloatArray = np.maximum.accumulate(slack_ns) - slack_ns
@@ -171,7 +184,11 @@ def _waits_ns(at_ns: FloatArray, cost_ns: FloatArray) -> FloatArray:
 
 
 def scale_after_late_run(scale: float, p99_ms: float, budget_ms: float, estimate: float) -> float:
-    """Return a time scale for repeating a run that was `p99_ms` late at `scale`, given the `estimate` for it."""
+    """Recommend a larger slowdown factor for repeating a run whose messages were delivered too late.
+
+    The run used the factor `scale`. Its messages were `p99_ms` late, and `budget_ms` was allowed. The recommendation is
+    never below `estimate`, the factor predicted for this machine.
+    """
     # Lateness falls at least in proportion to the scale. Far beyond the limit, it comes from a backlog, which vanishes.
     factor = min(1.25 * p99_ms / budget_ms, 4.0) if budget_ms else 4.0
     return round_up(max(estimate, scale * factor))

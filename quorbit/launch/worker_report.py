@@ -40,15 +40,17 @@ class WorkerReport:
 
 
 def complete_until_unix_ns(workers: Sequence[WorkerReport]) -> int | None:
-    """Return the Unix time up to which the traces of all lost workers are complete; None if no worker was lost."""
+    """Return the Unix time up to which the event logs of all lost Dask workers were saved; None if none was lost."""
     return min((each.copied_unix_ns - UNSAVED_NS for each in workers if each.loss), default=None)
 
 
 def worker_warnings(workers: Sequence[WorkerReport], reached_ns: int, budget_ns: float) -> Iterator[str]:
-    """Yield a warning for each worker that was lost, whose clock drifted, or whose clock is too uncertain.
+    """Yield a warning for each Dask worker that was lost, whose clock drifted, or whose clock is too uncertain.
 
-    `reached_ns` is the emulated time at which the result ends. `budget_ns` is the limit on lateness, in wall time.
+    `reached_ns` is the time in the run at which the result ends. `budget_ns` is the largest acceptable clock
+    uncertainty.
     """
+    # `budget_ns` is the limit on how late messages may be, in wall time.
     for each in workers:
         if each.loss:
             yield (

@@ -59,7 +59,10 @@ async def open_session(name: str, bundle: RunBundle) -> None:
 
 
 async def call_session(name: str, method: Callable[..., Any], *arguments: object) -> Any:
-    """Call a method of the `WorkerSession` called `name`, renew its lease, and return the method's result."""
+    """Call `method` on this worker's `WorkerSession` called `name`, and return its result.
+
+    The call also keeps the session from expiring.
+    """
     if name not in _SESSIONS:
         raise LookupError(f"it was restarted, or had no call from the launcher for {LEASE_S:g} s")
     _SESSIONS[name].called_s = time.monotonic()
@@ -151,9 +154,9 @@ class WorkerSession:
         return await self._processes[number].read_log(complete=complete)
 
     async def read_traces(self, after: Mapping[int, int]) -> dict[int, TraceChunk] | None:
-        """Return the new trace records of each replica; `after` has the last position already read, by replica.
+        """Return each replica's new event records, or None if some replica's database is not readable yet.
 
-        Returns None while a replica's store is not readable yet.
+        `after` maps each replica to the position of the last record that was already read.
         """
         stores = {replica: each.stores[replica] for each in self._processes.values() for replica in each.stores}
         try:

@@ -28,7 +28,10 @@ class ApplicationMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 class ExecutionCounter(Observer):
-    """An observer that adds up the results of applied blocks. The first honest replica to reach a position counts."""
+    """An observer that counts the transactions that the application executed, by outcome.
+
+    Each block is counted once, when the first honest replica applies it.
+    """
 
     def __init__(self, honest: frozenset[int]) -> None:
         self._honest = honest
@@ -63,7 +66,10 @@ REFUSALS = {
 
 
 def refusal_warnings(dropped: Mapping[str, int], submitted: int) -> Iterator[str]:
-    """Yield a warning for each reason for which replicas refused at least 5 % of the `submitted` transactions."""
+    """Yield a warning if replicas refused at least 5 % of the `submitted` transactions for one reason.
+
+    `dropped` maps each reason to its number of transactions. Each reason gets its own warning.
+    """
     for reason, why in REFUSALS.items():
         if (count := dropped.get(reason, 0)) and 20 * count >= submitted:
             yield f"{count:,} of {submitted:,} transactions entered no mempool: {why}"

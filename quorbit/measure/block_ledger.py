@@ -112,7 +112,10 @@ class Ledger(Observer):
         return up
 
     def last_commits_ns(self, hosts: Iterable[int], at_ns: int) -> dict[int, int]:
-        """Return the time of the last commit, or `NOT_YET`, of each column that is up at `at_ns`, keyed by `hosts`."""
+        """Return each replica's last commit time, leaving out the replicas that are down at `at_ns`.
+
+        `hosts` has each replica's host number, which becomes its key. A replica without commits gets `NOT_YET`.
+        """
         last_ns, up = self.committed_ns.max(axis=0, initial=NOT_YET), self.up_within(at_ns, at_ns)
         return {host: int(last_ns[column]) for column, host in enumerate(hosts) if up[column]}
 
@@ -126,10 +129,8 @@ class Ledger(Observer):
 
     @property
     def branch_ends(self) -> list[int]:
-        """The row numbers of the last block of every branch that a replica followed.
-
-        Each was a replica's chain head when that replica switched to another branch, or when the run ended.
-        """
+        """The ledger rows of the newest block on each branch that a replica followed, including abandoned branches."""
+        # Each was a replica's chain head when that replica switched to another branch, or when the run ended.
         return [self._row[tip] for tip in self._abandoned.union(tip.id for tip in self._tips) if tip != GENESIS.id]
 
     def row(self, block_id: BlockId) -> int:

@@ -19,16 +19,19 @@ VIEW_BITS: Final = 64
 
 
 class EpochInChain(Observer):
-    """Forwards one epoch's events to the ledger of the whole chain, and links its first block to the previous epoch.
+    """Appends one epoch's blocks to the ledger of the whole run, so that all epochs form a single chain.
 
-    A block's height becomes its position in the chain. Blocks after the epoch's last block get height 0, so that they
-    count as neither final nor stale.
+    The epoch's first block becomes the child of the previous epoch's last block, and heights continue from there.
+    Blocks proposed beyond the epoch's end get height 0, so that they count as neither final nor stale.
     """
 
     def __init__(
         self, ledger: Ledger, membership: Membership, epoch: int, anchors: Sequence[tuple[int, Block]]
     ) -> None:
-        """`anchors` has, for each epoch that has begun, the position and the block that ended the previous one."""
+        """Prepare to forward the events of `epoch` to `ledger`.
+
+        `anchors[e]` is the (height, block) on which epoch e builds: the last block of the epoch before it.
+        """
         self._ledger, self._membership, self._epoch, self._anchors = ledger, membership, epoch, anchors
         self._ending: set[BlockId] = set()
         """The blocks that would end the epoch, and their descendants."""

@@ -65,7 +65,10 @@ class FollowerRecord(Observer):
             self.ledger.restarted(now_ns, column)
 
     def metrics(self, voters: BlockMetrics, honest: frozenset[int]) -> FollowerMetrics:
-        """Return the `followers` part of the result. `voters` has the final chain, and `honest` the honest hosts."""
+        """Compute how soon the non-voting hosts had each final block, as the `followers` part of a result.
+
+        `voters` has the block metrics of the voting replicas. `honest` has the numbers of the honest hosts.
+        """
         ledger, followers, chain = self.ledger, self._membership.followers, voters.chain.rows
         blocks = [voters.ledger.blocks[row] for row in chain.tolist()]
         rows = np.array([ledger.row(block.id) for block in blocks], dtype=np.int64)

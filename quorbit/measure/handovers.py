@@ -92,7 +92,7 @@ class EpochMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 class HandoverRecord(Observer):
-    """An observer that records when epochs began, when their voters started, and the bytes of each handover."""
+    """An observer that measures the time and traffic that each change of committee (a handover) costs."""
 
     def __init__(self, membership: Membership, lead_ns: int) -> None:
         self._membership = membership
@@ -134,7 +134,8 @@ class HandoverRecord(Observer):
             self._count(now_ns, kind, len(due_ns) * size_bytes)
 
     def _count(self, now_ns: int, kind: str, size_bytes: int) -> None:
-        """Charge bytes to the handover that is being prepared, or else to the latest one."""
+        """Add sent bytes to the cost of a committee change: the next one if it is being prepared, else the
+        latest one."""
         epoch = len(self._began_ns) - 1
         end_ns = self._membership.end_ns(epoch)
         preparing = end_ns is not None and now_ns >= end_ns - self._lead_ns and epoch in self._first_commit_ns
@@ -142,7 +143,10 @@ class HandoverRecord(Observer):
             self._bytes[epoch + preparing][kind] += size_bytes
 
     def metrics(self, blocks: BlockMetrics, endpoints: Sequence[str], honest: frozenset[int]) -> EpochMetrics:
-        """Return the `epochs` part of the result. `endpoints` and `honest` describe all hosts."""
+        """Compute the `epochs` part of a result: each epoch's committee, and the cost of changing to it.
+
+        `endpoints` has the location of every host, and `honest` has the numbers of the honest hosts.
+        """
         ledger, membership = blocks.ledger, self._membership
         final = Counter(epoch_of(ledger.blocks[row]) for row in blocks.chain.rows.tolist())
         discarded = Counter(epoch_of(block) for block in ledger.blocks if not block.height)

@@ -61,9 +61,9 @@ class Disturbance(NamedTuple):
 
 
 class SeatedEnvelope(Envelope):
-    """The protocol's own message inside the envelope `wrapped` of an epoch, with seats in place of host numbers.
+    """A sent message as one epoch's checks see it: without its epoch tag, and addressed by committee position.
 
-    `voters` has the host of each seat.
+    `wrapped` is the original envelope. `voters` has the host number for each position.
     """
 
     __slots__ = ("voters", "wrapped")
@@ -85,7 +85,10 @@ class Sent(NamedTuple):
     due_ns: IntArray
 
     def hosts(self, replicas: Any) -> Any:
-        """Convert the number of a replica in this message, or an array of them, to host numbers."""
+        """Convert replica numbers in this message to host numbers. `replicas` is one number or an array.
+
+        The two differ only if the message numbers replicas by their position in an epoch's committee.
+        """
         return self.envelope.voters[replicas] if isinstance(self.envelope, SeatedEnvelope) else replicas
 
 
@@ -185,7 +188,10 @@ class Recorder(Observer):
         return table, rows
 
     def account(self, messages: int, blocks: int) -> KeptMessages:
-        """Describe the recorded sample, given its numbers of messages and of fully recorded blocks."""
+        """Return a summary of the recorded sample for the run's result.
+
+        `messages` is the number of messages kept, and `blocks` is the number of blocks whose messages were all kept.
+        """
         lanes = self.ledger.n if self._lanes is None else MAX_RECORDED_REPLICAS
         return KeptMessages(messages=messages, of=self._messages, blocks=blocks, replicas=lanes)
 
@@ -263,11 +269,12 @@ class Recorder(Observer):
         )
 
     def _rank_blocks(self, begin_ns: IntArray, end_ns: IntArray, took_ns: IntArray) -> list[int]:
-        """Return the ledger rows of the completed blocks, in order of priority for recording their messages.
+        """Rank the completed blocks by how much their messages are worth keeping, and return their ledger rows.
 
-        The order is: the slowest by `took_ns`, the median, the first, those with a view change between `begin_ns` and
-        `end_ns`, and then the rest, evenly spread over the run.
+        The arrays give each block's start, end and duration.
         """
+        # The order is: the slowest block, the median, the first, those with a view change, and then the rest, evenly
+        # spread over the run.
         done = np.flatnonzero(took_ns != NEVER_NS)
         if not len(done):
             return []

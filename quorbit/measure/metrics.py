@@ -177,7 +177,7 @@ class FinalChain:
 
 @dataclass(frozen=True, eq=False)
 class Seating:
-    """The hosts behind the columns of a ledger in a run with epochs, where each column is a seat of the committee."""
+    """Records which host held each committee position for each block, in a run whose committee changes."""
 
     hosts: IntArray
     """The host of each seat in each block's epoch, indexed [block, seat]."""
@@ -199,8 +199,8 @@ def is_stale(height: IntArray, final: BoolArray) -> BoolArray:
 class BlockMetrics:
     """Computes a run's finality, fork and propagation metrics from the block times in its `ledger`.
 
-    `honest` is a boolean mask of the honest replicas. `weights` has each replica's stake or hash power. In a
-    run with epochs, `honest` describes the last committee, and `seating` those of all blocks.
+    `honest` is a boolean mask of the honest replicas, and `weights` has each replica's stake or hash power. If the
+    committee changes, `honest` covers only the last committee, and `seating` gives each block's committee.
     """
 
     def __init__(
@@ -276,11 +276,11 @@ class BlockMetrics:
 
     @cached_property
     def _commits_ns(self) -> IntArray:
-        """The times from proposal to commit, with one sorted row per block of the final chain and one entry per
-        replica.
+        """The times from proposal to commit at each replica, with one sorted row per block of the final chain.
 
-        Replicas that never committed the block, or were not honest and up at its proposal, get `NEVER_NS`.
+        A missing commit is `NEVER_NS`.
         """
+        # Replicas that were not honest and up at the block's proposal get `NEVER_NS` too.
         return self._since_proposal(self.ledger.committed_ns)
 
     def _since_proposal(self, reached_ns: IntArray) -> IntArray:
@@ -339,7 +339,10 @@ class BlockMetrics:
 
     @cached_property
     def proposing_hosts(self) -> IntArray:
-        """The host that proposed each block of the final chain, by height. Without epochs it is the `proposers`."""
+        """The number of the host that proposed each block of the final chain, by height.
+
+        It differs from `proposers`, which has committee positions, only if the committee changes during the run.
+        """
         return self.hosts[self.chain.rows, self.proposers]
 
     @property
@@ -348,7 +351,10 @@ class BlockMetrics:
         return sum(self.ledger.transaction_bytes(self.ledger.blocks[row].payload) for row in self.chain.rows.tolist())
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
-        """Yield (block, its proposal time, `times_ns[i]`) for the block in each ledger row `rows[i]`."""
+        """Yield (block, proposal time, event time) for the blocks in the ledger's `rows`.
+
+        `times_ns` supplies the event time for each block, such as when it became final.
+        """
         proposed_ns = self.ledger.proposed_ns
         for row, at_ns in zip(rows.tolist(), times_ns.tolist(), strict=True):
             yield self.ledger.blocks[row], int(proposed_ns[row]), at_ns
@@ -480,10 +486,10 @@ class BlockMetrics:
 
 
 def coverage_times_ns(times: IntArray, base: BoolArray, shares: Sequence[float]) -> list[IntArray]:
-    """Return, for each of the `shares`, an array of the time that each block took to reach that share of the replicas.
+    """Return how long each block took to reach given fractions of the replicas, as one array per fraction in `shares`.
 
-    `times[block, replica]` is the time from proposal to receipt, and the mask `base` selects the replicas that count. A
-    block that never reached the share gets `NEVER_NS`.
+    `times[block, replica]` is the time from proposal to receipt. The mask `base` selects the replicas that count. A
+    block that never reached a fraction gets `NEVER_NS`.
     """
     ascending, sizes = np.sort(times, axis=1), base.sum(axis=1)
     return [_at_share(ascending, sizes, share) for share in shares]
@@ -510,7 +516,10 @@ def _by_place(times: IntArray, base: BoolArray, places: npt.NDArray[np.str_]) ->
 
 
 def _effective_mbps(sizes: IntArray, at_ns: IntArray) -> Summary | None:
-    """Summarise block size divided by propagation time, in Mbit/s. Blocks with zero size or time are skipped."""
+    """Summarise the speed at which blocks spread, in Mbit/s.
+
+    `sizes` has each block's bytes, and `at_ns` has its propagation time. Blocks with zero size or time are skipped.
+    """
     counted = (sizes > 0) & (at_ns > 0) & (at_ns != NEVER_NS)
     return summary(sizes[counted] * 8e3 / at_ns[counted])
 
@@ -518,8 +527,9 @@ def _effective_mbps(sizes: IntArray, at_ns: IntArray) -> Summary | None:
 def _at_share(ascending: IntArray, sizes: IntArray, share: float) -> IntArray:
     """Return the `share` quantile of each row of `ascending`, whose rows are sorted.
 
-    Only the first m = `sizes[i]` values of row i count. The quantile is the ⌈share·m⌉-th smallest of them.
+    `sizes` says how many values at the start of each row count.
     """
+    # Of m values, the quantile is the ⌈share·m⌉-th smallest.
     return _at_rank(ascending, np.maximum(1, np.ceil(share * sizes - 1e-9).astype(np.int64)))
 
 

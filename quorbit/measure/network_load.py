@@ -231,10 +231,13 @@ def network_metrics(
     receiver_down: int = 0,
     lasers: int | None = None,
 ) -> NetworkMetrics:
-    """Compute the `network` part of a result from the traffic counters `carried` of a run that lasted `seconds`.
+    """Compute the `network` part of a result: traffic, losses, link loads and delays.
 
-    `turns` has the numbers of ground-link handovers and new inter-satellite links, by time. `receiver_down` counts the
-    messages whose receiver was down. `lasers` is the number of inter-satellite links.
+    - `carried`: the run's traffic counters.
+    - `seconds`: the run's duration.
+    - `turns`: the numbers of ground-link handovers and new inter-satellite links, by time.
+    - `receiver_down`: the number of messages whose receiver was down.
+    - `lasers`: the number of inter-satellite links.
     """
     links = carried.links
     busiest = sorted(links.items(), key=lambda entry: (-entry[1].bytes, entry[0]))[:_BUSIEST]
@@ -284,8 +287,10 @@ def _storage_metrics(waiting: Mapping[str, Waiting]) -> Mapping[str, PlaceStorag
 
 
 def _busiest_lasers_share(links: Mapping[tuple[str, str], LinkUse], lasers: int | None) -> float | None:
-    """Return the share of inter-satellite bytes that the busiest 10 % of directed links carried, or None without such
-    traffic."""
+    """Return the share of inter-satellite traffic that the busiest 10 % of directed links carried.
+
+    `lasers` is the number of two-way inter-satellite links. Return None if they carried nothing.
+    """
     if not lasers:
         return None
     in_orbit = (use.bytes for ends, use in links.items() if all(place_of(end) == ORBIT for end in ends))
@@ -368,7 +373,7 @@ def _gossip_metrics(account: GossipAccount, members: int) -> GossipLoad:
 
 
 def _propagation_percentiles(uses: Sequence[LinkUse]) -> LinkPropagation:
-    """Compute percentiles of link propagation delay over messages. Each message counts with its link's mean delay."""
+    """Compute percentiles of the links' mean propagation delays, weighting each link by its number of messages."""
     carrying = [use for use in uses if use.messages]
     if not carrying:
         return LinkPropagation()

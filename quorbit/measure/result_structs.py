@@ -24,9 +24,9 @@ class Source(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """A type annotation that keeps an optional field in the JSON whenever the field named by `attribute` has a value.
+    """A type annotation that writes an optional field to JSON as null, instead of omitting it.
 
-    The annotated field is then written as null if it is None, instead of being omitted.
+    This happens only while another field, named by `attribute`, has a value.
     """
 
     attribute: str
@@ -97,8 +97,8 @@ class ReportPart(msgspec.Struct, frozen=True):
 def _keys(part: type[ReportPart]) -> tuple[tuple[str, str, bool, str], ...]:
     """Describe how each attribute of the result struct `part` is written to JSON.
 
-    Return one tuple per attribute: (name, JSON key, is optional, name of a linked attribute or ""). An optional
-    attribute that is None is omitted, unless its linked attribute has a value.
+    Return one tuple per attribute: (name, JSON key, is optional, partner). The partner names another attribute, or is
+    "". If the partner has a value, this attribute is written even when it is None.
     """
     return tuple(
         (

@@ -67,11 +67,11 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
 
 
 def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]:
-    """Return two arrays: each block's highest number of confirmations, and the abandoned branch that it is on.
+    """Return two arrays: the most confirmations that each block ever had, and the abandoned branch that it is on.
 
-    A branch is identified by the ledger row of its first block; -1 means none. `final` has the ledger rows of the final
-    chain.
+    `final` has the ledger rows of the final chain.
     """
+    # A branch is identified by the ledger row of its first block; -1 means none.
     # The number of confirmations is the highest at any replica, and 0 for a block that is higher than the final chain.
     # A block has no branch if it is on the final chain, or was never on any replica's chain.
     blocks = ledger.blocks

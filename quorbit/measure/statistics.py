@@ -54,7 +54,8 @@ class Rate(ReportPart, frozen=True, kw_only=True):
 
 
 def percentile(ascending: FloatArray, share: float) -> float:
-    """Return the ⌈share·m⌉-th smallest of m sorted values."""
+    """Return a percentile of the sorted values, without interpolation. A `share` of 0.9 gives the 90th."""
+    # Of m values, this is the ⌈share·m⌉-th smallest.
     return float(ascending[max(1, math.ceil(share * len(ascending) - 1e-9)) - 1])
 
 
@@ -89,10 +90,8 @@ def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None)
 
 
 def median_width(values: Summary) -> float:
-    """Estimate the width of the 95 % confidence interval of a sample's median, assuming independent values.
-
-    For m values the width is 2 · 1.96 · 1.25 σ/√m. The standard deviation σ is estimated from p90 - p50 = 1.28 σ.
-    """
+    """Estimate the width of the 95 % confidence interval of a sample's median, assuming independent values."""
+    # For m values the width is 2 · 1.96 · 1.25 σ/√m. The standard deviation σ is estimated from p90 - p50 = 1.28 σ.
     return 3.8 * (values.p90 - values.p50) / math.sqrt(values.count)
 
 
@@ -122,8 +121,11 @@ def wilson(hits: float, of: float) -> tuple[float, float]:
 
 
 def gini(shares: FloatArray) -> float | None:
-    """Return the Gini coefficient G = Σᵢⱼ|xᵢ-xⱼ| / (2n²x̄). It is 0 if all values are equal, and None if all
-    are zero."""
+    """Return the Gini coefficient, a measure of inequality that is 0 if all values are equal.
+
+    Return None if all values are zero.
+    """
+    # G = Σᵢⱼ|xᵢ-xⱼ| / (2n²x̄)
     total = shares.sum()
     if not total:
         return None

@@ -136,7 +136,10 @@ def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_s
 
 
 def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[str]:
-    """Yield a warning if the backlog of transactions grows. It blames the load, unless another `cause` is given."""
+    """Yield a warning if the metrics `found` show a growing backlog of transactions.
+
+    The warning gives `cause` as the reason. Without a cause, it says that the protocol is overloaded.
+    """
     if found.stable is False:
         refused = found.dropped.get(FULL, 0)
         more = f", and full mempools refused {refused:,}" if refused else ""
@@ -181,8 +184,8 @@ def _steady_state(
 ) -> tuple[float | None, float | None]:
     """Return the transactions per second and their mean latency in ms, excluding the first third of the run as warm-up.
 
-    `parts_ms` has one array per stage of latency, with one entry per final transaction. Both returned values are None
-    if there are fewer than two commits after the warm-up.
+    `parts_ms` has each final transaction's latency, split into stages that add up. Return (None, None) if there are
+    fewer than two commits after the warm-up.
     """
     # The measurement begins at a commit, to avoid a partial block interval.
     final_ns, counts = metrics.final_ns[1], metrics.final_counts

@@ -164,7 +164,10 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
 
 
 def _block_metrics(setup: Setup, watch: Watch, until_ns: int) -> tuple[BlockMetrics, dict[int, BlockMetrics] | None]:
-    """Return the block metrics of the whole chain and, in a run with epochs, those of each epoch alone."""
+    """Return a pair: the block metrics of the whole run, and a dictionary with the metrics of each epoch.
+
+    The dictionary is None if the run has no epochs.
+    """
     ledger, membership, weights = watch.ledger, setup.config.membership, np.array(setup.committee.weights)
     honest = np.isin(np.arange(setup.hosts), sorted(setup.honest))
     if watch.router is None or membership is None or membership.length_ns is None:
@@ -188,7 +191,11 @@ def _epoch_metrics(setup: Setup, watch: Watch, metrics: BlockMetrics) -> EpochMe
 
 
 def _with_confirmations(workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool) -> WorkloadMetrics:
-    """Add the time until confirmation to `workload`, if the run has a customer, epochs, or waits for contacts."""
+    """Return `workload` with an added metric: how long clients waited for confirmations of their transactions.
+
+    This is measured only in runs with a store-and-forward network, epochs, or a ground station marked as `customer`.
+    Other runs get `workload` back unchanged.
+    """
     scenario, network = setup.scenario, setup.world.network
     wanted = network.contacts is not None or any(station.customer for station in scenario.ground_station)
     wanted = wanted or scenario.consensus.epochs is not None
@@ -216,7 +223,10 @@ def _engine_metrics(account: EngineReport) -> EngineMetrics:
 
 
 def _propagation_metrics(setup: Setup, metrics: BlockMetrics) -> PropagationMetrics:
-    """Compute the `propagation` part of a result, including the time to reach satellites without a replica."""
+    """Compute the `propagation` part of a result: how fast blocks spread.
+
+    It includes the time that a message would need to reach all satellites, even those that run no replica.
+    """
     found, ledger = metrics.propagation([place_of(endpoint) for endpoint in setup.world.plan.endpoints]), metrics.ledger
     if not ledger.blocks:
         return found
@@ -253,7 +263,7 @@ def _consensus_metrics(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound
 
 
 def fault_report(fault: FaultEffect, recovered: FaultRecovery | None = None) -> FaultReport:
-    """Convert a fault's recorded effect, and the recovery from it, into the fault's entry in a result."""
+    """Build a fault's entry in a result. `recovered` describes how the replicas recovered, if that was measured."""
     return FaultReport(
         kind=fault.kind,
         target=fault.target,
@@ -345,7 +355,10 @@ def _safety_report(
 
 
 def _check_recovery(setup: Setup, watch: Watch, account: EngineReport, after_ns: int) -> Verdict:
-    """Check that each honest voter and follower that is up at the end of the run committed a block after `after_ns`."""
+    """Check that the chain resumed: every honest host must have committed a block after `after_ns`.
+
+    Only the last committee and the non-voting followers are checked. Hosts that are down at the end are exempt.
+    """
     ledger, membership, until_ns = watch.ledger, setup.config.membership, account.reached_ns
     voters = (
         range(ledger.n) if watch.router is None or membership is None else membership.committees[watch.router.current]

@@ -210,9 +210,10 @@ def messages_table(recorded: Table, end_ns: int) -> Table:
 
 
 def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, ReconfigurationCounts] | None) -> Table:
-    """Build the result's table `events`, which lists view changes, crashes, restarts and new links in order of time.
+    """Build the result's table `events`, in order of time.
 
-    `disturbances` has the replicas' events. `turns` has the numbers of new links, by time.
+    `disturbances` has the replicas' view changes, crashes and restarts. `turns` maps each time to the numbers of links
+    that were set up then.
     """
     import pyarrow as pa
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def _table(found: Mapping[str, Any], name: str) -> Table:
-    """Return a stored table by name, loading it first if it is a lazily read table."""
+    """Return the table `name` from a stored run's data, `found`. A table that is not loaded yet is read first."""
     return found[name].read() if isinstance(found[name], LazyTable) else found[name]
 
 
@@ -82,7 +82,10 @@ def _with_messages(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_protocol(found: dict[str, Any]) -> dict[str, Any]:
-    """Migrate format 2 to 3. The data is unchanged: format 3 only adds the source file of a user's protocol."""
+    """Migrate a stored result from format 2 to 3, which needs no change.
+
+    Format 3 differs only in that a run's folder may include the source file of a user's protocol.
+    """
     return found
 
 
@@ -95,8 +98,8 @@ def _with_checks_that_apply(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _without_future_arrivals(found: dict[str, Any]) -> dict[str, Any]:
-    """Migrate format 4 to 5: set the arrival time of messages still in flight at the end of the run to null. Format 4
-    stored a time after the end, or 2^62 - 1 ns."""
+    """Migrate a stored result from format 4 to 5: messages still in flight at the end get a null arrival time."""
+    # Format 4 stored a time after the end, or 2^62 - 1 ns.
     end_ns = round(found["engine"]["virtual_s"] * 1e9)
     return {**found, "messages": messages_table(_table(found, "messages"), end_ns)}
 

@@ -165,8 +165,10 @@ class RunFiles(msgspec.Struct, frozen=True):
         return found | {"scenario": self._scenario(folder, found.get("scenario"))}
 
     def _check_tables(self, folder: Path, found: Mapping[str, Any]) -> None:
-        """Raise `UnreadableRunError` if a table is missing or damaged. The values of a large table are checked when it
-        is first used."""
+        """Raise `UnreadableRunError` if a table is missing or damaged in `found`, the data read from `folder`.
+
+        The values of a large table are checked only when it is first used.
+        """
         if missing := [name for name in self.tables if not hasattr(found.get(name), "num_rows")]:
             raise self.damage_error(folder, f"{missing[0]}.parquet is missing")
         rows = {name: found[name].num_rows for name in self.tables}
@@ -197,8 +199,11 @@ class RunFiles(msgspec.Struct, frozen=True):
         return scenario
 
     def _table(self, folder: Path, name: str, digest: object) -> Table | LazyTable | None:
-        """Open a table in a run's folder, or return None if it is missing. Raises `UnreadableRunError` if the table is
-        damaged or belongs to another run."""
+        """Open the table `name` in a run's folder, or return None if it is missing.
+
+        `digest` is the hash that identifies the run. Raises `UnreadableRunError` if the table is damaged or belongs to
+        another run.
+        """
         from pyarrow import ArrowException, parquet
 
         file, damaged = folder / f"{name}.parquet", partial(self.damage_error, folder)
@@ -215,11 +220,11 @@ class RunFiles(msgspec.Struct, frozen=True):
 
 
 def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
-    """Return the path of a key that is missing from a run's scenario.toml or has the wrong type there; None if none is.
+    """Find a key that is missing from a run's scenario.toml, or has the wrong type there. Return its path, or None.
 
-    `written` is the parsed scenario.toml. It is compared with `copy`, the same scenario as stored in the run's JSON
-    file. `key` is the path so far, for recursion.
+    `written` is the parsed scenario.toml. `copy` is the reference: the scenario as stored in the run's JSON file.
     """
+    # `key` is the path so far, for recursion.
     if isinstance(copy, dict) and isinstance(written, dict):
         inner = [(value, written.get(name), f"{key}.{name}") for name, value in copy.items()]
     elif isinstance(copy, list) and isinstance(written, list) and len(copy) <= len(written):

@@ -44,10 +44,9 @@ _REFERS_TO: Final[Mapping[str, Mapping[str, str]]] = {
 
 
 def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int], voters: int | None = None) -> str | None:
-    """Return a message that says what is wrong with the columns or the length of the table `name`; None if nothing is.
+    """Check the columns and the length of the stored table `name`. Return an error message, or None if all is well.
 
-    `rows` has the number of rows of each of the run's tables. `voters` is the size of the committee, if not all
-    replicas vote on each block.
+    `rows` maps each table's name to its number of rows. `voters` is the committee size; None means all replicas.
     """
     for column in COLUMNS.get(name, _LOG_EVENTS):
         if schema.names.count(column) != 1:
@@ -64,7 +63,10 @@ def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int], voter
 
 
 def stored_committee_size(numbers: Mapping[str, Any], hosts: int) -> int | None:
-    """Return the committee size of a stored run with epochs or followers; None for other runs or damaged `numbers`."""
+    """Read the committee size from `numbers`, the content of a stored result.json. `hosts` is the number of all hosts.
+
+    Return None if the data is damaged, or if the run had neither epochs nor non-voting hosts.
+    """
     with suppress(KeyError, IndexError, TypeError):
         return len(numbers["epochs"]["schedule"][0]["voters"])
     with suppress(KeyError, TypeError, ValueError):
