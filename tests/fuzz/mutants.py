@@ -85,11 +85,18 @@ class FastHotStuff2(HotStuff2):
 
 
 class LocklessTendermint(Tendermint):
-    """It forgets at each round's end what it is locked on (amnesia)."""
+    """It forgets at each round's end what it is locked on (amnesia), and relays no polkas, which would hide that."""
 
     def _enter(self, view: View) -> None:
         self.locked = None
         super()._enter(view)
+
+    def _advance(self) -> None:
+        self._relayed_view = self.view
+        super()._advance()
+
+    def _adopt_newest_polka(self) -> None:
+        pass
 
 
 class YieldingTendermint(Tendermint):

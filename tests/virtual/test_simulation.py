@@ -194,6 +194,7 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
         frames_resent=0,
         broker_outages_s=[(0.5, 0.75)],
         node_deaths=0,
+        workers=[],
     )
     report = engine.to_dict()
     assert list(differences(report, schema)) == []
