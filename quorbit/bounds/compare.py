@@ -336,7 +336,10 @@ def _check_block_bounds(bounds: BlockBounds) -> BoundComparison:
 
 
 def _ratios(measured_ns: IntArray, bound_ns: IntArray) -> FloatArray:
-    """Return measured ÷ bound. If both are zero, as when all replicas share one location, the ratio is 1."""
+    """Divide each block's measured finality time by its lower bound.
+
+    If both are zero, as when all replicas share one location, the ratio is 1.
+    """
     at_once = np.where(measured_ns == 0, 1.0, math.inf)
     return np.divide(measured_ns, bound_ns, out=at_once, where=bound_ns != 0)
 

@@ -84,9 +84,9 @@ class DagRounds:
         return next_ns
 
     def _deciding_rounds(self, arrive: Arrive, numbers: IntArray, proposers: IntArray) -> IntArray:
-        """Return the number of the round that makes each block final; 0 if the block never becomes final.
+        """Return the round in which each block becomes final; 0 if it never does.
 
-        Block i was made by replica `proposers[i]` in round `numbers[i]`.
+        `numbers` has the round in which each block was made, and `proposers` has each block's author.
         """
         # A non-leader's block becomes final together with the first block that a leader made after receiving it.
         deciding = np.zeros_like(numbers)

@@ -227,21 +227,22 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 def _add_leader_bounds(
     found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
 ) -> ScenarioBound:
-    """Return the prediction `found` with statistics of the lower bound on finality added, for a sample of leaders.
+    """Return a copy of the prediction `found` with a leader-based protocol's lower bound on finality added.
 
-    Each leader proposes at time 0. `still` gives the arrival times of messages.
+    `still` is a function that gives the arrival times of messages.
     """
+    # The statistics cover a sample of leaders, each of which proposes at time 0.
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
     commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee), committee, epoch_ns)
     return _add_statistics(found, commits_ns, len(views), committee)
 
 
 def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
-    """Return the prediction `found` with statistics of a DAG protocol's lower bound on finality added.
+    """Return a copy of the prediction `found` with a DAG protocol's lower bound on finality added.
 
-    The statistics cover a sample of proposers, in rounds after the warm-up. `still` gives the arrival times of
-    messages, and `slots` is the number of leaders per round.
+    `still` is a function that gives the arrival times of messages. `slots` is the number of leaders per round.
     """
+    # The statistics cover a sample of proposers, in rounds after the warm-up.
     assert shape.decided_after is not None, "shape_of() has asked"
     some = np.arange(0, committee.n, max(1, committee.n // LEADERS))
     # Extra rounds: a block that reaches all replicas late waits for a leader that has received it.

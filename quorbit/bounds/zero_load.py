@@ -166,11 +166,12 @@ def two_paths(arrive: Arrive, proposals: Proposals, committee: Committee) -> Int
 
 
 def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Return each block's earliest commit time at each replica, for hierarchical consensus by orbital plane.
+    """Return each block's earliest commit time at each replica, for two-level consensus among satellites.
 
-    The replicas of each plane agree in two all-to-all phases. The first replica of each plane represents it. These
-    representatives then agree among themselves, and each informs its own plane.
+    First, the replicas in each orbital plane agree among themselves. Then one representative per plane agrees with the
+    other representatives, and informs its own plane.
     """
+    # Within a plane, agreement takes two all-to-all phases. A plane's first replica is its representative.
     planes = [np.array(plane) for plane in committee.planes]
     if not planes:
         return all_to_all(arrive, proposals, committee, phases=2)

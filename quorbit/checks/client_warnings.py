@@ -39,8 +39,9 @@ LOSSES: Final = {
 def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], until_ns: int) -> Iterator[str]:
     """Yield warnings about clients whose transactions did not reach a replica, each with the reason.
 
-    A transaction counts if it was lost, or had been in transit for longer than the delay bound Δ at `until_ns`.
+    This covers lost transactions, and those that are overdue when the run ends at `until_ns`.
     """
+    # A transaction is overdue if it has been in transit for longer than the delay bound Δ.
     yield from _antenna_warning(setup)
     n, found = setup.hosts, []
     for number, record in sorted(lanes.clients.items()):
@@ -94,7 +95,10 @@ def _needs_hybrid(setup: Setup, client: int) -> bool:
 
 
 def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, late: bool) -> str:
-    """Explain why a client's transactions found no route or, if `late` is true, why they are still in transit."""
+    """Return a phrase that explains why a client's transactions reached no replica.
+
+    `late` is True if they are still in transit, and False if they were dropped for lack of a route.
+    """
     world, network, table = setup.world, setup.scenario.network, setup.scenario.client[client]
     n = setup.hosts
     targets = slice(n) if table.replica is None else slice(table.replica, table.replica + 1)

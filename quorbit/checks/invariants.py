@@ -434,7 +434,8 @@ class CertificateSoundness(Check):
                 self._compare(now_ns, envelope.sender, certificate, place)
 
     def _blame(self, now_ns: int, sender: ReplicaId, certificate: Certificate, sentence: str) -> None:
-        """Record a violation, described by `sentence`, if the `sender` of an invalid certificate is honest."""
+        """Record a violation for an invalid certificate, unless its `sender` is Byzantine. `sentence` is the
+        message."""
         # An honest replica must not even forward such a certificate. If the sender is Byzantine, the certificate is
         # marked as unchecked, so that it is checked again when another replica sends it.
         if sender in self._honest:
@@ -494,10 +495,10 @@ def reversals_verdict(
 
 
 def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: int) -> Verdict:
-    """Return the outcome of the check that every replica committed a block after `after_ns`.
+    """Check that every replica committed a block after `after_ns`, and return the outcome.
 
     `last_commits_ns` has each replica's last commit time, or -1 if it never committed. The check does not apply if the
-    run's end, `end_ns`, is not after `after_ns`.
+    run had already ended by `after_ns`.
     """
     after = format_duration(after_ns / 1e9)
     if after_ns >= end_ns:

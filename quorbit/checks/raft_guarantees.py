@@ -69,10 +69,9 @@ class Elections(Check):
                 self._compare(now_ns, view, block, later)
 
     def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
-        """Record a violation if the leader of view `later` started without the committed block `final` in its log.
+        """Check Raft's Leader Completeness rule for one block: a new leader's log must contain all committed blocks.
 
-        This is Raft's Leader Completeness rule. It applies only if `later` comes after `earlier`, the view in which the
-        block was committed.
+        The block `final` was committed in the view `earlier`. The leader of the view `later` must have started with it.
         """
         if later <= earlier:
             return

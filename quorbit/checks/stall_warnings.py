@@ -152,10 +152,11 @@ def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:
 
 
 def _round_trip_ns(setup: Setup) -> int:
-    """Return the longest time that any sampled leader needs for a round trip to a quorum, with the delays at time 0.
+    """Estimate how long the slowest leader needs to send a message and get replies from a quorum.
 
     Return 0 if no leader reaches a quorum.
     """
+    # The estimate uses a sample of leaders, and the delays at time 0.
     delay_ns, committee = setup.world.plan.at(0).delay_ns, setup.committee
     leaders = slice(0, None, 1 + committee.n // MAX_SAMPLED_LEADERS)
     there_ns, back_ns = delay_ns[leaders], delay_ns[:, leaders].T

@@ -376,7 +376,7 @@ class Emulation:
         )
 
     def _with_events(self, result: EmulationResult, lasted_ns: int) -> EmulationResult:
-        """Add the events in the programs' logs to a result."""
+        """Search the programs' logs for events, and return a copy of `result` with their timings added."""
         told, doubts = self._logs.events(sorted(self._reports), self._began)
         events = event_rows(told, lasted_ns)
         return replace(
@@ -423,9 +423,9 @@ class Emulation:
 
 
 def invalid_because(p99_ms: float, budget_ms: float) -> str | None:
-    """Return an explanation with remedies if packets were delivered too late for a valid emulation, else None.
+    """Return an error message with remedies if the emulator delivered packets too late; otherwise None.
 
-    `p99_ms` is the 99th percentile of how late the packets were, and `budget_ms` is the limit.
+    `p99_ms` is the 99th percentile of how late the packets were. `budget_ms` is the highest acceptable value.
     """
     if p99_ms <= budget_ms:
         return None

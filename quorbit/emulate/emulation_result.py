@@ -140,7 +140,10 @@ class EmulationResult(TabledReport, frozen=True, kw_only=True, eq=False):
 
     @classmethod
     def read(cls, folder: str | Path) -> EmulationResult:
-        """Read what `write` has written, in this release or an earlier one. Raises OSError and ValueError."""
+        """Load an emulation's result from `folder`, which an earlier release may have written.
+
+        Raises OSError if the folder cannot be read, and ValueError if its content is invalid.
+        """
         folder = Path(folder)
         found = _FILES.read(folder)
         try:

@@ -171,7 +171,8 @@ def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
 
 
 def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
-    """Summarise the delay of each kind of event, sorted by median."""
+    """Summarise how long after a block's first appearance each kind of log event occurred, fastest kind first."""
+    # "Block" stands for any event key. The kinds are sorted by median delay.
     things: dict[str, set[str]] = defaultdict(set)
     for row in rows:
         things[row.event].add(row.key)

@@ -87,7 +87,7 @@ class IsolatedMember:
         self._send({"stop": grace_s})
 
     def receive(self) -> tuple[dict[str, Any], int | None]:
-        """Receive one message from the member's init process, and any TUN descriptor sent with it.
+        """Receive one message from the emulated host's init process, and return (message, TUN descriptor or None).
 
         Returns ({}, None) if the process has exited. Raises `IsolationError` if it could not set up its network.
         """
@@ -111,7 +111,7 @@ class IsolatedMember:
         self.socket.close()
 
     def wait(self) -> None:
-        """Wait until all of the member's processes have exited."""
+        """Wait until all processes of the emulated host have exited."""
         self._process.wait()
 
     def _send(self, order: dict[str, Any]) -> None:

@@ -99,10 +99,10 @@ class LogPattern:
         return found
 
     def told(self, match: re.Match[str], member: int, printed_ns: int | None) -> LoggedEvent | None:
-        """Build an event from the regular expression `match` in a log line of the emulated host `member`.
+        """Convert a regular expression `match` in a host's log into an event. `member` is the host's number.
 
-        `printed_ns` is the monotonic time at which the line was printed. Returns None if the event's key or time cannot
-        be determined.
+        `printed_ns` is the monotonic time at which the line was printed. Returns None if the line gives no usable time
+        or key (such as a block hash).
         """
         known: dict[str, str | float] = {"start": self._began.start_s}
         if printed_ns is not None:
@@ -122,9 +122,10 @@ class LogPattern:
         return LoggedEvent(self.event.name, key, member, at_ns, self.event.up_to)
 
     def _key_and_time(self, known: Mapping[str, str | float]) -> tuple[str | float, float]:
-        """Evaluate the event's formulas for its key and its Unix time, with the variables in `known`.
+        """Compute a log event's key (such as a block hash) and its Unix time, using the scenario's formulas.
 
-        Raises ValueError for an unusable key or time, and ArithmeticError if a formula cannot be computed.
+        `known` has the values of the formulas' variables. Raises ValueError for an unusable key or time, and
+        ArithmeticError if a formula cannot be computed.
         """
         key, unix_s = self._key.value(known), self._time_s.value(known)
         if key == "":
@@ -160,9 +161,9 @@ class LogPattern:
 
 @contextmanager
 def _cpu_limit(limit_s: float) -> Iterator[None]:
-    """Raise TimeoutError in the block after `limit_s` of CPU time, even inside a regular expression.
+    """Limit a `with` block to `limit_s` of CPU time, and raise TimeoutError if it takes longer.
 
-    Only the main thread can be interrupted; in others there is no limit.
+    This interrupts even a regular expression. It has no effect outside the main thread.
     """
     if threading.current_thread() is not threading.main_thread():
         yield

@@ -56,9 +56,10 @@ def read_value(text: str, near_s: float) -> str | float:
 
 
 def _unix_s(found: re.Match[str], near_s: float) -> float:
-    """Convert a matched timestamp to Unix seconds. A missing year or date is chosen to be nearest to `near_s`.
+    """Convert `found`, a regular expression match of a timestamp, to Unix seconds.
 
-    Raises ValueError for a date that does not exist and for an unknown time zone.
+    A missing year or date is filled in so that the result is nearest to the Unix time `near_s`. Raises ValueError for
+    an impossible date or an unknown time zone.
     """
     zone = _zone(found["offset"], found["zone"])
     near = datetime.fromtimestamp(near_s, zone)

@@ -116,9 +116,9 @@ def lengthen_queue(packets: int) -> None:
 
 
 def configure_namespace() -> None:
-    """Mount a private /proc, and allow unprivileged ping and low ports.
+    """Give the emulated host its own /proc, and let unprivileged programs use ping and ports below 1024.
 
-    Failures are ignored: some containers forbid these steps, and most programs do not need them.
+    Failures are ignored, because some containers forbid these steps and most programs do not need them.
     """
     _LIBC.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None)
     _LIBC.mount(b"proc", b"/proc", b"proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, None)
@@ -189,7 +189,10 @@ class Member:
                 os.kill(-1, signal.SIGTERM)
 
     def _reap(self) -> bool:
-        """Reap exited child processes and report those that are programs. Returns whether any child is left."""
+        """Reap exited child processes, and return whether any child is left.
+
+        The exit of each of the scenario's programs is reported to the emulator.
+        """
         try:
             while True:
                 process, status, usage = os.wait4(-1, os.WNOHANG)

@@ -24,8 +24,10 @@ class ProgramLogs:
     def __init__(
         self, folder: Path, programs: Sequence[Program], watch: Callable[[int, Callable[[], object]], object]
     ) -> None:
-        """Manage the logs in `folder`. `watch(file, read)` must call `read` whenever the file descriptor is
-        readable."""
+        """Manage the logs that `programs` write in `folder`.
+
+        `watch` is a function that registers a file descriptor and a callback with the event loop.
+        """
         self.folder = folder
         self._programs = {program.title: program for program in programs}
         self._read: dict[Path, int] = {}
@@ -79,7 +81,7 @@ class ProgramLogs:
         return True
 
     def last_line(self, member: int, name: str) -> str:
-        """Return the last non-empty line that the program `name` printed at `member`."""
+        """Return the last non-empty line that the program `name` printed on the emulated host `member`."""
         return last_line(self.file(member, name))
 
     def events(self, ran: Sequence[tuple[int, str]], began: RunStart) -> tuple[list[LoggedEvent], list[str]]:

@@ -47,7 +47,7 @@ class CleanupProcess:
 
     @property
     def process_group(self) -> int:
-        """The group of processes that are ended together."""
+        """The id of the Unix process group that is killed when the run ends."""
         return self._process.pid
 
     @property

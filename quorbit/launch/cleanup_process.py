@@ -42,8 +42,10 @@ class RestartedCommand:
         self._started_s = self._due_s = time.monotonic()
 
     def start_if_due(self) -> float | None:
-        """Start the command if its restart is due. Returns the seconds until the next restart, or None while
-        it runs."""
+        """Start the command if it is not running and its restart delay has passed.
+
+        Returns the seconds until the next attempt, or None if the command is now running.
+        """
         now_s = time.monotonic()
         if self._process is not None and self._process.poll() is None:
             return None

@@ -110,9 +110,9 @@ class Cluster:
         return RemoteProcess(worker, spec)
 
     async def prepare(self, broker: BrokerAddress) -> None:
-        """Send the scenario to each worker that has nodes, and measure its clock.
+        """Send the scenario to each Dask worker that will run nodes, and measure that worker's clock offset.
 
-        Raises `LaunchError` if a worker fails or cannot reach the `broker`.
+        Raises `LaunchError` if a worker fails or cannot reach the MQTT `broker`.
         """
         await asyncio.wrap_future(self._on_each(self._used, lambda worker: worker.open(broker)))
 
@@ -183,7 +183,7 @@ class _Worker:
         raise WorkerLostError(self.loss)
 
     async def check_version(self, ours: str) -> None:
-        """Raise ValueError unless the worker answers and has `ours`, the launcher's version of Quorbit."""
+        """Raise ValueError if the worker does not answer, or if its version of Quorbit differs from `ours`."""
         # Only a function of the standard library is certain to exist on the worker.
         request = self._client.run(importlib.metadata.version, "quorbit", workers=[self.address])
         try:
@@ -197,7 +197,10 @@ class _Worker:
             raise ValueError(f"worker {self.address} has {found}, but this machine has {ours}: install that there")
 
     async def open(self, broker: BrokerAddress) -> None:
-        """Open the run's session on the worker, check that it reaches `broker`, and measure its clock."""
+        """Prepare the Dask worker for a run: send it the scenario, and measure its clock offset.
+
+        Raises `LaunchError` if the worker cannot reach the MQTT `broker`.
+        """
         await self._run(open_session, self._session, self._bundle, timeout_s=OPEN_TIMEOUT_S)
         self._poller = asyncio.create_task(self._poll())
         if (why := await self.call(WorkerSession.check_broker, broker.host, broker.port)) is not None:

@@ -95,10 +95,9 @@ class ReportAssembler:
 
 
 def with_stops(records: Sequence[TraceRecord], stops_ns: Iterable[int]) -> list[TraceRecord]:
-    """Return a node's trace `records` with a `StoppedRecord` inserted for each time that the node died.
+    """Return a node's event `records` with a `StoppedRecord` inserted for each time that the node died.
 
-    `stops_ns` lists the times at which the node was found dead. A death that nobody noticed is inferred from the
-    restart that follows it.
+    `stops_ns` lists the known times of death. A restart without a known death before it also gets such a record.
     """
     unplaced = sorted(stops_ns, reverse=True)
     whole: list[TraceRecord] = []
@@ -228,10 +227,11 @@ def replay(
 
 
 def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> Ledger:
-    """Build the ledger of a run in progress from the block records that each node has reported so far.
+    """Build a `Ledger` of block times for a run that is still in progress.
 
-    Nodes report at different times, so records about a block are skipped until its proposal has been reported.
+    `blocks` has the encoded block events that each replica has reported so far.
     """
+    # Nodes report at different times, so records about a block are skipped until its proposal has been reported.
     traces = {ReplicaId(replica): list(map(decode, tuple(records))) for replica, records in enumerate(blocks)}
     proposed = {each.block.id for records in traces.values() for each in records if isinstance(each, ProposedRecord)}
     known = {

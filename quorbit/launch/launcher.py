@@ -119,11 +119,13 @@ class Interruption:
 
 
 def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None = None) -> Result:
-    """Run a scenario over real processes and a broker, in real time, and return what happened.
+    """Run a scenario in real time on node processes that talk through an MQTT broker, and return the result.
 
-    Ctrl-C or the loss of a Dask worker ends the run early: the result holds what was measured so far and is marked
-    partial. Raises `LaunchError` if the broker is unreachable, or a node fails or never gets ready. Raises
-    `ProtocolError` if the protocol caused the failure, and ValueError for an invalid choice of broker.
+    Ctrl-C or the loss of a Dask worker ends the run early. The result then covers the time until that moment, and has
+    `partial` set.
+
+    Raises `LaunchError` if the broker is unreachable, or a node fails or never gets ready. Raises `ProtocolError` if
+    the protocol caused the failure, and ValueError for an invalid choice of broker.
     """
     options = options or Options()
     check_for_nodes(scenario, served=options.serving is not None)
@@ -255,8 +257,10 @@ class _Run:
         return all(map(self._channel.has_report, replicas))
 
     async def gather(self) -> Gathered | None:
-        """Start the nodes, wait for the run to end and collect their reports. Returns None if interrupted before the
-        start."""
+        """Start the nodes, wait for the run to end, and return their reports.
+
+        Returns None if the user interrupts before the run has begun.
+        """
         channel, cluster = self._channel, self._cluster
         async with asyncio.TaskGroup() as group:
             background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]

@@ -198,7 +198,10 @@ def _observe(
 def _decode_traces(
     setup: Setup, gathered: Gathered, emulated_ns: Callable[[int], int]
 ) -> dict[ReplicaId, list[TraceRecord]]:
-    """Decode each replica's trace, and insert its crashes. `emulated_ns` converts a Unix time to the run's time."""
+    """Decode each replica's event log, and insert a record for each of its crashes.
+
+    `emulated_ns` is a function that converts a Unix time to a time in the run.
+    """
     decode, end_ns = record_decoder(setup.config.wire_messages(setup.protocol)), setup.config.duration_ns
     traces = {}
     for i in range(setup.hosts):
@@ -228,7 +231,7 @@ def _cut_at_loss(
 
 
 def _simulated_crashes(grouping: Grouping) -> Iterator[str]:
-    """Yield a warning if replicas crashed inside their processes, without a real SIGKILL."""
+    """Yield a warning if some replicas' crashes were only simulated, instead of killing their processes."""
     if grouping.simulated:
         yield (
             f"the crashes of {len(grouping.simulated)} replicas were simulated inside their processes, as in virtual "
@@ -237,10 +240,11 @@ def _simulated_crashes(grouping: Grouping) -> Iterator[str]:
 
 
 def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator[tuple[int, bytes]]:
-    """Yield (replica, encoded event) for each event in the nodes' traces that observers can receive.
+    """Yield (replica, encoded event) for each event to save in the result's table `records`.
 
-    They are saved in the result table `records`, because a real-time run cannot be repeated exactly.
+    A real-time run cannot be repeated exactly, so these events are kept for later replay.
     """
+    # Events that observers cannot receive are left out.
     for replica, records in traces.items():
         for record in records:
             if not isinstance(record, DeliveredRecord | CopiesRecord | TransactionRecord):
@@ -318,10 +322,10 @@ def _engine_report(
 
 
 def too_late(p99_ms: float, budget_ms: float, broker: str, scale: float) -> str:
-    """Return an explanation with remedies for a run whose messages were delivered too late.
+    """Return an error message with remedies for a run whose messages were delivered too late.
 
-    `p99_ms` is the 99th percentile of how late the messages were, and `budget_ms` is the limit. `scale` is the time
-    scale to recommend.
+    `p99_ms` is the 99th percentile of how late the messages were, and `budget_ms` is the highest acceptable value.
+    `scale` is the slowdown factor to recommend.
     """
     other = " a native broker (mosquitto or nats)," if broker == "amqtt" else ""
     found = (

@@ -148,7 +148,10 @@ class ServedRun:
         return end_ns if now_ns > 0 and end_s >= shortest_s else None
 
     def restart_applications(self, replicas: Sequence[int]) -> None:
-        """Restart the ABCI commands of `replicas`, whose node has died. Applications of other kinds are left alone."""
+        """Restart the ABCI applications of `replicas` after their node has died.
+
+        Only applications that the launcher started itself are restarted.
+        """
         # ABCI expects a node and its application to crash together. An application that survived between FinalizeBlock
         # and Commit would get that block again, on top of its uncommitted changes.
         for replica, log in enumerate(self._logs.values()):

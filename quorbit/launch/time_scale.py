@@ -51,7 +51,7 @@ class Machine:
 
     @classmethod
     def measure(cls) -> Machine:
-        """Time signature verifications for about a twentieth of a CPU-second."""
+        """Measure this machine's speed and current load, by verifying signatures for about 50 ms of CPU time."""
         key = SigningKey(bytes(32))
         signature, batches_ns = key.sign(b""), []
         began_ns = time.perf_counter_ns()

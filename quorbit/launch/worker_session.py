@@ -54,7 +54,10 @@ class NodeBundle:
 
 
 async def open_session(name: str, bundle: RunBundle) -> None:
-    """Create the session `name` on this worker. It lasts until it is closed or its lease expires."""
+    """Create a `WorkerSession` called `name`, which will manage one run's node processes on this Dask worker.
+
+    The session lasts until it is closed, or until the launcher stops calling it.
+    """
     _SESSIONS[name] = WorkerSession(name, bundle)
 
 
@@ -89,7 +92,8 @@ class WorkerSession:
         self._lease = asyncio.create_task(self._clean_up_at_end())
 
     async def _clean_up_at_end(self) -> None:
-        """Wait until the session is closed or its lease expires, then end its processes and remove its folder."""
+        """Wait until the session is closed or the launcher goes silent, then end its processes and remove its
+        folder."""
         try:
             while not self._closing.is_set() and (left_s := self.called_s + LEASE_S - time.monotonic()) > 0:
                 with suppress(TimeoutError):

@@ -83,11 +83,12 @@ def fairness(proposers: IntArray, weights: FloatArray) -> tuple[ShareRatios, flo
 
 
 def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[str]) -> PlaneShare | None:
-    """Compute the share of final blocks that each orbital plane's replicas proposed; None if no replica is in a plane.
+    """Compute the share of final blocks that each orbital plane's replicas proposed.
 
-    Replicas outside planes are grouped by shell or location. These groups' shares are reported, but do not enter the
-    fairness statistics.
+    `proposers` has the proposer of each final block. Return None if no replica is in an orbital plane.
     """
+    # Replicas outside planes are grouped by shell or location. These groups' shares are reported, but do not enter the
+    # fairness statistics.
     groups = [group_of(endpoint) for endpoint in endpoints]
     names = sorted(set(groups))
     planes = {plane for plane in map(plane_of, endpoints) if plane is not None}
@@ -110,9 +111,9 @@ def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[st
 
 
 def _ratios(blocks: IntArray, weights: FloatArray, of: BoolArray | None = None) -> FloatArray:
-    """Return each proposer's or group's share of `blocks` divided by its share of `weights` (stake or hash power).
+    """Compare each proposer's share of `blocks` with its share of `weights` (stake or hash power); 1 is fair.
 
-    Entries with zero weight are omitted. If the mask `of` is given, entries outside it are omitted too.
+    Entries with zero weight are omitted. The optional mask `of` selects the entries to return.
     """
     chosen = weights > 0 if of is None else of & (weights > 0)
     ratios: FloatArray = blocks[chosen] / max(1, blocks.sum()) / (weights[chosen] / weights.sum())

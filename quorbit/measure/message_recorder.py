@@ -225,9 +225,10 @@ class Recorder(Observer):
         self._most_held = self._held + MAX_BUFFERED // 2
 
     def _select_sample(self, room: int) -> tuple[BoolArray, IntArray]:
-        """Select blocks in order of priority, as long as their messages fit into a table of `room` rows.
+        """Choose which recorded messages to keep, so that they fit into a table of `room` rows.
 
-        Return a boolean mask of the buffered messages to keep, and the ledger rows of the selected blocks.
+        Messages are chosen block by block, most interesting block first. Return a boolean mask over the messages, and
+        the ledger rows of the chosen blocks.
         """
         self._sent.sort(key=lambda each: each.now_ns)  # hosts' own clocks run ahead
         copies = np.array([len(each.targets) for each in self._sent], dtype=np.int64)

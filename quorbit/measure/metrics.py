@@ -227,8 +227,9 @@ class BlockMetrics:
     def chain(self) -> FinalChain:
         """The final chain: the highest block that an honest replica committed, and its ancestors.
 
-        It includes the counts of forks and stale blocks up to that block's height.
+        The returned object also counts the run's forks and stale blocks.
         """
+        # Those counts go up to the height of the chain's last block.
         ledger = self.ledger
         committers = (ledger.committed_ns[:, self.honest] != NOT_YET).sum(axis=1)
         heights = np.array([block.height for block in ledger.blocks], dtype=np.int64)
@@ -255,9 +256,9 @@ class BlockMetrics:
     def finality_ns(self) -> tuple[IntArray, IntArray]:
         """Two arrays: the ledger rows of the final blocks, and each block's time from proposal to finality.
 
-        A block of the final chain is final once half of the replicas that were honest and up at its proposal have
-        committed it.
+        A block is final once half of the replicas have committed it.
         """
+        # Only blocks of the final chain count, and only replicas that were honest and up at the block's proposal.
         rows, times_ns = self.chain.rows, self._commits_ns
         median_ns = _at_share(times_ns, self._base[rows].sum(axis=1), 0.5)
         done = median_ns != NEVER_NS
@@ -362,9 +363,9 @@ class BlockMetrics:
     def _quorum_ns(self, quorum: int, stakes: Sequence[int] | None) -> IntArray:
         """Return, for each block of the final chain, the time from its proposal until a quorum has committed it.
 
-        The time is `NEVER_NS` if that never happens. Only replicas that were honest and up at the proposal count. If
-        they are fewer than a quorum, all of them must commit.
+        The time is `NEVER_NS` if that never happens.
         """
+        # Only replicas that were honest and up at the proposal count. If they are fewer than a quorum, all must commit.
         rows = self.chain.rows
         base = self._base[rows]
         if stakes is None:
@@ -385,11 +386,12 @@ class BlockMetrics:
         endpoints: Sequence[str] = (),
         stakes: Sequence[int] | None = None,
     ) -> ConsensusMetrics:
-        """Compute the `consensus` part of a result, without the values that theory predicts.
+        """Compute the measured consensus metrics of a run, such as finality, forks and fairness.
 
-        `views` is the number of views entered, and `timed_out` the number entered after a timeout. `endpoints` and
-        `stakes` are indexed by replica; `stakes` is None if each replica has one vote.
+        `views` is the number of views entered, and `timed_out` is how many of them followed a timeout. `endpoints` has
+        each replica's location. `stakes` is None if each replica has one vote.
         """
+        # The values that theory predicts are added later.
         ledger, chain = self.ledger, self.chain
         sizes = self._base[chain.rows].sum(axis=1)
         first_ns, last_ns = (_at_rank(self._commits_ns, ranks) for ranks in (np.ones_like(sizes), sizes))
@@ -472,7 +474,7 @@ class BlockMetrics:
         return round(float(per_block.mean()) / MS, 6)
 
     def _transaction_latencies_ms(self, mempool: Pool) -> FloatArray:
-        """Return the time from each final transaction's submission to the median replica's commit of its block."""
+        """Return each final transaction's latency: the time from submission until half of the replicas committed it."""
         if isinstance(mempool, FullBlocks):
             return np.zeros(0)
         latencies = np.zeros(int(self.final_counts.sum()))

@@ -53,9 +53,10 @@ class AtMost(NamedTuple):
 
 
 class OutOf(NamedTuple):
-    """A type annotation for statistics that cover only the completed items, such as the transactions that became final.
+    """A type annotation for a statistic that omits unfinished items, such as transactions that never became final.
 
-    `key` is the result key that has the total number of items. `things` is the plural noun for the items.
+    `key` names the result entry that counts all items, finished or not. `things` is a word for the items, such as
+    "transactions".
     """
 
     key: str

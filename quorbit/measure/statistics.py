@@ -96,11 +96,11 @@ def median_width(values: Summary) -> float:
 
 
 def proportion(hits: int, of: int, cluster_size: float = 1.0) -> Rate:
-    """Return the share of `hits` among `of` items, with its 95 % confidence interval.
+    """Return the proportion `hits` / `of`, with its 95 % confidence interval.
 
-    If hits come in clusters, they are not independent. Pass the size-weighted mean cluster size as `cluster_size`. The
-    interval is then widened as if the sample were that many times smaller.
+    If hits come in clusters, pass the mean cluster size as `cluster_size` to widen the interval.
     """
+    # The mean must be weighted by size. The interval is that of a sample `cluster_size` times smaller.
     if not of:
         return Rate(value=None, low=None, high=None, count=hits, of=of)
     low, high = wilson(hits / cluster_size, of / cluster_size)

@@ -152,7 +152,7 @@ def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Itera
 
 
 def format_growth(found: WorkloadMetrics) -> str:
-    """Format the growth of the backlog with its 95 % interval."""
+    """Format how fast the transaction backlog grew, with a 95 % confidence interval, from the metrics `found`."""
     growth, most = found.backlog_growth_per_s or 0.0, CONFIDENCE * (found.backlog_growth_se or 0.0)
     value, low, high = map(three_digits, (growth, growth - most, growth + most))
     return f"{value} per second (95 % interval {low} to {high})"

@@ -27,7 +27,7 @@ class TransportCost(ReportPart, frozen=True, kw_only=True):
 
 
 def transport_cost(account: TransportAccount) -> TransportCost:
-    """Compute the `network.transport` part of a result."""
+    """Compute the delay and retransmissions that TCP or QUIC added to a run's messages, from the counters `account`."""
     added_ns, large_added_ns = sum(account.added_ns), account.added_ns[True]
     return TransportCost(
         added_ms=_ratio(added_ns / MS, sum(account.messages)),

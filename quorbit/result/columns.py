@@ -200,7 +200,10 @@ def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -
 
 
 def messages_table(recorded: Table, end_ns: int) -> Table:
-    """Build the table `messages` from the recorded messages. Arrival times after `end_ns` become null."""
+    """Build the result's table `messages` from the `recorded` messages.
+
+    A message that had not arrived by the end of the run, `end_ns`, gets a null arrival time.
+    """
     import pyarrow as pa
 
     # Through a list: pyarrow's own functions for nulls take longer to import than a short run lasts.

@@ -20,15 +20,13 @@ def _table(found: Mapping[str, Any], name: str) -> Table:
 
 
 def _from_first_format(found: dict[str, Any]) -> dict[str, Any]:
-    """Migrate a stored result from format 1 to format 2.
-
-    Results in format 1 differ in which keys and columns they have. Each is therefore added only if it is missing.
-    """
+    """Migrate a stored result from format 1 to format 2, by adding the keys, columns and tables that it lacks."""
+    # Results in format 1 differ in which of these they have, so each is added only if it is missing.
     return _with_messages(_with_block_bounds(_with_intervals(found)))
 
 
 def _with_intervals(found: dict[str, Any]) -> dict[str, Any]:
-    """Add 95 % intervals to the fork and stale rates that were stored with only a standard error."""
+    """Add 95 % confidence intervals to an old result's fork rate and stale-block rate, if it lacks them."""
     consensus = {**found["consensus"]}
     for key in ("fork_rate", "stale_rate"):
         rate = consensus[key]
@@ -38,10 +36,9 @@ def _with_intervals(found: dict[str, Any]) -> dict[str, Any]:
 
 
 def _with_block_bounds(found: dict[str, Any]) -> dict[str, Any]:
-    """Add to a format 1 result the missing data about the lower bound on finality.
+    """Add the newer fields about the lower bound on finality to `found`, a stored result in format 1.
 
-    The table `blocks` gets null columns for each block's bound. The flag `bound.ok` is derived from the text in
-    `bound.check`.
+    The per-block bounds become null columns. The flag `bound.ok` is derived from the text in `bound.check`.
     """
     import pyarrow as pa
 

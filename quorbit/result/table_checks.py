@@ -75,9 +75,9 @@ def stored_committee_size(numbers: Mapping[str, Any], hosts: int) -> int | None:
 
 
 def find_value_damage(name: str, table: Table, rows: Mapping[str, int]) -> str | None:
-    """Return a message if a table has a forbidden null or refers to a missing row of another table; None otherwise.
+    """Check a stored table for forbidden nulls and broken references to other tables. Return an error message or None.
 
-    The table must already have the right columns. `rows` has the number of rows of each of the run's tables.
+    The table must already have the right columns. `rows` maps each table's name to its number of rows.
     """
     from pyarrow import compute
 
