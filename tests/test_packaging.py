@@ -92,6 +92,7 @@ def packaged(checkout: Path) -> Iterator[tuple[str, bytes]]:
                 yield "/".join(filter(None, ("quorbit", LINKS.get(folder), place))), path.read_bytes()
 
 
+@pytest.mark.validate
 def test_the_wheel_has_every_file_once_and_nothing_beside_the_package(checkout: Path, wheel: Path) -> None:
     assert (checkout / "quorbit/consensus").read_text() == "../consensus", "a link, as a text file"
     found, expected = content(wheel), dict(packaged(checkout))

@@ -150,6 +150,7 @@ def test_a_schedule_is_played_as_a_run_plays_it(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", QUICKLY)
+@pytest.mark.quick_cases(1)
 def test_branches_are_played_as_from_the_start(name: str) -> None:
     where = arena(name, ROUNDS)
     schedules = list(islice(where.space.spread(), 0, 3 * FANS[0] * FANS[1], 3))

@@ -118,6 +118,7 @@ def test_pbft_equals_the_published_table(n: int) -> None:
 
 
 @pytest.mark.parametrize("n", COMMITTEES)
+@pytest.mark.validate
 def test_pbft_equals_bft_simulator(n: int) -> None:
     """BFT-Simulator's figure is the time at which n-f replicas have decided."""
     seen = pbft(n, PBFT_QUORUM[n])
