@@ -68,6 +68,12 @@ class Modelled:
         return 0 <= replica < len(self._secrets) and self.sign(replica, statement) == signature
 
 
+def fingerprint(data: bytes) -> bytes:
+    """Return at most 288 bytes that identify `data`, so that a cache need not keep large messages."""
+    # A fingerprint with a hash is longer than any without, so the two kinds cannot collide.
+    return data if len(data) <= 256 else data[:256] + blake2b(data, digest_size=32).digest()
+
+
 class Notary:
     """Signs messages for replicas and verifies envelopes, with a cache of recently verified signatures."""
 
@@ -99,10 +105,11 @@ class Notary:
     def _is_valid(self, replica: ReplicaId, statement: Message, signature: bytes) -> bool:
         covered = signed_bytes(statement, self._domain)
         place = (replica, signature)
-        if self._valid.get(place) == covered:
+        short = fingerprint(covered)
+        if self._valid.get(place) == short:
             return True
         self.verifications += 1
         if not self._scheme.verify(replica, covered, signature):
             return False
-        self._valid.put(place, covered)
+        self._valid.put(place, short)
         return True

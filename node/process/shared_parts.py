@@ -8,7 +8,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
 from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.contract import Contract
-from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
+from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme, fingerprint
 from quorbit.node.mempool import Pool
 from quorbit.node.process.node_clients import ReplicatedLanes
 from quorbit.node.process.node_config import NodeConfig
@@ -39,11 +39,12 @@ class _CachingEd25519(Ed25519):
 
     def sign(self, replica: ReplicaId, statement: bytes) -> bytes:
         signature = super().sign(replica, statement)
-        self._made.put(signature, (replica, statement))
+        self._made.put(signature, (replica, fingerprint(statement)))
         return signature
 
     def verify(self, replica: ReplicaId, statement: bytes, signature: bytes) -> bool:
-        return self._made.get(signature) == (replica, statement) or super().verify(replica, statement, signature)
+        is_own = self._made.get(signature) == (replica, fingerprint(statement))
+        return is_own or super().verify(replica, statement, signature)
 
 
 class SharedParts:
@@ -89,11 +90,12 @@ class SharedParts:
 
     def expect_own(self, payload: bytes) -> None:
         """Remember an outgoing frame of this process, so that it is recognised when the broker echoes it back."""
-        self._own_frames.put(payload[:SIGNATURE_BYTES], payload)
+        self._own_frames.put(payload[:SIGNATURE_BYTES], fingerprint(payload))
 
     def is_own(self, payload: bytes) -> bool:
         """Return True if the received `payload` is the broker's echo of a frame that this process sent.
 
         Each frame is recognised only once, and only if `expect_own` has recorded it.
         """
-        return self._own_frames.pop(payload[:SIGNATURE_BYTES], None) == payload
+        expected = self._own_frames.pop(payload[:SIGNATURE_BYTES], None)
+        return expected is not None and expected == fingerprint(payload)

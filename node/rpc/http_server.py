@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import resource
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from http import HTTPStatus
@@ -42,6 +41,8 @@ class _Connection(web.RequestHandler):
     """The connections of all servers in this process, which share its file descriptors."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        import resource  # only Unix has it
+
         super().connection_made(transport)
         _Connection.open_count += 1
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from quorbit.node.keys import Ed25519, Modelled, Notary
+from quorbit.node.keys import Ed25519, Modelled, Notary, fingerprint
 from quorbit.node.signing import SigningKey
 from quorbit.node.wire import Envelope, signed_bytes
 from quorbit.protocol import (
@@ -107,3 +107,9 @@ def test_a_signature_of_one_domain_is_worth_nothing_in_another() -> None:
     sent = envelope(Notary(scheme, b"one"), 1, VOTE)
     assert not Notary(scheme, b"two").check(sent)
     assert scheme.verify(ReplicaId(1), signed_bytes(VOTE, b"one"), sent.message.signature)
+
+
+def test_a_fingerprint_is_short_and_tells_large_messages_apart():
+    large = bytes(2_000_000)
+    assert len(fingerprint(large)) <= 288
+    assert len({fingerprint(each) for each in (large, large[:-1] + b"x", large[:256], large[:288])}) == 4
