@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import fields, is_dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from quorbit.consensus.messages import Content, Message
 from quorbit.consensus.types import ReplicaId
-from quorbit.network.arrays import IntArray
+
+if TYPE_CHECKING:  # `quorbit protocols` starts without numpy
+    from quorbit.network.arrays import IntArray
 
 BLS_SIGNATURE_BYTES: Final = 96
 """Length of a compressed signature of BLS12-381 with public keys of 48 bytes."""
