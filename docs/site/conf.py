@@ -23,6 +23,7 @@ include_patterns = [
     "*.md",
     "docs/**.md",
     "benchmarks/README.md",
+    "examples/etcd_raft/README.md",
     "tests/releases/README.md",
     "tests/consensus/interactions/*.txt",
 ]
@@ -86,7 +87,7 @@ def make_first_page(app: Sphinx, exception: Exception | None) -> None:
 def add_demo_report(app: Sphinx, exception: Exception | None) -> None:
     """Run `quorbit demo` and copy its report and runs into the site. Later builds reuse the runs."""
     if exception is None:
-        command = [sys.executable, "-m", "quorbit", "demo"]
+        command = [sys.executable, "-m", "quorbit", "demo", "--no-nodes"]
         subprocess.run(command, check=True, cwd=app.doctreedir, stdout=subprocess.DEVNULL)
         shutil.copytree(Path(app.doctreedir, "studies/demo"), Path(app.outdir, "demo"), dirs_exist_ok=True)
 
