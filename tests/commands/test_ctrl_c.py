@@ -114,7 +114,8 @@ def test_while_workers_start(tmp_path, number):
     words = ["sweep", "smoke", "--set", "duration_s=600", "--workers", "2", "--repeat", "2"]
     found = ended(program, words, tmp_path)
     assert found.returncode == 130
-    (sentence,) = found.stderr.splitlines()
+    # On a busy machine a line of progress comes first.
+    (sentence,) = [line for line in found.stderr.splitlines() if not line.startswith("0 / 2 runs")]
     assert "0 of 1 runs of the first repetition are done; the same command resumes" in sentence
 
 
