@@ -84,12 +84,8 @@ class FastHotStuff2(HotStuff2):
         return True
 
 
-class LocklessTendermint(Tendermint):
-    """It forgets at each round's end what it is locked on (amnesia), and relays no polkas, which would hide that."""
-
-    def _enter(self, view: View) -> None:
-        self.locked = None
-        super()._enter(view)
+class _TendermintWithoutRelay(Tendermint):
+    """It relays no polkas. Relaying makes proposers agree with the locks, which hides broken rules of locking."""
 
     def _advance(self) -> None:
         self._relayed_view = self.view
@@ -99,7 +95,15 @@ class LocklessTendermint(Tendermint):
         pass
 
 
-class YieldingTendermint(Tendermint):
+class LocklessTendermint(_TendermintWithoutRelay):
+    """It forgets at each round's end what it is locked on (amnesia)."""
+
+    def _enter(self, view: View) -> None:
+        self.locked = None
+        super()._enter(view)
+
+
+class YieldingTendermint(_TendermintWithoutRelay):
     """Any polka frees it from its lock, also an older one."""
 
     def _prevote_on(self, proposal: TendermintProposal) -> None:

@@ -50,7 +50,8 @@ def test_all_times_at_once_give_the_contacts_of_each_step(tmp_path: Path, orbits
     times_ns = np.array([0, *sorted(choices.until_ns(until_ns - 1)), until_ns])
     lasers = topology.lasers_within_limits()
     assert lasers is not None
-    at_once = _find_links_vectorised(topology, lasers, acquisition_s * SECOND_NS, times_ns)
+    track_km = topology.constellation.tracks_itrs_km(times_ns / SECOND_NS)
+    at_once = _find_links_vectorised(topology, lasers, acquisition_s * SECOND_NS, times_ns, track_km)
     step_by_step = _ChosenLinks(topology, choices, acquisition_s * SECOND_NS).seen(times_ns)
     found = 0
     for one, other in zip(at_once, step_by_step, strict=True):
