@@ -326,9 +326,8 @@ class Credulous(Traced):
 class NeverOld(Traced):
     """Never proposes its valid block again (against line 16)."""
 
-    def _propose(self) -> None:
+    def _adopt_newest_polka(self) -> None:
         self.valid = None
-        super()._propose()
 
 
 class Hurried(Traced):
