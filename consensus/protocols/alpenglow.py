@@ -34,8 +34,7 @@ leader equivocates (assumption 3): otherwise two blocks with less than 40 % each
 tolerate p crashes then takes n > 3f+3p (Abraham, Nayak and Ranchal-Pedrosa, Decentralized Thoughts, January 2026).
 Constant delay δ: commit at 2δ if 80 % vote, else at 3δ; one block per slot, and δ more per window; (n-1)+4n(n-1) =
 4n²-3n-1 messages per block: proposal, notarize, finalize and two certificates. A crashed leader costs 3Δ+2δ and a slot,
-beside its four
-blocks.
+beside its four blocks.
 """
 
 from __future__ import annotations
@@ -489,7 +488,8 @@ class Alpenglow(ChainReplica):
         In the leader's first slot, that is a certified block. In later slots, it is the leader's previous block.
         """
         if view != window_start(view):
-            return self._slots[View(view - 1)].proposed
+            before = self._slots.get(View(view - 1))
+            return None if before is None else before.proposed
         held = (self.tree.get(name, height) for height, name in self._parents[view])
         return next((block for block in held if block is not None), None)
 

@@ -358,3 +358,17 @@ def test_a_replica_can_have_a_thousand_adversaries():
     many = [fault | {"window_s": [number / 1e4, (number + 1) / 1e4]} for number in range(1000)]
     result = run_matrix("pbft", constant(4, 10), 0.2, fault=many)
     assert result.consensus.committed_blocks > 0
+
+
+def test_an_alpenglow_leader_may_lack_its_own_previous_block() -> None:
+    """A leader that is out of turn rejects its own block, and then has no parent for its next slot."""
+    result = run(
+        "alpenglow",
+        byzantine("fork", 3),
+        byzantine("out_of_turn", 3),
+        duration_s=2.0,
+        seed=391244689,
+        consensus={"protocol": "alpenglow", "delta_ms": 121.0, "parameters": {"block_interval_ms": 62.116}},
+        network={"model": "fixed", "delay_ms": 65},
+    )
+    assert result.ok, result.to_dict()["safety"]["violations"]
