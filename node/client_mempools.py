@@ -256,8 +256,12 @@ class Lanes(Observer):
     def has(self, replica: int, transaction: bytes) -> bool:
         """Return True if `replica` has taken in a transaction with this content, or has received one from a peer."""
         places = () if self.contents is None else self.contents.places_of(transaction)
+        return any(self.has_at(replica, lane, index) for lane, index in places)
+
+    def has_at(self, replica: int, lane: int, index: int) -> bool:
+        """Return True if `replica` has taken in or received transaction `index` of the mempool queue `lane`."""
         known = self._known[replica]
-        return any(lane in self._lanes_at[replica] or (lane in known and known[lane].has(at)) for lane, at in places)
+        return lane in self._lanes_at[replica] or (lane in known and known[lane].has(index))
 
     def _waiting_bytes(self, replica: int, number: int) -> int:
         """Return the total size of the transactions in one mempool queue that `replica` has not committed yet.

@@ -3,11 +3,16 @@
 A replica shares new transactions with the voters of the epoch that the schedule has for that time. When it commits an
 epoch's last block, it hands over the transactions that still wait. Those of its own clients go to all new voters. Those
 of its peers go to the next holder of its seat. Every voter of the next epoch also gets a list of them, and asks the old
-voters in turn for any that it lacks. The list is sent again, at doubling intervals, until that voter lacks none.
+voters in turn for any that it lacks.
+
+Messages may be lost, a transaction may arrive after the handover, and a voter may never see its epoch's last block. A
+host that does not vote therefore keeps offering its waiting transactions to the scheduled voters, until more than a
+third of them reply that these are committed.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
@@ -19,6 +24,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Multicasts
 from quorbit.node.client_intake import BATCH_BYTES, REQUEST_BYTES, Batch, Intake
+from quorbit.node.wire import Envelope
 
 HANDOVER: Final = "transaction_handover"
 """The kind of message that carries waiting transactions to the next committee."""
@@ -47,14 +53,20 @@ class Offer(NamedTuple):
 class Pull(NamedTuple):
     """A new voter's reply to an `offer` of uncommitted transactions. `batches` lists those that it still needs.
 
-    An empty list only acknowledges the offer.
+    `committed` is True if the new voter has committed all offered transactions.
     """
 
     batches: tuple[Batch, ...]
     offer: Offer
+    committed: bool
 
 
 _PARCELS: Final = (Handover, Offer, Pull)
+
+
+def offer_interval_ns(membership: Membership, retry_timeout_ns: int) -> int:
+    """Return the time between two offers of a host's waiting transactions, in which each voter gets a turn to reply."""
+    return (len(membership.committees[0]) + 2) * retry_timeout_ns
 
 
 class CommitteeIntake(Intake):
@@ -68,7 +80,11 @@ class CommitteeIntake(Intake):
         """Set up the delivery for the hosts of `membership`. The other arguments are those of `Intake`."""
         super().__init__(*arguments, **keywords)
         self._membership = membership
-        self._unacknowledged: set[Offer] = set()
+        self._interval_ns = offer_interval_ns(membership, self._retry_timeout_ns)
+        self._offering: set[int] = set()
+        """The hosts whose timer for the next offer is running."""
+        self._confirmations = defaultdict[tuple[int, tuple[Batch, ...]], set[int]](set)
+        """For each host and the transactions that it offered, the voters that have reported them as committed."""
         self._lanes.after_commit = self._on_commit
 
     def _on_commit(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
@@ -91,25 +107,53 @@ class CommitteeIntake(Intake):
             batches = (*own, *others) if seat == seats[replica] else own
             if batches and host not in seats and self._hosts[replica].up:
                 self._send_parcel(replica, host, Handover(batches), now_ns)
-            offer = Offer(waiting, replica, host, turn=(seats[replica] - seat) % len(seats) or len(seats))
-            self._unacknowledged.add(offer)
-            self._send_offer((offer, (offer.turn + 2) * self._retry_timeout_ns), now_ns)
+        self._offer(replica, waiting, following, seats[replica], now_ns)
 
-    def _send_offer(self, attempt: tuple[Offer, int], now_ns: int) -> None:
-        """Send an offer of uncommitted transactions, and repeat it until the receiver acknowledges it.
+    def _offer(self, host: int, waiting: tuple[Batch, ...], voters: Sequence[int], place: int, now_ns: int) -> None:
+        """Send `voters` the list of the transactions that wait at `host`.
 
-        `attempt` is a pair of the offer and the time in ns until the next repeat.
+        `place` is a number that distinguishes the hosts that offer at the same time, and so gives each its turn.
         """
-        offer, wait_ns = attempt
-        if offer in self._unacknowledged:
-            if self._hosts[offer.sender].up:
-                self._send_parcel(offer.sender, offer.receiver, offer, now_ns)
-            self._clock.at(now_ns + wait_ns, self._send_offer, (offer, 2 * wait_ns))
+        for seat, voter in enumerate(voters):
+            if voter != host and waiting and self._hosts[host].up:
+                turn = (place - seat) % len(voters) or len(voters)
+                self._send_parcel(host, voter, Offer(waiting, host, voter, turn), now_ns)
+
+    def _offer_later(self, host: int, now_ns: int) -> None:
+        """Start the timer for the next offer of `host`. For a voter, the timer runs from the end of its epoch."""
+        epoch = self._membership.scheduled_epoch(now_ns)
+        from_ns = self._membership.end_ns(epoch) if host in self._membership.seats[epoch] else now_ns
+        self._offering.add(host)
+        if from_ns is not None:
+            self._clock.at(from_ns + self._interval_ns, self._offer_again, host)
+
+    def _offer_again(self, host: int, now_ns: int) -> None:
+        """Offer the transactions that wait at `host` to the scheduled voters, unless `host` is one of them.
+
+        The offer is repeated until enough voters have reported the transactions as committed.
+        """
+        voters = self._membership.committees[self._membership.scheduled_epoch(now_ns)]
+        waiting = tuple(Batch(*span) for span in self._lanes.waiting(host, now_ns))
+        # A busy CPU may not have added the newest transactions to the mempool yet.
+        pending = self._lanes.next_ns(host, self._shared) is not None
+        if not pending and (not waiting or 3 * len(self._confirmations.get((host, waiting), ())) > len(voters)):
+            self._offering.discard(host)
+            return
+        if host not in voters:
+            self._offer(host, waiting, voters, host, now_ns)
+        self._offer_later(host, now_ns)
+
+    def _announce(self, replica: int, now_ns: int) -> None:
+        # A host that does not vote may never learn of the commit that ends its announcements. It sends offers instead.
+        if replica in self._membership.seats[self._membership.scheduled_epoch(now_ns)]:
+            super()._announce(replica, now_ns)
 
     def _send_parcel(self, source: int, target: int, parcel: Handover | Offer | Pull, now_ns: int) -> None:
         self._transmit(source, target, HANDOVER, self._size_bytes(parcel), parcel, now_ns)
 
     def _deliver(self, replica: int, parcel: Any, due_ns: int) -> int | None:
+        if replica not in self._offering and type(parcel) is not Envelope:
+            self._offer_later(replica, due_ns)
         if type(parcel) not in _PARCELS:
             return super()._deliver(replica, parcel, due_ns)
         now_ns = self._hosts[replica].admit(self._size_bytes(parcel), due_ns)
@@ -120,7 +164,8 @@ class CommitteeIntake(Intake):
         elif isinstance(parcel, Pull) and parcel.batches:
             self._send_parcel(replica, parcel.offer.receiver, Handover(parcel.batches), now_ns)
         elif isinstance(parcel, Pull):
-            self._unacknowledged.discard(parcel.offer)
+            if parcel.committed:
+                self._confirmations[replica, parcel.offer.batches].add(parcel.offer.receiver)
         else:
             for batch in self._lacking(replica, parcel.batches):
                 self._lanes.known(replica, batch.lane).add(0, batch.end)
@@ -129,11 +174,12 @@ class CommitteeIntake(Intake):
     def _pull_missing(self, offer: Offer, now_ns: int) -> None:
         """Answer an offer of uncommitted transactions by requesting those that the receiver still lacks.
 
-        If the receiver has them all, the answer only acknowledges the offer.
+        The answer also says whether the receiver has committed them all.
         """
         if self._hosts[offer.receiver].up:
             missing = self._lacking(offer.receiver, offer.batches)
-            self._send_parcel(offer.receiver, offer.sender, Pull(missing, offer), now_ns)
+            committed = all(self._lanes.committed_end(offer.receiver, lane) >= end for lane, _, end in offer.batches)
+            self._send_parcel(offer.receiver, offer.sender, Pull(missing, offer, committed), now_ns)
 
     def _lacking(self, replica: int, batches: Sequence[Batch]) -> tuple[Batch, ...]:
         """Return the `batches` in which `replica` lacks at least one transaction. Committed ones are not lacking."""

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from quorbit.checks.invariants import Check, Verdict
+from quorbit.checks.stranded_transactions import StrandedTransactions
 from quorbit.consensus.epochs.messages import Attestation, InEpoch, Proven, StateSnapshot
 from quorbit.consensus.membership import Membership, epoch_of, timestamp_ns
 from quorbit.consensus.messages import GENESIS, Block, Message
@@ -27,15 +28,17 @@ class OneChain(Check):
 
     - A block is first committed by a replica of its epoch's committee, and not before its timestamp.
     - An epoch's last block is the first one whose timestamp reaches the epoch's scheduled end.
-    - No transaction is lost or repeated between two epochs.
+    - No transaction is skipped or repeated between two epochs, or left behind in a former voter's mempool.
     - A host may skip blocks only if it was sent a snapshot. Hosts that only follow the chain may never skip any.
     """
 
     name = "one chain"
     subject = "commits"
 
-    def __init__(self, membership: Membership, pool: Pool) -> None:
+    def __init__(self, membership: Membership, pool: Pool, stranded: StrandedTransactions | None = None) -> None:
+        """Create the check. `stranded` searches the hosts' mempools; it is None if all hosts share one mempool."""
         super().__init__()
+        self._stranded = stranded
         self.anchors: list[tuple[int, Block]] = [(0, GENESIS)]
         """For each epoch that has begun, the position and the block with which the previous epoch ended."""
         self._membership = membership
@@ -84,6 +87,8 @@ class OneChain(Check):
         self._position_of.setdefault(block.id, position)
         if epoch_of(block) == epoch and self._membership.closes_epoch(block):
             self.anchors.append((position, block))
+        for host, sentence in () if self._stranded is None else self._stranded.search(now_ns, block):
+            self.violate(sentence, now_ns, [host], ())
 
 
 class EpochVoters(Check):

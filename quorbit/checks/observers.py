@@ -22,6 +22,7 @@ from quorbit.checks.invariants import (
 from quorbit.checks.proposers import proposer_rule
 from quorbit.checks.raft_guarantees import Elections
 from quorbit.checks.state_roots import StateRoots
+from quorbit.checks.stranded_transactions import StrandedTransactions
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import Committee, ReplicaId
@@ -34,6 +35,7 @@ from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
 from quorbit.network.arrays import NEVER_NS
 from quorbit.node.batches import BatchedLanes
+from quorbit.node.client_mempools import Lanes
 from quorbit.node.keys import Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.trace_observers import Observer
@@ -62,13 +64,15 @@ class Watch:
     """In a run with epochs or followers, the observer that feeds the ledger, the recorder and each epoch's checks."""
     handovers: HandoverRecord | None = None
     followers: FollowerRecord | None = None
+    stranded: StrandedTransactions | None = None
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
         first = [self.digest] if self.executions is None else [self.digest, self.executions]
         if self.router is not None:
             across = [check for check in self.checks if not isinstance(check, InEachEpoch)]
-            return [*first, *across, *self.router.observers(), *filter(None, (self.handovers, self.followers))]
+            optional = filter(None, (self.handovers, self.followers, self.stranded))
+            return [*first, *across, *self.router.observers(), *optional]
         if self.in_one_order:
             return [*first, DagAsChain(self.ledger, [self.recorder, *self.checks])]
         return [*first, self.ledger, self.recorder, *self.checks]
@@ -96,7 +100,10 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     membership, rules = setup.config.membership, setup.config.sync
     if membership is None or rules is None:
         return replace(watch, checks=[*_protocol_checks(setup, honest, mempool, notary), *watch.checks])
-    chain = OneChain(membership, mempool)
+    stranded = None
+    if membership.length_ns is not None and isinstance(mempool, Lanes) and setup.submissions is not None:
+        stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
+    chain = OneChain(membership, mempool, stranded)
     router = EpochRouter(setup, chain, watch.recorder, mempool, notary, partial(_protocol_checks, setup))
     return replace(
         watch,
@@ -104,6 +111,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         router=router,
         handovers=None if membership.length_ns is None else HandoverRecord(membership, rules.lead_ns),
         followers=FollowerRecord(membership) if membership.followers else None,
+        stranded=stranded,
     )
 
 

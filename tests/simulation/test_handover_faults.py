@@ -12,6 +12,7 @@ from quorbit.bounds.prediction import scenario_bound
 from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.consensus.epochs.participant import Participant
 from quorbit.fuzz.trial import attempt
+from quorbit.node.mempool_handover import CommitteeIntake
 from quorbit.world.build import build_world
 
 LABORATORY = {
@@ -26,6 +27,12 @@ PACED = {"consensus.parameters.block_interval_ms": 100}
 
 
 def run(tmp_path, committees, changes, **epochs):
+    result = run_unchecked(tmp_path, committees, changes, **epochs)
+    assert result.ok, result.safety.violations
+    return result
+
+
+def run_unchecked(tmp_path, committees, changes, **epochs):
     """Run the given committees in turn. The last one stays until the run ends."""
     file = tmp_path / "committees.csv"
     rows = [*committees, *[committees[-1]] * 40]
@@ -38,9 +45,7 @@ def run(tmp_path, committees, changes, **epochs):
         "lead_s": 0.3,
         "state_bytes": STATE_BYTES,
     }
-    result = simulate(make_scenario(LABORATORY, set={"consensus.epochs": table | epochs} | changes))
-    assert result.ok, result.safety.violations
-    return result
+    return simulate(make_scenario(LABORATORY, set={"consensus.epochs": table | epochs} | changes))
 
 
 def crash(hosts, *window_s):
@@ -77,6 +82,39 @@ def test_waiting_transactions_reach_voters_that_missed_them(tmp_path, committee,
     changes = {"client": [{"at": "lab/3", "trace": str(trace)}], "workload.block_max_bytes": 1500}
     result = run(tmp_path, [OLD, committee], changes | {"fault": faults, "duration_s": 2.6})
     assert result.workload.final == 40
+
+
+def late_transaction(tmp_path, *faults):
+    """Return the keys of a run in which replica 3 takes in one transaction, just before its epoch ends."""
+    trace = tmp_path / "late.csv"
+    trace.write_text("at_s\n0.79\n", encoding="utf-8")
+    client = {"at": "lab/3", "trace": str(trace)}
+    return {"client": [client], "fault": faults, "duration_s": 4, "consensus.parameters.block_interval_ms": 200}
+
+
+CUT_OFF = {"kind": "partition", "target": ["replica/3"], "window_s": [0.795, 2.5]}
+
+
+def test_a_voter_that_is_cut_off_at_the_end_of_its_epoch_passes_on_its_transactions_later(tmp_path, monkeypatch):
+    # Replica 3 never learns that its epoch has ended.
+    receive = Participant.receive
+    monkeypatch.setattr(Participant, "receive", lambda self, *event: [] if self._me == 3 else receive(self, *event))
+    result = run(tmp_path, [OLD, NEW], late_transaction(tmp_path, CUT_OFF))
+    assert result.workload.final == 1
+
+
+def test_a_transaction_that_is_left_at_a_former_voter_fails_a_check(tmp_path, monkeypatch):
+    monkeypatch.setattr(CommitteeIntake, "_send_parcel", lambda *arguments: None)
+    changes = late_transaction(tmp_path, CUT_OFF | {"window_s": [0.795, 1]})
+    result = run_unchecked(tmp_path, [OLD, NEW], changes)
+    assert [check.name for check in result.safety.checks if not check.ok] == ["one chain"]
+    assert "submitted at 0.790 s is stranded at replica 3" in result.safety.violations[0]
+
+
+@pytest.mark.parametrize("fault", [crash([3], 0.82), CUT_OFF | {"window_s": [0.795]}])
+def test_a_transaction_whose_replica_stays_unreachable_fails_no_check(tmp_path, fault):
+    result = run(tmp_path, [OLD, NEW], late_transaction(tmp_path, fault))
+    assert (result.workload.submitted, result.workload.final) == (1, 0)
 
 
 def test_an_incoming_voter_gets_each_block_of_the_lead_time_once(tmp_path):
