@@ -48,11 +48,8 @@ class BlockTree:
         return final[height] if 0 <= height < len(final) and final[height].id == block_id else None
 
     def open_heights(self) -> set[Height]:
-        """Return the heights of the tree's recent blocks.
-
-        These are the highest final block, all non-final blocks, and the blocks that became final since the last
-        `prune`.
-        """
+        """Return the heights of the highest final block and of all blocks that are not final yet."""
+        # Blocks that became final since the last `prune` count too, because they are still in `_open`.
         return {self.final.height, *(block.height for block in self._open.values())}
 
     def parent(self, block: Block) -> Block:

@@ -60,7 +60,7 @@ class _Missing:
     """The id of the block's parent; None until the block itself has arrived."""
 
     def heights(self) -> list[Height]:
-        """Return the possible heights of this missing block, according to peers' claims and to its child blocks."""
+        """Return the heights that this missing block may have. There can be several, because peers may lie about it."""
         # A fetched child may imply a different height from the one that its sender claimed earlier.
         return list(dict.fromkeys((*self.named_by.values(), *(Height(child.height - 1) for child in self.children))))
 
@@ -91,9 +91,9 @@ class _FetchState:
 
 
 def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
-    """Choose which missing blocks to give up on when their `table` is full, and return their ids.
+    """Return the ids of the missing blocks to stop fetching, because the `table` of missing blocks is full.
 
-    Blocks that only flooding peers have mentioned go first.
+    Blocks that were mentioned only by peers with many entries in the table are dropped first.
     """
     # Ids that attackers invent in bulk go before a block that an honest replica needs, even if attackers collude.
     load = Counter(replica for each in table.values() for replica in each.named_by)
@@ -131,7 +131,7 @@ class ChainReplica(Replica):
 
     @property
     def _orphans(self) -> dict[BlockId, _Missing]:
-        """Blocks that arrived before their parents, by id. Each parent is missing or is an orphan itself."""
+        """The received blocks that cannot join the block tree yet because an ancestor is missing, by block id."""
         return self._fetching.orphans
 
     def recover_tree(self, recovered: Recovered) -> None:
@@ -274,13 +274,10 @@ class ChainReplica(Replica):
         return sorted(self.tree.open_heights().union(*(each.named_by.values() for each in entries)))
 
     def _ask(self, block_id: BlockId, missing: _Missing) -> None:
-        """Request the missing block `block_id` from the next peer in turn.
-
-        Peers may have claimed different heights for the block, so one `Fetch` is sent per claimed height. Only the true
-        height is answered.
-        """
+        """Ask the next peer for the missing block `block_id`. `missing` holds the state of this fetch."""
         request, final = missing.request, self.tree.final.height
         peer = request.send(self.now_ns)
+        # Peers may have claimed different heights for the block. Each is requested, and only the true one is answered.
         for height in missing.heights():
             # A branch that forks below our final block is fetched in pieces, each lower than the last.
             above = final if height > final else max(0, height - BLOCKS_PER_ANSWER)
@@ -289,7 +286,8 @@ class ChainReplica(Replica):
             self.emit(Send(peer, Fetch(block_id, height, Height(above), request.max_bytes)))
 
     def _forget_missing(self, block_id: BlockId) -> None:
-        """Abandon the fetch of a block and drop its orphan descendants. A later reference to it starts a new fetch."""
+        """Stop fetching a missing block, and drop the received descendants that were waiting for it."""
+        # A later reference to the block starts a new fetch.
         pending = [self._missing.pop(block_id, None) or self._orphans.pop(block_id, None)]
         for each in pending:
             if each is not None:
@@ -338,9 +336,9 @@ class ChainReplica(Replica):
         self.want(block.parent, Height(block.height - 1), sender).children.append(block)
 
     def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
-        """Request the next older blocks, if the `answer` from `sender` did not bring all the missing ones.
+        """Continue fetching a chain: if blocks older than those in `answer` are still missing, request them.
 
-        `highest` is the record of the request that was just answered.
+        `highest` holds the state of the request that `sender` has just answered.
         """
         last = answer.blocks[-1]
         lowest = self._missing.get(last.parent)

@@ -205,23 +205,24 @@ class ChainedReplica(ChainReplica):
     # Leader selection
 
     def _leader_after(self, certificate: QuorumCertificate, view: View) -> ReplicaId | None:
-        """Return the leader of `view`, given the `certificate` that its proposal builds on.
+        """Return the leader of `view`, whose proposal builds on `certificate`.
 
-        In some runs, leaders are elected from recent voters. The result is None if this replica missed that election.
+        Returns None if leaders are elected and this replica missed the election for that view.
         """
         if self._seat.elect is None or certificate.view != view - 1:
             return self.leader(view)
         return self._elected.get(view)
 
     def _elect(self, block: Block, justify: QuorumCertificate) -> None:
-        """Elect the leader of the view after `block` from the replicas that signed `justify`, its parent's certificate.
+        """Elect the leader of the view after that of `block`, if the scenario enables leader election.
 
-        Does nothing unless the scenario enables leader election. After a timeout, the round-robin leader is chosen.
+        The candidates are the signers of `justify`, the certificate of the block's parent.
         """
         elect, following = self._seat.elect, View(block.view + 1)
         if elect is None or following < self.view or following in self._elected:
             return
         self._elected = {view: leader for view, leader in self._elected.items() if view >= self.view}
+        # After a timeout there is no election, and the round-robin leader is chosen.
         if justify.view == block.view - 1 and justify.signers:
             ancestors = self.tree.ancestors(self.tree.parent(block), 0)
             self._elected[following] = elect(block, justify.signers, ancestors)
@@ -243,9 +244,10 @@ class ChainedReplica(ChainReplica):
             self._on_certified(newest)
 
     def _commit_chain(self, newest: Block, length: int) -> None:
-        """Commit an ancestor of the certified block `newest`, if the last `length` blocks have consecutive views.
+        """Apply the commit rule of a chained protocol to the newly certified block `newest`.
 
-        The oldest of those blocks is committed. With `length` 3, that is the grandparent of `newest`.
+        The rule needs a chain of `length` blocks from consecutive views that ends at `newest`, and commits its oldest
+        block. With `length` 3, that is the grandparent of `newest`.
         """
         first = newest
         for _ in range(min(length - 1, newest.height)):
@@ -320,7 +322,7 @@ class ChainedReplica(ChainReplica):
     # Pacemaker
 
     def _timed_out(self) -> bool:
-        """Return True if the previous view ended in a timeout and no certificate for its block is known."""
+        """Return True if the previous view timed out and this replica knows no certified block from that view."""
         return self.entered_by is not None and self.high.view != self.view - 1
 
     def _enter(self, view: View, by: TimeoutCertificate | None = None) -> None:

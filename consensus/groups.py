@@ -95,10 +95,10 @@ class Group:
         seat: Seat,
         within: Callable[[Message, tuple[ReplicaId, ...]], Message],
     ) -> None:
-        """Set up this replica to run `protocol` in the group called `name`, which consists of the replicas `members`.
+        """Set up this replica to run `protocol` within a subgroup of the committee.
 
-        `seat` holds the replica's settings in the whole committee. `within` is a function that wraps the group's
-        messages for sending. Raises `ValueError` for DAG and longest-chain protocols.
+        The subgroup is called `name` and consists of `members`. `seat` has the replica's settings in the whole
+        committee, and `within` wraps each outgoing message. Raises `ValueError` for DAG and longest-chain protocols.
         """
         # `seat` supplies the replica's global number, its source of transactions and the protocol's parameters. The
         # wrapper is called as `within(message, signers)`.
@@ -184,7 +184,7 @@ class Group:
 
 
 def _encode_key(key: str | bytes) -> str:
-    """Return a group's storage `key` as text. Keys of type bytes are reserved for block ids outside the group."""
+    """Convert a subgroup's storage `key` to text, so that it cannot be mistaken for a block id, which is bytes."""
     return f"text/{key}" if isinstance(key, str) else f"bytes/{key.hex()}"
 
 

@@ -59,7 +59,7 @@ class Nullify(Message, frozen=True, array_like=True, tag=True):
 
 
 class Nullification(Certificate, frozen=True, array_like=True):
-    """A quorum's votes to nullify one view, which let every replica enter the next view."""
+    """A certificate that a quorum voted to skip (nullify) a view. It lets every replica enter the next view."""
 
     def evidence(self) -> Iterator[Evidence]:
         vote = Nullify(self.view)
@@ -81,7 +81,7 @@ class Chain(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def length(self) -> View:
-        """The last view that the chain covers."""
+        """The number of the last view that this chain accounts for, with either a notarized block or a skip."""
         return View(self.notarization.view + len(self.dummies))
 
     def certificates(self) -> Iterator[Certificate]:
@@ -183,9 +183,9 @@ class NotarizingReplica(ChainReplica):
 
     @abstractmethod
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        """Return the vote to send when this replica leaves a view, or None for no vote.
+        """Return the vote, if any, to send when this replica leaves a view because the view's block was notarized.
 
-        `newest` is the certificate of the block that was notarized in that view.
+        `newest` is the certificate that notarizes the block.
         """
 
     @abstractmethod

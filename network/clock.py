@@ -140,7 +140,7 @@ class VirtualClock:
     def pending(self) -> Iterator[tuple[KeptAction, object]]:
         """Yield (callback, argument) for every event that has not run yet, earliest first.
 
-        As an exception, all remaining deliveries of a broadcast are yielded directly after the earliest one.
+        A broadcast counts as one event, so all its remaining deliveries are yielded together.
         """
         for _, _, action, parcel, _ in sorted(self._heap):
             if action is not None:

@@ -69,9 +69,9 @@ def _integer(table: TableFile, cell: str) -> str:
 
 
 def _is_title(names: list[str]) -> bool:
-    """Return True if `names`, the cells of a row at the top of a table of name pairs, look like a title or header.
+    """Return True if a row at the top of a table looks like a title or header, and not like data.
 
-    Returns False if they look like a pair of names, even a mistyped one.
+    `names` has the row's cells. A data row has two names, of which one may be mistyped.
     """
     valid = [bool(_NAME.fullmatch(name)) or is_error(name) for name in names]
     return not (all(valid) or all(valid[:2]) or (len(names) == 2 and any(valid)))

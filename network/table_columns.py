@@ -87,7 +87,7 @@ class Column:
 
     @cached_property
     def stem(self) -> str:
-        """The name without its unit."""
+        """The column's name without its unit suffix, such as "altitude" for "altitude_km"."""
         return self.name.removesuffix(f"_{self.unit}") if self.units else self.name
 
     @property
@@ -163,9 +163,10 @@ class Header:
 
     @classmethod
     def of(cls, line: int, names: Sequence[str], columns: Iterable[Column], rows_above: int = 0) -> Header:
-        """Build a `Header` by finding each of the expected `columns` among `names`, the cells of a header row.
+        """Find the expected `columns` among the cells (`names`) of a table's header row, and return the parsed
+        `Header`.
 
-        `line` is that row's line number. `rows_above` is the number of rows that precede the data.
+        `line` is the header's line number in the file. `rows_above` is the number of rows before the first data row.
         """
         known, words = {column.name: column for column in columns}, [_words(name) for name in names]
         matches = {}
@@ -235,8 +236,5 @@ class Header:
 
 
 def _hint(column: Column, unit: str) -> str:
-    """Return the name to suggest to a user for `column`, for use in a warning.
-
-    If the name includes a unit, the text also says that the values must be in that `unit`: "altitude_km, in km,".
-    """
+    """Return the column name to suggest in a warning, with its `unit` if the name has one: "altitude_km, in km,"."""
     return column.name if column.stem == column.name else f"{column.stem}_{unit}, in {unit},"

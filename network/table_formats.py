@@ -129,9 +129,9 @@ def _json_table(text: str) -> ConvertedTable:
 
 
 def _common_keys(records: Sequence[_Object]) -> tuple[str, ...] | None:
-    """Return the keys that all JSON `records` share, or None if the records differ in their keys or key order.
+    """Return the keys of the JSON `records` if all have the same keys in the same order, else None.
 
-    Also returns None if a key is one that may hold nested coordinates.
+    Records with a key that may hold nested coordinates also give None, because they are not flat table rows.
     """
     keys, *others = set(map(tuple, records))
     return None if others or set(keys).intersection(_NESTED_PLACES) else keys
@@ -166,10 +166,8 @@ def _parse_with_lines(text: str) -> Any:
 
 
 def _opening_lines(text: str, count: int) -> Iterator[int]:
-    """Yield the line number on which each of the `count` JSON objects in `text` begins.
-
-    Objects are ordered by their closing braces, which is the order in which the parser creates them.
-    """
+    """Yield the line number on which each JSON object in `text` begins. `count` is the number of objects."""
+    # Objects are yielded in the order of their closing braces, which is the order in which the parser creates them.
     if text.count("{") + text.count("}") > 2 * count:  # some strings contain braces
         text = _JSON_STRING.sub("", text)
     line, opened = 1, []

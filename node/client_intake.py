@@ -86,10 +86,7 @@ _ADMITTED = Admission(None)
 
 
 class Intake:
-    """Puts transactions into the mempools of all replicas of a run, and shares them between replicas.
-
-    `receivers[i]` handles everything that arrives at replica i: transactions, and messages for its host.
-    """
+    """Delivers clients' transactions to the replicas' mempools, and shares them between replicas."""
 
     def __init__(
         self,
@@ -102,12 +99,13 @@ class Intake:
         retry_timeout_ns: int,
         singled_out: Collection[int] = (),
     ) -> None:
-        """Set up the delivery of transactions to the mempools in `lanes`.
+        """Set up the delivery of transactions to the replicas' mempools (`lanes`).
 
-        Replicas forward new transactions to their peers after `share_interval_ns`, or never if it is None. They request
-        lost ones again after `retry_timeout_ns`. `singled_out` lists the clients that a censor targets.
+        A replica forwards new transactions to its peers after `share_interval_ns` (never if None), and repeats an
+        unanswered request after `retry_timeout_ns`. `singled_out` lists the clients that are targets of censorship.
         """
         # The transactions of a targeted client are queued separately, so that the censor can omit them.
+        # `receivers[i]` handles everything that arrives at replica i: transactions, and messages for its host.
         self.receivers: list[Receiver] = [partial(self._deliver, replica) for replica in range(len(hosts))]
         self._lanes = lanes
         self._hosts = hosts
@@ -133,8 +131,9 @@ class Intake:
         self._generator, self._max_bytes = generator, max_bytes
 
     def open(self, bus: Bus[object], clients: Sequence[tuple[Stream, ChooseReplica]]) -> None:
-        """Connect to the bus, and start the clients, which are numbered after the replicas."""
+        """Start the `clients`, which then send their transactions over the message `bus`."""
         self._bus = bus
+        # Clients are numbered after the replicas.
         for number, (stream, choose_replica) in enumerate(clients, start=self._lanes.n):
             self._submit_next(number, stream, choose_replica)
 

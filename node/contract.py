@@ -112,19 +112,19 @@ class Contract:
         return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {format_seconds(now_ns)} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Format the line of the protocol's file at which a failure occurred, for an error message.
+        """Return text for an error message that says where in the protocol's source file a failure occurred.
 
-        `called` is the call stack of the failure. `verb` is a phrase such as "raised at", which introduces a deeper
-        location in another file.
+        `called` is the call stack. If it ends in another file, that location is added after `verb`, as in "raised at
+        helper.py:3".
         """
         return describe_location(self._file, called, verb)
 
 
 def describe_location(file: str | None, called: Sequence[FrameSummary], verb: str) -> str:
-    """Format the line of `file` at which a failure occurred, such as " (mine.py:12, in on_timer)".
+    """Return text that says where in `file` a failure occurred, such as " (mine.py:12, in on_timer)".
 
-    `called` is the call stack, innermost frame last. If the stack ends in another file, that location is added after
-    `verb`, as in "raised at helper.py:3". Returns "" if no frame is in `file`.
+    `called` is the call stack, innermost frame last; the text is "" if it has no frame in `file`. If the stack ends in
+    another file, that location is added after `verb`, as in "raised at helper.py:3".
     """
     own = next((frame for frame in reversed(called) if frame.filename == file), None)
     if own is None:

@@ -218,16 +218,17 @@ class Processor:
         return done_ns
 
     def ready_ns(self, now_ns: int) -> int:
-        """Return the time at which the CPU can handle a timer that fires at `now_ns` on the host's clock."""
+        """Return when the CPU can start to handle a timer that fires at `now_ns`. In this class, that is at once."""
         return now_ns
 
     @property
     def room(self) -> int:
-        """The number of new signatures after which the cache of verified signatures next evicts old entries."""
+        """The number of new signatures that it takes to overflow the signature cache, which then evicts old entries."""
         return SIGNATURE_CACHE_SIZE + 1 - self._new
 
     def _remember(self, verified: int) -> None:
-        """Count `verified` more signatures as cached, and evict old signatures if the cache is full."""
+        """Note that `verified` signatures were added to the signature cache, and evict old ones if the cache is now
+        full."""
         self._new += verified
         # The cache has two halves. When the newer half is full, the older half is evicted.
         if self._new > SIGNATURE_CACHE_SIZE:

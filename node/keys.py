@@ -89,8 +89,10 @@ class Notary:
         return self._scheme.sign(replica, signed_bytes(message.statement(), self._domain))
 
     def check(self, envelope: Envelope) -> bool:
-        """Return True if the sender's signature and all signatures inside the message are valid. The envelope caches
-        the result."""
+        """Return True if the sender's signature and all signatures inside the message are valid.
+
+        The result is cached in `envelope`.
+        """
         if envelope.valid is None:
             message = envelope.message
             envelope.valid = self._is_valid(envelope.sender, message.statement(), message.signature) and all(

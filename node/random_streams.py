@@ -14,12 +14,14 @@ def seed_bytes(seed: int, name: str) -> bytes:
 
 
 def python_random(seed: int, name: str) -> random.Random:
-    """Return the stream `name` as a `random.Random`. Replicas need this type: `consensus/` does not import numpy."""
+    """Return a `random.Random` that is seeded from `seed` and `name`. Each name gives its own sequence."""
+    # Replicas need this type, because `consensus/` does not import numpy.
     return random.Random(int.from_bytes(seed_bytes(seed, name), "big"))
 
 
 def numpy_random(seed: int, name: str) -> np.random.Generator:
-    """Return the stream `name` as a numpy generator (PCG64), for channels and workloads."""
+    """Return a numpy random generator (PCG64) that is seeded from `seed` and `name`. Each name gives its own
+    sequence."""
     return np.random.Generator(np.random.PCG64(int.from_bytes(seed_bytes(seed, name), "big")))
 
 

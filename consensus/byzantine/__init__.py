@@ -100,10 +100,10 @@ def wrap_in_adversaries(
     misbehaviours: Counter[int],
     within_group: bool = False,
 ) -> Callable[[Seat], StateMachine]:
-    """Return a factory of Byzantine replicas: it builds a replica with `make` and wraps it in each of `adversaries`.
+    """Return a function that builds a replica with `make`, and makes it Byzantine by wrapping it in `adversaries`.
 
-    The wrappers count their deviations in `misbehaviours`. They drop the replica's reports, such as commits, unless
-    `within_group` says that the replica runs inside a subgroup of the committee.
+    Each adversary counts its misbehaving actions in `misbehaviours`. Set `within_group` if the replica runs inside a
+    subgroup of the committee.
     """
     # The first adversary becomes the innermost wrapper.
     for adversary in adversaries:
@@ -114,10 +114,10 @@ def wrap_in_adversaries(
 
 
 def byzantine_member_factory(adversaries: Sequence[Adversary], misbehaviours: Counter[int]) -> MakeMember:
-    """Return a factory of Byzantine replicas for a protocol that runs inside a subgroup of the committee.
+    """Return a function that builds a Byzantine replica for use inside a subgroup of the committee.
 
-    The factory builds an honest replica and wraps it in the `adversaries` that can attack a subgroup. The wrappers
-    count their deviations in `misbehaviours`.
+    `adversaries` lists the attacks; those that do not apply to a subgroup are ignored. Each attack counts its
+    misbehaving actions in `misbehaviours`.
     """
     # The result is used as `Seat.member`.
 
@@ -155,10 +155,10 @@ def _wrap(
 def wrap_in_partitions(
     make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId
 ) -> Callable[[Seat], StateMachine]:
-    """Return a factory of honest replicas that receive messages only from their side of a network partition.
+    """Return a function that builds an honest replica that hears only its own side of a network partition.
 
-    `make` builds each replica, and `rounds` gives the partition in each round. `twin` is the faulty replica, which this
-    test runs as two copies.
+    `make` builds the replica, and `rounds` gives the partition in each round. `twin` is the faulty replica, which runs
+    as two copies.
     """
     # Messages from across the partition are dropped. Those from `twin` pass: its copies filter what they send.
     return lambda seat: PartitionedReplica(make(seat), RoundTracker(rounds, seat.me), twin)

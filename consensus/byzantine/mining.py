@@ -80,8 +80,7 @@ class SecretMiner(Byzantine, ABC):
         """
 
     def on_own_block(self) -> Iterable[Effect]:
-        """React to a possible new block on the attacker's own chain, and return the effects. The default does
-        nothing."""
+        """Return the attacker's actions after it may have mined a block. By default there are none."""
         return ()
 
     def _reveal_public_blocks(self) -> Iterable[Effect]:

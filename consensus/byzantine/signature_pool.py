@@ -28,7 +28,8 @@ Shares = dict[ReplicaId, tuple[Any, ...]]
 
 
 class Provable(NamedTuple):
-    """A certificate that was received, or that can be built from the collected signatures."""
+    """A certificate that the adversary can use: either one that it received, or one that it has enough
+    signatures for."""
 
     view: View
     phase: str
@@ -112,9 +113,9 @@ class SignaturePool:
         return news
 
     def helps(self, message: Message) -> bool:
-        """Return True if one more replica's signature on `message` would help the adversary to forge messages.
+        """Return True if another replica's signature on `message` would help the adversary to forge messages.
 
-        A signature helps if it counts towards a certificate, or if other messages can embed messages of this type.
+        That is so if the signature counts towards a certificate, or if the signed message can be quoted in another one.
         """
         return type(message) in self._quoted or type(message) in self._gathered or bool(self._proves(message))
 
@@ -177,9 +178,9 @@ class SignaturePool:
         return self._claims[statement]
 
     def _index_value(self, value: Any, name: str) -> None:
-        """Search one field of a received message, and remember its certificates, blocks and plain values for forgeries.
+        """Remember the certificates, blocks and plain values in a received message, to reuse them in forged messages.
 
-        `name` is the field's name, and `value` is its content.
+        `value` is the content of the message's field `name`. Nested fields are searched too.
         """
         if isinstance(value, Certificate):
             self.phases.setdefault(name, set()).add(getattr(value, "phase", ""))
@@ -210,19 +211,19 @@ def _certificate_type(message: Any) -> Any:
 
 @cache
 def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
-    """Return the names of a certificate class's fields that have one entry per signer.
+    """Return the names of the fields in the certificate class `kind` that have one entry per signer.
 
-    The names start with `signers` and `signatures`.
+    The first two are always "signers" and "signatures".
     """
     more = [name for name, hint in fields(kind).items() if get_args(hint)[1:] == (...,)]
     return tuple(dict.fromkeys(["signers", "signatures", *more]))
 
 
 def _certificate_template(kind: type[Certificate], statement: Message) -> tuple[Certificate, tuple[Any, ...]] | None:
-    """Prepare an empty certificate of the class `kind` for collecting signatures on the message `statement`.
+    """Create an empty certificate of type `kind`, in which signatures on the message `statement` can be collected.
 
-    Returns the certificate and the extra values to store with each signature. Returns None if such signatures cannot
-    form a certificate of this class.
+    Returns the certificate, and any values that it stores next to each signature, such as the signer's highest view.
+    Returns None if this type of certificate cannot hold such signatures.
     """
     lists = _per_signer_fields(kind)
     said: dict[str, Any] = {name: getattr(statement, name, None) for name in fields(kind) if name not in lists}

@@ -75,7 +75,8 @@ class Twins(Byzantine):
         return False
 
     def note(self, copy: int, effect: Effect) -> None:
-        """Observe an effect of `copy`. Subclasses override this to track each copy's round."""
+        """Observe an action (`effect`) of one of the replica's two copies. Subclasses use this to track each copy's
+        round."""
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns

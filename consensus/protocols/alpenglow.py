@@ -142,9 +142,10 @@ class NotarizeFallback(Message, frozen=True, array_like=True, tag=True):
 
 
 class _MixedCertificate(Certificate, frozen=True, array_like=True):
-    """A certificate that may mix ordinary votes with fallback votes, which are a replica's further votes in a slot.
+    """A certificate that can contain both ordinary votes and fallback votes.
 
-    `fallbacks[i]` is True if `signers[i]` cast a fallback vote.
+    A fallback vote is an extra vote by a replica that has already voted in the slot. `fallbacks[i]` is True if
+    `signers[i]` cast one.
     """
 
     fallbacks: tuple[bool, ...]
@@ -406,10 +407,7 @@ class Alpenglow(ChainReplica):
     # Definition 15: where a window may begin
 
     def _start_ready_windows(self, view: View) -> None:
-        """Start the turns of any leaders that can now propose, because slot `view` has a new certificate.
-
-        A leader can propose once it has a certified block to build on.
-        """
+        """Start each leader's turn that has gained a valid parent block from a new certificate in slot `view`."""
         # A leader's turn, or window, is four consecutive slots.
         first = View(window_start(view) + WINDOW)
         while fresh := [each for each in self._valid_parents(first) if each not in self._parents.get(first, ())]:
@@ -454,8 +452,7 @@ class Alpenglow(ChainReplica):
     # Section 2.7: making blocks
 
     def _lead(self, first: View) -> None:
-        """Schedule the opening proposal of a leader's turn, if this replica is that leader. `first` is the turn's first
-        slot."""
+        """If this replica leads the four slots that start at slot `first`, schedule its first proposal."""
         # The proposal is due one slot duration after the previous slot's block arrived. If that block has not arrived,
         # the duration counts from now.
         if self.leader(first) == self.me and first > max(self._made, self._making or 0):
@@ -465,8 +462,8 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_MAKE, max(0, since_ns + self._slot_ns - self.now_ns)))
 
     def _make(self) -> None:
-        """Propose the block of the slot that has just ended, and schedule the next proposal if this replica still
-        leads."""
+        """Propose this leader's block for the slot that is due, and schedule its next proposal unless its
+        turn is over."""
         view = self._making
         if view is None or view <= self.tree.final.view:
             self._making = None
@@ -708,9 +705,10 @@ class Alpenglow(ChainReplica):
                 self._finalized(sender, self._slot(proof.view), proof)
 
     def _lacks(self, proof: Certificate, kind: str) -> bool:
-        """Return True if the certificate `proof` is news: its slot is not final and has no such certificate yet.
+        """Return True if this replica still needs the certificate `proof`.
 
-        `kind` is the type of certificate: "notarized", "skipped" or "final".
+        It does if the certificate's slot is not final and has no certificate of this `kind`: "notarized", "skipped" or
+        "final".
         """
         slot = self._slots.get(proof.view)
         return proof.view > self.tree.final.view and (slot is None or getattr(slot, kind) is None)
@@ -752,9 +750,9 @@ class Alpenglow(ChainReplica):
             self._settle(block)
 
     def _certify(self, sender: ReplicaId, slot: Slot, named: BlockRef, proof: FallbackCertificate | None) -> None:
-        """Record that a block of `slot` is certified, so that later leaders may build on it.
+        """Record that a block in `slot` has a certificate, so that later leaders may build on the block.
 
-        `named` is the block's height and id. If the block is missing, it is fetched from `sender`.
+        `named` is the block's (height, id). If the block is missing, it is fetched from `sender`.
         """
         # Work that was waiting for the certificate resumes.
         known = named in slot.certified
@@ -843,6 +841,6 @@ def _signed(votes: Mapping[ReplicaId, Message]) -> tuple[tuple[ReplicaId, ...], 
 
 
 def _certificate(of: Vote, votes: Mapping[ReplicaId, Vote | Skip]) -> QuorumCertificate:
-    """Build a certificate for one block from the matching `votes`. `of` is any one vote for that block."""
+    """Build a certificate for the block that the vote `of` supports, from those `votes` that are for the same block."""
     same = dict(sorted((sender, vote) for sender, vote in votes.items() if _is_for(vote, _block_ref(of))))
     return QuorumCertificate(of.view, *_signed(same), of.phase, of.height, of.block)

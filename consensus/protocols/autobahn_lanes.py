@@ -82,10 +82,8 @@ class _SlowStart:
 
 
 class HeldLanes:
-    """A replica's store of transaction batches, with one chain (lane) of batches per sending replica.
-
-    Every stored batch is also available from other replicas.
-    """
+    """A replica's store of transaction batches. Each sender's batches form a chain, called its lane."""
+    # Every stored batch is also available from other replicas.
 
     def __init__(self, n: int) -> None:
         self.held: dict[BlockId, Block] = {GENESIS.id: GENESIS}
@@ -124,9 +122,9 @@ class HeldLanes:
             block = self.get(block.parent)
 
     def vouches_for(self, lane: int, tip: Tip) -> bool:
-        """Return True if the transaction batch `tip` is known to be available, and was made by the replica `lane`.
+        """Return True if the transaction batch `tip` was made by the replica `lane` and can be retrieved.
 
-        Available means that the batch is stored here, or that other replicas have provably stored it.
+        A batch can be retrieved if this replica has it, or has proof that others do.
         """
         block = self.get(tip.block)
         if block is not None:
@@ -143,14 +141,12 @@ class HeldLanes:
         return taken and self.get(block.id) is None and _claim_of(block) not in self.missing
 
     def note(self, car: Car) -> None:
-        """Store the message `car`, and update the record of its sender's newest batch and newest available batch.
-
-        A car carries a replica's new transaction batch, and the proof that the previous batch is available.
-        """
+        """Store a received batch message (`car`), and update how far its sender's chain of batches has got."""
         block = car.block
         self.cars[block.id] = car
         if block.height > self.newest[block.proposer].height:
             self.newest[block.proposer] = Tip(block.height, block.id)
+        # A car carries a new batch, and the proof that the sender's previous batch is available.
         if car.before is not None and car.before.tip.height > self.certified[block.proposer].height:
             self.certified[block.proposer] = car.before.tip
 
@@ -175,10 +171,9 @@ class HeldLanes:
         return joined
 
     def lacking(self, tips: Sequence[Tip]) -> list[tuple[ReplicaId, Tip]]:
-        """Return the batches of a proposal that cannot be committed yet, because they or their predecessors are
-        missing.
+        """Return the batches that this replica still needs before it can commit a proposal, as (author, batch) pairs.
 
-        `tips` is the proposal, with one batch reference per replica. The result lists (replica, batch reference) pairs.
+        `tips` is the proposal: the newest batch of each author. A batch is also listed if an earlier one is missing.
         """
         return [
             (ReplicaId(lane), tip)
@@ -187,10 +182,9 @@ class HeldLanes:
         ]
 
     def order(self, tips: Sequence[Tip]) -> list[Block]:
-        """Return the transaction batches that a decision newly commits, and mark them as committed.
+        """Mark the transaction batches up to `tips` as committed, and return those that were not committed before.
 
-        `tips` names the last batch to commit from each replica. All those batches and their predecessors must have
-        arrived.
+        `tips` has the last batch to commit from each replica. All batches up to there must have arrived.
         """
         # The result is in commit order: by height, and then by replica.
         found = []
@@ -205,7 +199,10 @@ class HeldLanes:
 
 
 class LaneReplica(Replica):
-    """The data layer of an Autobahn replica, which sends, acknowledges and fetches batches. A subclass orders them."""
+    """The part of an Autobahn replica that sends, acknowledges and fetches batches of transactions.
+
+    A subclass adds the consensus that orders the batches.
+    """
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -226,7 +223,7 @@ class LaneReplica(Replica):
 
     @abstractmethod
     def _order(self) -> None:
-        """Commit the decided batches that have all arrived by now."""
+        """Commit the transaction batches that consensus has decided on, as far as they have arrived."""
 
     @abstractmethod
     def _on_reconnect(self, sender: ReplicaId) -> None:
@@ -413,11 +410,11 @@ class LaneReplica(Replica):
             self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
 
     def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, available: bool = True) -> None:
-        """Schedule a fetch of the missing transaction batch `tip`, which the replica `lane` made.
+        """Schedule a request to the peer `source` for the missing transaction batch `tip`, at the time `ask_ns`.
 
-        The peer `source` is asked at the time `ask_ns`, unless the batch arrives first. `available` says that the batch
-        is known to exist.
+        `lane` is the batch's author. `available` says whether the batch is known to exist.
         """
+        # No request is sent if the batch arrives before `ask_ns`.
         if self.lanes.get(tip.block) is not None:
             return
         missing = self.lanes.missing.get((lane, tip))
@@ -428,7 +425,7 @@ class LaneReplica(Replica):
             missing.available = True
 
     def _request_batches(self) -> list[int]:
-        """Send the requests for batches that are due. Returns the due times of the next requests, in ns."""
+        """Request the missing transaction batches whose wait is over. Returns the times in ns at which to ask again."""
         chosen: dict[ReplicaId | Claim, Claim] = {}
 
         def rank(claim: Claim) -> tuple[bool, bool, Height]:
@@ -451,9 +448,9 @@ class LaneReplica(Replica):
         return [self.lanes.missing[claim].request.due_ns for claim in chosen.values()]
 
     def _request(self, claim: Claim) -> None:
-        """Ask the next peer for a missing transaction batch. `claim` is the batch's author and its reference.
+        """Ask the next peer for a missing transaction batch. `claim` is the pair (author, batch reference).
 
-        If the batch is known to exist, its missing predecessors are requested too.
+        If the batch is known to exist, the author's earlier missing batches are requested too.
         """
         (lane, tip), missing = claim, self.lanes.missing[claim]
         top = self.lanes.top[lane]
@@ -490,9 +487,10 @@ class LaneReplica(Replica):
             self._on_lane_growth()
 
     def _fetch_rest(self, sender: ReplicaId, answer: Batches, claim: Claim, answered: _Missing) -> None:
-        """Request an author's next older missing batch, after `answer` has delivered newer ones.
+        """Continue fetching one author's transaction batches: request the newest batch that is still missing.
 
-        `claim` identifies the batch that was just requested, and `answered` is the record of that request.
+        `answer` is the reply from `sender` to the request for the batch `claim`. `answered` holds the state of that
+        request.
         """
         (lane, tip), missing = claim, self.lanes.missing
         gaps = [each for each in missing if each[0] == lane and each[1].height < tip.height and missing[each].available]

@@ -73,7 +73,7 @@ class LongestChainParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=
 
 
 class LongestChain(ChainReplica):
-    """One miner."""
+    """One miner of a longest-chain (Nakamoto) protocol."""
 
     facts = ProtocolFacts(
         name="longest_chain",

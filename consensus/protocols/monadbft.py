@@ -81,9 +81,9 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
             yield self.refusal
 
     def as_tip(self) -> FreshProposal:
-        """Return this proposal in the compact form that a voter attaches to its timeout messages.
+        """Return a smaller copy of this proposal, for a voter to include in its timeout messages.
 
-        That form omits the timeout certificate, unless the block needs it as justification.
+        The copy has no timeout certificate, unless the block would be invalid without it.
         """
         needless = self.refusal is not None or self.justify.view == self.block.view - 1
         return msgspec.structs.replace(self, timeout_certificate=None) if needless else self
@@ -98,10 +98,10 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
 
 
 class TipTimeoutVote(Message, frozen=True, array_like=True, tag=True):
-    """The signed part of a MonadBFT timeout message: the `view` that timed out, and the sender's progress.
+    """The signed part of a MonadBFT timeout message. It says which `view` timed out, and how far the sender has got.
 
-    `tip_view` is the view of the sender's last vote for a still uncertified block, or 0 if there is none. `high_view`
-    is the view of the certificate that the sender reports.
+    `high_view` is the view of the certificate that the sender reports. `tip_view` is the view of the uncertified block
+    that it last voted for, or 0.
     """
 
     # The reported certificate is the one that the uncertified block builds on, or else the sender's highest.
@@ -146,10 +146,10 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
     @property
     def reported(self) -> QuorumCertificate:
-        """The block certificate that this timeout message reports to the next leader.
+        """The certificate that shows the next leader how far the sender of this timeout message has got.
 
-        Normally that is the sender's highest certificate. If the message carries an uncertified proposal, it is that
-        proposal's parent certificate.
+        It is the sender's highest certificate or, if the message includes a proposal, the one that the proposal
+        extends.
         """
         return self.high_certificate if self.tip is None else self.tip.justify
 
@@ -178,10 +178,10 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
 
 def rank(high_view: View, tip_view: View) -> Rank:
-    """Return a sort key for finding the timeout message that reports the most progress.
+    """Return a sort key that orders timeout messages by how far their senders have got.
 
-    `high_view` is the view of the certificate in the message. `tip_view` is the view of its uncertified proposal, or 0
-    if it has none.
+    A timeout message reports a certificate from `high_view`. It may also report an uncertified proposal from
+    `tip_view`, which is otherwise 0.
     """
     # Later views rank higher. Within one view a certificate outranks a proposal, and proposals rank by `high_view`.
     return (tip_view, False, high_view) if tip_view else (high_view, True, high_view)
@@ -211,8 +211,10 @@ class Reproposal(Message, frozen=True, array_like=True, tag=True):
 
 
 class Recovery(Message, frozen=True, array_like=True, tag=True):
-    """A leader's request for a block that it must propose again but lacks. Replicas send the block or a
-    signed refusal."""
+    """A leader's request for a missing block that it must propose again.
+
+    Each replica answers with the block, or with a signed statement that it does not endorse the block.
+    """
 
     view: View
     timeout_certificate: TipCertificate
@@ -374,9 +376,9 @@ class MonadBft(ChainedReplica):
         )
 
     def _has_refusal_certificate(self, tip: FreshProposal) -> bool:
-        """Return True if the proposal `tip` has the right to replace an earlier, uncertified block.
+        """Return True if the proposal `tip` proves that it may replace an earlier block that was never certified.
 
-        That takes a certificate in which a quorum refuses to endorse the earlier block.
+        The proof is a certificate in which a quorum refuses to endorse the earlier block.
         """
         refusal, committee = tip.refusal, self.committee
         if refusal is None or refusal.phase != REFUSE or not refusal.proves(committee.quorum, committee.stakes):
@@ -384,11 +386,12 @@ class MonadBft(ChainedReplica):
         return refusal.view == tip.block.view and refusal.block == tip.justify.block
 
     def _without_tip(self, tip: FreshProposal) -> bool:
-        """Return True if a timeout of the previous view justifies proposing the new block in `tip`.
+        """Return True if the leader was allowed to propose the new block in `tip` after the previous view timed out.
 
-        The timeout certificate must report no uncertified block, which would have to be proposed again. The new block
-        must extend the highest reported certificate.
+        It was if the timeout certificate lists no unfinished proposal, and the block extends the highest certified
+        block that it lists.
         """
+        # An unfinished (uncertified) proposal would have to be proposed again instead.
         gave_up = tip.timeout_certificate
         if gave_up is None or gave_up.view != tip.block.view - 1 or gave_up.tip is not None:
             return False

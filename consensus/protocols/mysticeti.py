@@ -74,7 +74,7 @@ REFERENCE_BYTES = 40
 
 
 class Family(NamedTuple):
-    """The parameters of the commit rule for one variant of the protocol and one committee."""
+    """The quorum sizes and round counts that define the commit rule of one Mysticeti variant."""
 
     wave: int
     """Rounds from a slot to its decision round, both included."""
@@ -136,7 +136,8 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Yield this vertex as if it were a vote, so that the double-vote check catches two vertices in one round."""
+        """Report this vertex as its author's vote, so that two vertices by one author in a round count as a double
+        vote."""
         yield "vertex", self.block.view, self.block.height, BlockId(self.name.vertex)
 
     @property
@@ -145,7 +146,7 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
 
     @cached_property
     def name(self) -> Reference:
-        """The reference to this vertex. Its hash is 32 bytes of BLAKE2b over the block and the references."""
+        """The (round, author, hash) by which other vertices refer to this one."""
         digest = blake2b(_encode((self.block, self.references)), digest_size=32).digest()
         return Reference(self.block.view, self.block.proposer, digest)
 
@@ -153,7 +154,7 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
 class FetchVertices(Message, frozen=True, array_like=True, tag=True):
     """A request for missing DAG vertices, listed by id.
 
-    It also asks for earlier vertices by the same authors, from the rounds after round `above`.
+    It also asks for the same authors' earlier vertices, back to but not including round `above`.
     """
 
     vertices: tuple[VertexId, ...]
@@ -163,8 +164,8 @@ class FetchVertices(Message, frozen=True, array_like=True, tag=True):
 class FetchRounds(Message, frozen=True, array_like=True, tag=True):
     """A request for whole rounds of DAG vertices, sent by a replica that is far behind.
 
-    `gaps` has one pair of rounds per author, and the rounds strictly between the two are wanted. The answer is limited
-    to about `max_bytes`.
+    For each author, `gaps` has a pair (a, b) that asks for the rounds after a and before b. `max_bytes` roughly limits
+    the size of the answer.
     """
 
     gaps: tuple[tuple[View, View], ...]
@@ -224,7 +225,7 @@ class DagParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
 
 @dataclass(slots=True)
 class _Wanted:
-    """The state of the fetch of a missing vertex, with the vertices that wait for it."""
+    """A missing DAG vertex that is being fetched: the pending request, and the received vertices that wait for it."""
 
     request: Request
     round: int
@@ -318,10 +319,9 @@ class Committer:
                 yield status
 
     def supported(self, vertex: Vertex, number: int, author: ReplicaId) -> VertexId | None:
-        """Return the id of the earlier vertex that `vertex` votes for, among those that `author` made in round
-        `number`.
+        """Return the id of the vertex by `author` in round `number` that the later `vertex` votes for, or None.
 
-        A vertex votes for another by referencing it, directly or indirectly. Returns None if there is no such vote.
+        A vertex votes for an earlier one by referencing it, directly or indirectly.
         """
         # A Byzantine author may have made several. The vote goes to the first one that the references lead to.
         known, key = self._support.setdefault(number, {}), (vertex.name.vertex, author)
@@ -368,10 +368,11 @@ class Committer:
         return None
 
     def _decide_indirectly(self, later: Iterable[tuple[int, int, Status]], number: int, leader: ReplicaId) -> Status:
-        """Decide whether to commit or skip the vertex of `leader` in round `number`, when the votes were inconclusive.
+        """Commit or skip the vertex of `leader` in round `number` by Mysticeti's indirect rule, used if votes do not
+        decide.
 
-        The decision follows from a committed vertex of a later leader; `later` lists those leaders' outcomes. Returns
-        the vertex to commit, `SKIPPED`, or None if it is too early to tell.
+        `later` has the outcomes of the later leaders, one of which settles the question. Returns the vertex to commit,
+        `SKIPPED`, or None if it is too early to tell.
         """
         # The anchor decides: the first later leader that is not skipped and is at least `family.wave` rounds later.
         for anchor_round, _, anchor in later:
@@ -586,18 +587,15 @@ class Mysticeti(Replica):
         return None
 
     def _names_true_places(self, vertex: Vertex) -> bool:
-        """Return True if each reference in `vertex` states the true round and author of the referenced vertex.
-
-        Quorums and votes are counted from the references, so false ones could fake a round or a certificate.
-        """
+        """Return True if every reference in `vertex` gives the correct round and author of the vertex that it points
+        to."""
+        # Quorums and votes are counted from the references, so false ones could fake a round or a certificate.
         held = self.graph.held
         return tuple([held[each.vertex].name for each in vertex.references]) == vertex.references
 
     def _continues(self, vertex: Vertex) -> bool:
-        """Return True if the block in `vertex` is the child of its author's previous block.
-
-        The previous block is found through the first reference in `vertex`.
-        """
+        """Return True if the block in `vertex` directly extends the previous block by the same author."""
+        # The first reference in `vertex` leads to the author's previous block.
         first, block = next(iter(vertex.references), None), vertex.block
         own = first is not None and first.author == block.proposer
         last = self.graph.held[first.vertex].block if first is not None and own else GENESIS
@@ -627,15 +625,13 @@ class Mysticeti(Replica):
         self._make()
 
     def _make(self) -> None:
-        """Propose this replica's DAG vertices for any rounds that it missed, and for the current round if it is ready.
-
-        The current round is ready once the previous round's leaders have been heard from, or after a timeout.
-        """
+        """Propose a DAG vertex for each round that this replica has missed, and then for the current round."""
         last = 0 if self._last is None else self._last.name.round
         if last >= self._round:
             return
         missed = () if self.parameters.free_jumps else range(last + 1, self._round)
         due = [each for each in missed if not self.graph.is_settled(each)]
+        # The current round must wait for the previous round's leaders, or for the timeout.
         if not self._before_timeout or self._is_ready_to_propose():
             due.append(self._round)
         if not due:
@@ -651,8 +647,7 @@ class Mysticeti(Replica):
     def _is_ready_to_propose(self) -> bool:
         """Return True if this replica may propose in the current round without waiting for the timeout.
 
-        It needs the leaders' vertices from the previous round. It also needs a quorum for or against each leader of the
-        round before that.
+        For round r, it needs the leaders' vertices of round r-1, and a quorum for or against each leader of round r-2.
         """
         family, before = self.graph.family, self._round - 1
         if not family.awaits_leaders or before == 0:
@@ -675,9 +670,9 @@ class Mysticeti(Replica):
         self.emit(Persist(vertex.name.vertex, vertex), Persist("made", vertex), Broadcast(vertex))
 
     def _unreferenced_vertices(self, number: int) -> Collection[Vertex]:
-        """Return older vertices that nothing references yet, for this replica's next vertex to include.
+        """Return the older DAG vertices that no vertex references yet, so that this replica's next vertex can do so.
 
-        `number` is the round of that next vertex. The result has only the newest such vertex of each other replica.
+        `number` is the round of that next vertex. Only the newest such vertex of each other replica is returned.
         """
         came, self._new = self._new, []
         for vertex in came:
@@ -807,10 +802,8 @@ class Mysticeti(Replica):
             self._ask_at(min(times_ns))
 
     def _want_other_references(self, wanted: _Wanted) -> None:
-        """Schedule fetches for everything else that some buffered vertices still lack.
-
-        `wanted` is the record of one missing vertex, and lists the buffered vertices that wait for it.
-        """
+        """Schedule fetches for all missing vertices that are referenced by the buffered vertices in
+        `wanted.waiting`."""
         # They all wait for one missing vertex. Fetch whatever else they lack in parallel, not one after another.
         for vertex in wanted.waiting:
             for each in vertex.references:

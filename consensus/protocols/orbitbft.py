@@ -275,9 +275,9 @@ class OrbitBft(Pbft):
         return agreement
 
     def _on_in_plane(self, plane: OwnPlane, sender: ReplicaId, message: InPlane) -> None:
-        """Handle a `message` with which this replica's orbital plane is agreeing on a block.
+        """Handle a `message` of the PBFT instance that runs among the replicas of this replica's orbital plane.
 
-        The block is stored or fetched first. The message then goes to the plane's PBFT instance for that block.
+        If the block that the message is about is missing, it is fetched first.
         """
         name, height, proposal = BlockId(message.group), message.height, message.proposal
         if sender not in plane.members or (proposal is not None and not self._is_proposal_of(proposal, name, height)):

@@ -142,9 +142,9 @@ class NewView(Message, frozen=True, array_like=True, tag=True):
             yield self.begun_by, NewView(self.view, self.changes), self.begun
 
     def passed_on(self, leader: ReplicaId) -> NewView:
-        """Return a copy of this message that another replica can sign and relay.
+        """Return a copy of this message for another replica to sign and relay.
 
-        The copy keeps the original signature of the view's `leader` in a separate field.
+        The copy still carries the signature of the `leader` that started the view.
         """
         if self.begun_by is not None:
             return msgspec.structs.replace(self, signature=b"")
@@ -578,9 +578,9 @@ class Pbft(ChainReplica):
             self._advance(Height(proof.height + 1))
 
     def _commit_pending(self, give_up_waiting: bool = False) -> bool:
-        """Commit the highest stored block that has a commit certificate. Returns True if there was one.
+        """Commit the highest received block for which a commit certificate is known. Returns False if there is none.
 
-        Blocks that this replica is still voting on are skipped, unless `give_up_waiting` is True.
+        Blocks on which this replica is still voting count only if `give_up_waiting` is True.
         """
         for height in sorted(self._proofs, reverse=True):
             proof = self._proofs[height]

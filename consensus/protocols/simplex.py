@@ -76,9 +76,9 @@ class Simplex(NotarizingReplica):
     # Step 4: finalize votes
 
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        """Return a vote to finalize the block that the certificate `newest` notarizes.
+        """Return this replica's vote to finalize a block that has just been notarized by the certificate `newest`.
 
-        Returns None if this replica has already voted to skip that block's view.
+        Returns None if the replica has already voted to skip the block's view.
         """
         if newest.view <= self.nullified:
             return None

@@ -213,7 +213,7 @@ class Tendermint(ChainReplica):
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int:
-        """Return the index of `view` in the rotation of leaders: its height plus its round."""
+        """Return how many times the leader has rotated before `view`: the view's block height plus its round number."""
         of_height, round_number = divmod(view, _stride(committee))
         return of_height + round_number
 
@@ -373,10 +373,9 @@ class Tendermint(ChainReplica):
                 self.emit(Broadcast(self.standing()))
 
     def _prevote_on(self, proposal: TendermintProposal) -> None:
-        """Prevote for the proposed block. If it is invalid or conflicts with this replica's lock, prevote for no block
-        (nil).
+        """Prevote for the proposed block, or for nil if the block is invalid or conflicts with this replica's lock.
 
-        If the block is repeated from an earlier round, wait until that round's quorum of prevotes is known.
+        For a block that is proposed again from an earlier round, first wait for that round's quorum of prevotes.
         """
         # These are lines 22 and 28 of the paper's algorithm.
         block, locked, valid_view = proposal.block, self.locked, proposal.valid_view
@@ -635,7 +634,7 @@ class Tendermint(ChainReplica):
 
 
 def _stride(committee: Committee) -> int:
-    """Return how many view numbers each block height reserves for its rounds."""
+    """Return the factor that packs a height and a round into one view number: view = height * stride + round."""
     return TURNS * committee.n + 1
 
 

@@ -68,8 +68,8 @@ class LinkLoads:
         self._await_end(now_ns + self._window_ns)
 
     def _count(self, window: int) -> None:
-        """Store each link's traffic since the previous reading. `window` is the index of the time window that it
-        belongs to."""
+        """Read the links' counters, and record the traffic since the last reading under the time window number
+        `window`."""
         counted = self._read_counters()
         news = counted.copy()
         news[: len(self._counted)] -= self._counted

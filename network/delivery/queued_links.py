@@ -67,10 +67,8 @@ class Fabric:
     ) -> None:
         """Set up the simulated links. `plan` says which links exist at each time until `until_ns`.
 
-        - `vanished` says whether messages on a disappearing link are lost or rerouted.
-        - `processing_ns_per_hop` is the part of each link's delay that is reported as processing.
-        - `rng` draws the random waits for access to ground links.
-        - `lost(message, reason, time)` is called whenever a message is dropped in flight.
+        `vanished` says what happens to messages on a link that disappears. The callback `lost(message, reason, time)`
+        is told of every message that is dropped in flight.
         """
         # After `until_ns`, the links stop changing.
         self._lost = lost
@@ -79,8 +77,10 @@ class Fabric:
         self._meter = meter
         self._clock = clock
         self._mtu = mtu_bytes
+        # This part of each link's delay is reported as processing.
         self.processing_ns_per_hop = processing_ns_per_hop
         self._reroutes = vanished == "rerouted"
+        # `rng` draws the random waits for access to ground links.
         self._exponential = (rng or random.Random(0)).expovariate
         self._changes_ns = iter(plan.changes_ns(until_ns))
         self._schedule_link_change()
@@ -112,10 +112,11 @@ class Fabric:
     # Sending
 
     def admit(self, targets: IntArray, enters_ns: IntArray) -> list[tuple[int, IntArray]]:
-        """Group a message's targets by the time at which their copies enter the network.
+        """Group the receivers of a message by the time at which it enters the network, and return (time, receivers)
+        pairs.
 
-        Returns (time, targets) pairs. A negative time in `enters_ns` marks a dropped copy, which is counted and left
-        out.
+        `enters_ns` has one time per receiver in `targets`. A negative time means that the message was dropped for that
+        receiver, which is counted and left out.
         """
         times_ns: list[int] = np.unique(enters_ns).tolist()
         for enter_ns in times_ns:
@@ -385,10 +386,7 @@ class Fabric:
             self._route(copy, node, now_ns)
 
     def _copies_awaiting(self, stage: Action[MessageInFlight]) -> list[MessageInFlight]:
-        """Return the messages in flight that are scheduled to be handled by the method `stage`, such as `_arrive`.
-
-        The messages are listed in the order in which they are due.
-        """
+        """Return the messages in flight whose next scheduled callback is `stage`, earliest first."""
         return [
             flight
             for action, flight in self._clock.pending()

@@ -52,7 +52,10 @@ class StoreAndForwardRules:
 
 
 class _Outages:
-    """Divides time into phases at each start or end of an outage or fault, and finds the failed links in each phase."""
+    """Tells which links are down at each time of a run.
+
+    Time is divided into numbered phases. A new phase starts whenever an outage or a fault begins or ends.
+    """
 
     def __init__(self, rules: StoreAndForwardRules, faults: Sequence[FaultSpec]) -> None:
         edges = {time for outage in rules.outages for time in outage.boundaries_ns}
@@ -77,9 +80,9 @@ class _Outages:
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
     def out(self, phase: int) -> frozenset[Edge]:
-        """Return the links that are down in one period, as (from, to) pairs of nodes.
+        """Return the links that are down during `phase`, a numbered period in which no outage begins or ends.
 
-        `phase` is the index of the period. A pair (node, node) means that the node itself is down.
+        Each link is a pair (from node, to node). A pair (node, node) means that the node itself is down.
         """
         # No outage begins or ends within a phase.
         if not self._rules.outages:
@@ -98,9 +101,9 @@ class _Outages:
         return self._known[phase]
 
     def interrupts(self, leg: Leg, phase: int) -> bool:
-        """Return True if a new outage takes a link down before the hop `leg` has finished transmitting on that link.
+        """Return True if a future outage cuts the link of the hop `leg` before the message has been fully transmitted.
 
-        `phase` is the index of the current period. Only later periods are checked.
+        `phase` numbers the current period between outage changes; the search starts after it.
         """
         while self.end_ns(phase) < leg.sent_ns:
             phase += 1
@@ -246,9 +249,10 @@ class _Journey:
         """The contacts that a fragment of this copy was cut to fill. Its fragments share the set."""
 
     def due_ns(self, fragments: list[_Journey]) -> int:
-        """Simulate the journey, and return the arrival time. Fragments that split off are appended to `fragments`.
+        """Simulate this message's journey through the network, and return its arrival time.
 
-        Returns a `Drop` code if the message is lost, and `FAR_NS` if it is still in flight when the run ends.
+        Returns a negative `Drop` code if it is lost, and `FAR_NS` if it is still in flight when the run ends. If the
+        message has to be split, the other parts are appended to `fragments`.
         """
         outages = self._channel.outages
         while self._now_ns < self._end_ns:

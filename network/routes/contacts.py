@@ -183,10 +183,10 @@ def _find_links_vectorised(
 def _linked_steps(
     pairs: IntArray, linked: BoolArray, length_km: FloatArray, times_ns: IntArray, wait_ns: IntArray
 ) -> _LinkSteps:
-    """Build a table of which node `pairs` are linked in each interval between consecutive `times_ns`.
+    """Build a table of the links that exist in each time step, from samples taken at the steps' boundaries `times_ns`.
 
-    `linked` says whether each pair is linked at each time, and `length_km` gives the distance. `wait_ns` is each pair's
-    set-up time for a new link.
+    For each of the node `pairs` and each time, `linked` says whether the nodes can link, and `length_km` gives their
+    distance. `wait_ns` is each pair's link set-up time.
     """
     # `linked` and `length_km` are flattened [pair, time] matrices.
     # A pair counts as linked in an interval if it is linked at its start. Links at time 0 need no set-up.
@@ -214,10 +214,10 @@ class _ChosenLinks:
         """The ISLs and ground links of each interval between two reconfigurations."""
 
     def seen(self, times_ns: IntArray) -> tuple[_LinkSteps, _LinkSteps]:
-        """Find which links exist in each interval between consecutive `times_ns`.
+        """Return two tables, of the inter-satellite links and of the ground links, that say which exist in each time
+        step.
 
-        Returns one table of inter-satellite links and one of ground links. `times_ns` must list every link
-        reconfiguration from time 0, followed by an end time.
+        `times_ns` has the boundaries of the steps: every link reconfiguration from time 0, and then an end time.
         """
         *whole, last = zip(times_ns[:-1].tolist(), times_ns[1:].tolist(), strict=True)
         for at_ns, next_ns in whole[len(self._steps) :]:
@@ -249,10 +249,10 @@ def _concatenate(found: Sequence[_LinkSteps]) -> _LinkSteps:
 
 
 def _merge_into_contacts(seen: _LinkSteps, times_ns: IntArray) -> _Periods:
-    """Merge the consecutive time steps in which a link exists into one unbroken period, called a contact.
+    """Merge the consecutive time steps in which a link exists into unbroken periods, called contacts.
 
-    `seen` lists the links of each step, and `times_ns` has the boundaries of the steps. Returns three arrays with a row
-    per contact: the two linked nodes, their greatest distance, and the (begin, end) times.
+    `seen` lists the links of each step, and `times_ns` has the steps' boundaries. Returns three arrays: each contact's
+    two nodes, its greatest length, and its (begin, end) times.
     """
     if not len(seen.step):
         return NO_PAIRS, np.empty(0), NO_PAIRS

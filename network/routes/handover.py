@@ -160,7 +160,7 @@ class Handover:
         return times_ns | {ready for time in times_ns if (ready := time + self.acquisition_ns) <= until_ns}
 
     def unseen(self, until_ns: int) -> int:
-        """Count the link reconfigurations in (0, `until_ns`] whose handover statistics have not been computed yet."""
+        """Return how many link reconfigurations up to `until_ns` have not had their statistics computed yet."""
         return len(self.choices.until_ns(until_ns) - self._turns.keys())
 
     def turns(self, until_ns: int) -> list[ReconfigurationCounts]:
@@ -176,10 +176,10 @@ class Handover:
         return [self._turns[at_ns] for at_ns in times_ns]
 
     def vectorised_counts(self, times_ns: Sequence[int]) -> list[ReconfigurationCounts] | None:
-        """Count the handovers and links at each reconfiguration in `times_ns`, using a fast method for simple networks.
+        """Count the handovers and links at each reconfiguration in `times_ns`, with fast array operations.
 
-        `times_ns` must list every reconfiguration after time 0, up to some end. Returns None if the network is not
-        simple enough.
+        Returns None if the network is too complex for that, for example because it has outages. `times_ns` must start
+        with the first reconfiguration after time 0, and skip none.
         """
         # Simple means: no outages, inter-satellite links that never change, and stations that link to all satellites in
         # view.
@@ -213,10 +213,9 @@ class Handover:
         return other
 
     def share(self, other: Handover) -> None:
-        """Share the cache of chosen inter-satellite links with `other`, to avoid computing the links twice.
+        """Use the same cache of inter-satellite links as `other`, so that the links are computed only once.
 
-        Does nothing if the two objects differ in their reconfiguration times or outages. Precondition: both have the
-        same satellites.
+        Both objects must have the same satellites. Nothing is shared if their reconfiguration times or outages differ.
         """
         if (self.choices, self._outages) == (other.choices, other._outages):
             self._lasers = other._lasers
@@ -253,10 +252,10 @@ class Handover:
         return carries_ns
 
     def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
-        """Return when each inter-satellite link chosen at `chosen_ns` becomes usable, by updating an earlier result.
+        """Return when each inter-satellite link chosen at `chosen_ns` becomes usable.
 
-        `before_ns` is the time of the previous reconfiguration. Returns None if the result for that time cannot be
-        reused.
+        This is a shortcut that starts from the result for the previous reconfiguration, at `before_ns`. Returns None if
+        the shortcut does not apply.
         """
         # It does not apply if that result is not cached, or if an interrupted permanent link has come back.
         if self._followed is not None and before_ns < self._followed[1]:
@@ -290,7 +289,8 @@ class Handover:
         return known
 
     def _known(self, at_ns: int) -> Lasers | None:
-        """Return the inter-satellite links chosen at `at_ns`, or None if this object would have to compute them."""
+        """Look up the inter-satellite links that were chosen at `at_ns`. Returns None if they still have to be
+        computed."""
         # After a call of `follow`, the other `Handover` supplies the links before the agreed time.
         if self._followed is not None and at_ns < self._followed[1]:
             return self._followed[0].lasers(at_ns)

@@ -23,9 +23,10 @@ CACHE_BYTES: Final = 64_000_000
 
 @dataclass(frozen=True, eq=False)
 class Lasers:
-    """The inter-satellite links chosen at one reconfiguration. Each link is a row of two satellite indices.
+    """The inter-satellite links chosen at one reconfiguration, as rows of two satellite indices.
 
-    `pairs` has the chosen links. `held` has the links that the next reconfiguration can choose without a set-up time.
+    `pairs` has the chosen links. `held` has those that count as established, so that choosing them next time needs no
+    set-up.
     """
 
     # `held` consists of the chosen links and the permanent links, except any that an outage affects.
@@ -44,10 +45,10 @@ class Lasers:
 
 
 class IslCache:
-    """A memory-limited cache of the inter-satellite links chosen at each reconfiguration, keyed by time.
+    """A cache of the inter-satellite links that were chosen at each reconfiguration time, with a memory limit.
 
-    Set `chain` if each choice of links depends on the previous one. The cache then keeps periodic checkpoints, even
-    when full, so that evicted entries need not be recomputed from time 0.
+    Set `chain` if each choice depends on the previous one. The cache then always keeps periodic checkpoints, from which
+    evicted entries can be recomputed.
     """
 
     # Entries are kept for good until the memory limit is reached. After that, new entries are kept only while they are
@@ -63,14 +64,14 @@ class IslCache:
         self._free_bytes = CACHE_BYTES
 
     def find(self, at_ns: int) -> Lasers | None:
-        """Return the cached ISLs chosen at `at_ns`, or None."""
+        """Return the cached inter-satellite links that were chosen at `at_ns`, or None."""
         return self._latest.get(at_ns) or self._retained.get(at_ns)
 
     def keep(self, at_ns: int, lasers: Lasers, latest: int) -> Lasers:
-        """Cache the inter-satellite links `lasers` under the time `at_ns`, and return the cached object.
+        """Cache the inter-satellite links `lasers` that were chosen at `at_ns`.
 
-        Use the result in place of `lasers`, so that equal entries share memory. `latest` is the number of recent
-        entries to keep even when the cache is full.
+        Returns an equal object, which the caller should use instead to save memory. Even a full cache keeps its newest
+        entries; `latest` says how many.
         """
         if self._last is not None and lasers.same_as(self._last):
             lasers = self._last

@@ -30,10 +30,8 @@ class LinkClass(IntEnum):
 
 @dataclass(frozen=True, eq=False)
 class Mesh:
-    """A read-only view of a network's links at one instant, as a directed graph with delays and rates.
-
-    All arrays except `within_ns` have one entry per link, in the order of the graph's edges.
-    """
+    """A read-only snapshot of a network's links, as a directed graph with a delay and a rate for each link."""
+    # All arrays except `within_ns` have one entry per link, in the order of the graph's edges.
 
     ways: ShortestPaths
     """The graph and its shortest paths. This is the same object until the usable links change."""

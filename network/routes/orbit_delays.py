@@ -114,7 +114,7 @@ class OrbitDelays(DelayMap):
 
     @cached_property
     def _lone_outage_starts_ns(self) -> set[int]:
-        """Times at which exactly one outage begins and no other begins or ends."""
+        """The start times of the outages that do not coincide with the start or end of another outage."""
         begins = Counter(time for outage in self.outages for time in outage.boundaries_ns)
         return {outage.begin_ns for outage in self.outages if outage.begin_ns > 0 and begins[outage.begin_ns] == 1}
 
@@ -150,9 +150,10 @@ class OrbitDelays(DelayMap):
         return self._snapshot(self._step(now_ns)[0], now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """Count, for each receiver, the senders that are cut off or rerouted by the outage that starts at `begin_ns`.
+        """Measure the effect of the outage that starts at `begin_ns`: for each receiver, count the senders whose route
+        changes.
 
-        Returns None if links also change at that time for another reason.
+        A lost route counts as changed. Returns None if links also change at that time for another reason.
         """
         if begin_ns not in self._lone_outage_starts_ns or self.handover.changes_anyway(begin_ns):
             return None
@@ -246,7 +247,8 @@ class OrbitDelays(DelayMap):
             self._contacts = other._contacts  # they do not depend on outages
 
     def _step(self, now_ns: int) -> tuple[int, int]:
-        """Return when the usable links last changed and when their delays were last updated, as of `now_ns`."""
+        """Return two times, both at or before `now_ns`: the last change of the usable links, and the last update of
+        delays."""
         # Called for every message, and nearly always for the same step as last time.
         begin_ns, instant_ns, until_ns = self._now
         if not instant_ns <= now_ns < until_ns:
@@ -266,9 +268,9 @@ class OrbitDelays(DelayMap):
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
-        """Return the delay of each usable link at the time `instant_ns`.
+        """Return the delay of each link in `interval` at the time `instant_ns`.
 
-        `interval` holds the usable links, and `begin_ns` is the time since which they have been in use.
+        `interval` is a period in which the usable links stay the same. It starts at `begin_ns`.
         """
         if instant_ns == begin_ns:
             return interval.delay_ns
@@ -345,7 +347,10 @@ class OrbitDelays(DelayMap):
         )
 
     def _served_links(self, now_ns: int) -> IntArray:
-        """Return the sorted (station, satellite) pairs that are booked and have an antenna at `now_ns`."""
+        """Return the ground links that may carry traffic at `now_ns`, as sorted (station, satellite) pairs.
+
+        These are the links whose satellite pass is booked and has been given an antenna.
+        """
         if now_ns >= self._served[0]:
             until_ns = max(2 * now_ns, round(DAY_S) * SECOND_NS)
             served = [each[:4] for each in self.ground_schedule(until_ns).served]

@@ -44,10 +44,10 @@ def longest_delivery_ns(plan: ContactPlan, members: int, until_ns: int) -> int |
 
 
 def _search(graph: ContactGraph, source: int, targets: Sequence[int], sent_ns: int) -> tuple[list[int], int]:
-    """Return the earliest arrival time at each of `targets` for a message that `source` sends at `sent_ns`.
+    """Find the fastest routes to `targets` for a message that `source` sends at `sent_ns`.
 
-    The time is `FAR_NS` for an unreachable target. The second return value is the latest send time at which the same
-    routes still work.
+    Returns the arrival time at each target (`FAR_NS` if unreachable), and the latest send time at which these routes
+    still work.
     """
     found, valid_ns = graph.arrivals(source, sent_ns, booked=False), FAR_NS
     for target in targets:

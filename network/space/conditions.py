@@ -69,10 +69,10 @@ class Shadow(Condition):
     does = "the Earth hides at least half of the Sun from it"
 
     def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
-        """Return the angle in radians by which the Sun's centre is behind the Earth's edge, as seen from each
-        satellite."""
+        """Return how deep each satellite is in the Earth's shadow, as an angle in radians; negative in sunlight."""
         from quorbit.network.space.sunlight import shadow_depth_rad, sun_itrs_km
 
+        # The angle is that by which the Sun's centre is behind the Earth's edge, as seen from the satellite.
         return shadow_depth_rad(position_km, sun_itrs_km(epoch, at_s))
 
 
@@ -87,12 +87,10 @@ class Belt(Condition):
     """Flux of trapped protons over 30 MeV, per cm² and second, above which radiation counts as strong."""
 
     def excess_at(self, position_km: FloatArray, epoch: Epoch, at_s: float | FloatArray) -> FloatArray:
-        """Return sqrt(proton flux) - sqrt(threshold) for each satellite, which is positive in strong radiation.
-
-        The square root is used because it varies more smoothly than the flux.
-        """
+        """Return how far the radiation at each satellite is above the threshold; negative if it is below."""
         from quorbit.network.space.radiation import trapped_protons
 
+        # Square roots are compared, because they vary more smoothly than the proton flux itself.
         return np.asarray(np.sqrt(trapped_protons(position_km)) - np.sqrt(self.protons_per_cm2_s))
 
 
@@ -137,10 +135,10 @@ def windows(
 
 
 def _find_sign_changes(excess: FloatArray) -> tuple[IntArray, FloatArray]:
-    """Find where sampled values cross zero. `excess` has a row per sample time and a column per satellite.
+    """Find the times at which each satellite's sampled value crosses zero. `excess` is indexed [sample, satellite].
 
-    Returns two arrays with an entry per crossing, sorted by satellite: the column, and the interpolated row. For
-    example, row 2.5 is halfway between samples 2 and 3.
+    Returns two arrays, sorted by satellite: each crossing's satellite, and its time as a fractional sample index. For
+    example, 2.5 is halfway between samples 2 and 3.
     """
     # A positive first or last sample also counts as a change, so every positive stretch has a start and an end.
     held = excess > 0

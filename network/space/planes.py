@@ -50,7 +50,8 @@ class MeanElements:
 
     @classmethod
     def of(cls, models: Sequence[Satrec]) -> MeanElements:
-        """Collect the mean elements of SGP4 models at the time to which each was last propagated."""
+        """Read the current mean orbital elements from SGP4 `models`. Each must have been propagated to the
+        wanted time."""
         rows = [(model.am * model.radiusearthkm, model.im, model.Om, model.om + model.mm, model.nm) for model in models]
         axis_km, inclination_rad, node_rad, phase_rad, motion_rad_min = np.array(rows).T
         altitude_km = axis_km - EARTH_EQUATORIAL_RADIUS_KM
@@ -76,7 +77,7 @@ class OrbitalPlanes:
 
 
 def recognise_planes(elements: MeanElements) -> OrbitalPlanes:
-    """Sort satellites into planes, and planes into shells."""
+    """Group satellites with similar orbital `elements` into orbital planes, and group those planes into shells."""
     level = (elements.altitude_km / PLANE_GAP_KM, elements.inclination_rad / PLANE_GAP_RAD)
     circle = (np.cos(elements.node_rad) / NODE_GAP_RAD, np.sin(elements.node_rad) / NODE_GAP_RAD)
     group = _cluster_by_gaps(*level, *circle)
@@ -118,10 +119,10 @@ def _next_east(shell_of: IntArray, node_rad: FloatArray) -> IntArray:
 
 
 def _cyclic_order(group: IntArray, angle_rad: FloatArray) -> tuple[IntArray, IntArray, FloatArray]:
-    """Arrange the items of each group around a circle by angle, and find the next item after each.
+    """Sort items by their angle on a circle, separately for each group, and find each item's successor on its circle.
 
-    `group` and `angle_rad` have one entry per item. Returns three arrays: the item indices sorted by group and angle,
-    the next item after each, and the angle between the two.
+    Item i is in `group[i]` and has the angle `angle_rad[i]`. Returns three arrays: the sorted item indices, each one's
+    successor, and the angle to that successor.
     """
     order = np.lexsort((angle_rad, group))
     size = np.bincount(group)

@@ -126,7 +126,10 @@ def _warnings(
 
 
 def _format_reasons(reasons: Mapping[str, str]) -> str:
-    """Format the reasons for dropping satellites, each with a count and the first few names."""
+    """Summarise for a message why satellites were left out: each reason with its count and the first few satellites.
+
+    `reasons` maps each satellite's name to its reason, or to "" if the satellite is usable.
+    """
     causes: dict[str, list[str]] = {}
     for name, cause in reasons.items():
         causes.setdefault(cause, []).append(name)

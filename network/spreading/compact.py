@@ -98,10 +98,10 @@ class Compact(Forwarding):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """Send the message `parcel` to one target, as a compact block if both ends support that.
+        """Send the message `parcel` to one target, and return its arrival time, or a `Drop` code if it is lost.
 
-        Returns the arrival time. For a compact block, it returns `UNDER_WAY` (time not yet known) or a `Drop` code
-        (lost).
+        A block is sent in compact form if both ends support that. Its arrival time is then not known yet, and
+        `UNDER_WAY` is returned instead.
         """
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
         if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
@@ -165,16 +165,15 @@ class Compact(Forwarding):
 
     @cached_property
     def _shares(self) -> FloatArray:
-        """The possible fractions of a block's transaction bytes that a receiver lacks, for all replicas in one flat
-        array."""
+        """A flat lookup table for drawing at random what fraction of a block's transaction bytes a receiver lacks."""
         # The array concatenates the distinct `CompactRules.missing` lists, for fast sampling.
         return np.concatenate([np.asarray(missing, np.float64) for missing in self._kinds])
 
     @cached_property
     def _shares_of(self) -> IntArray:
-        """Where each replica's entries are in the array `_shares`, as one (offset, length) row per replica.
+        """For each replica, the (offset, length) of its part of the lookup table `_shares`.
 
-        The entries are the possible fractions of a block's transaction bytes that the replica lacks.
+        That part lists the fractions of a block's transaction bytes that the replica may lack.
         """
         counts = [len(missing) for missing in self._kinds]
         begins = np.cumsum([0, *counts]).tolist()

@@ -115,7 +115,7 @@ def _regular_edges(count: int, degree: int, rng: random.Random) -> set[tuple[int
 
 
 def _has_free_pair(edges: set[tuple[int, int]], left: Iterable[int]) -> bool:
-    """Return True if two of the vertices in `left` are not yet joined by one of the `edges`."""
+    """Return True if the graph with these `edges` can still get a new edge between two of the vertices in `left`."""
     # This examines the same pairs as networkx, so that both draw the same graphs.
     for one in left:
         lowest = one
@@ -210,8 +210,10 @@ class Gossip(Dissemination):
         return Rumour(parcel, size_bytes, len(self._receivers))
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """Return the bytes of the source's immediate pushes and announcements. Replies to later requests are not
-        included."""
+        """Return how many bytes `source` sends at once when it gossips a message: full copies plus announcements.
+
+        Copies that peers request later are not counted.
+        """
         pushed = min(self._rules.push, len(self.peers[source]))
         told = min(self._rules.lazy, len(self.peers[source]) - pushed)
         return pushed * size_bytes + told * self._rules.announcement_bytes
@@ -302,9 +304,9 @@ class Gossip(Dissemination):
             self._clock.at(waiting[-1][0], self._on_wait_over, (send, me, rumour, waiting))
 
     def _on_wait_over(self, pending: tuple[SendTo, int, Rumour, list[tuple[int, int]]], now_ns: int) -> None:
-        """Send a gossip message to the peer whose random delay has just ended, and set a timer for the next peer.
+        """Gossip a message to the peer whose random delay has just ended, and set a timer for the next peer.
 
-        `pending` holds the send function, the sending replica, the message, and the peers that are still waiting.
+        `pending` is (send function, sending replica, message, peers that are still waiting).
         """
         send, me, rumour, waiting = pending
         # If the sender is down, none of the waiting peers gets the message.

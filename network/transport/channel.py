@@ -95,12 +95,9 @@ class TransportChannel(Channel):
         *,
         lost: bool = False,
     ) -> int:
-        """Send a message from `source` to `target` over TCP or QUIC. Return the arrival time, or a `Drop` code.
+        """Send a message from `source` to `target` over TCP or QUIC, and return its arrival time or a `Drop` code.
 
-        - `wait_ns` is how long the message queues for the sender's link.
-        - `shared_ns_per_byte` is the slower transmission time per byte during a broadcast, whose copies share that
-          link.
-        - `lost` forces the loss of the message's first packet.
+        The message first queues for `wait_ns` at the sender's link. Set `lost` to make its first packet get lost.
         """
         connections = self._connections
         crashes = source in connections.crashes_ns or target in connections.crashes_ns
@@ -114,6 +111,7 @@ class TransportChannel(Channel):
         idle_ns, large = path.delay_ns + size_bytes * path.ns_per_byte, size_bytes > self._segment_bytes
         if not large:
             path.delay_ns += wait_ns
+        # The copies of a broadcast share the sender's link, so each byte takes at least `shared_ns_per_byte`.
         elif shared_ns_per_byte:
             connection.clock_ns = max(connection.clock_ns, now_ns + wait_ns)
             path.ns_per_byte = max(path.ns_per_byte, shared_ns_per_byte)
@@ -145,9 +143,10 @@ class TransportChannel(Channel):
         return crash_ns < min(left_ns, path.end_ns) or connections.restarts_between(target, now_ns, arrival_ns)
 
     def _send_small(self, source: int, targets: IntArray, ideal_ns: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Send a one-packet message to many targets. Return the arrival times, or `Drop` codes for lost copies.
+        """Send a one-packet message to each of `targets`. Returns each arrival time, or a negative `Drop` code for a
+        loss.
 
-        `ideal_ns` has the time at which each copy would arrive if only latency delayed it.
+        `ideal_ns` has the arrival times that the network's latency alone would give.
         """
         # Lightly used connections are handled together with array operations, and all others one by one.
         paths, row = self._paths, self._row(source)

@@ -153,11 +153,12 @@ class Connection:
         return self.delivered_ns
 
     def send_sparse(self, now_ns: float, path: Path) -> float | None:
-        """Send a one-packet message, such as a vote, without simulating congestion control or packet loss.
+        """Send a one-packet message on a nearly idle connection, and return the time at which the packet leaves.
 
-        Returns the time at which the packet leaves. Returns None, and sends nothing, if the path is down or changes
-        before then. The connection must be lightly used: `now_ns >= self.sparse_from_ns`.
+        This is a shortcut that simulates neither congestion control nor loss. Returns None and sends nothing if the
+        path is down, or changes before the packet leaves.
         """
+        # The connection must be nearly idle: `now_ns >= self.sparse_from_ns`.
         # The caller must already have decided that the packet is not lost at random.
         # Congestion control can be skipped because a few packets per round trip never fill the congestion window.
         # `SparseRow.send` is the array form of this method.
@@ -176,8 +177,8 @@ class Connection:
         return left_ns
 
     def broken(self, handed_ns: float) -> bool:
-        """Return True if a message submitted at `handed_ns` is lost because the connection times out before
-        sending it."""
+        """Return True if a message submitted at `handed_ns` is lost, because the connection fails before it can be
+        sent."""
         return handed_ns < self._broken_until_ns
 
     def begin(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> None:
@@ -287,10 +288,8 @@ class Connection:
             self._acknowledge()
 
     def _delivery_rate(self, sent_ns: float) -> float:
-        """Return the throughput that the sender will measure when a segment sent at `sent_ns` is acknowledged.
-
-        The unit is segments per ns.
-        """
+        """Return the delivery rate, in segments per ns, that the sender measures from the ACK of a segment sent at
+        `sent_ns`."""
         # As in Linux's tcp_rate.c.
         # Rate = segments in flight / (one round trip + the time from the previous ACK to `sent_ns`).
         segments, acked_ns = float(self._in_flight), self._acked_ns if self._acked_ns <= sent_ns else self._busy_from_ns
@@ -400,13 +399,10 @@ class Connection:
             self.control.on_timeout(at_ns)
 
     def _timers_ns(self, size_bytes: int, last_ns: float) -> tuple[float, float, float]:
-        """Return the sender's three retransmission timers for `size_bytes` of data that were lost in an outage.
+        """Return three durations that say when a sender retransmits `size_bytes` of data lost in an outage.
 
-        - The time from the loss to the first probe packet.
-        - The time from the loss to the first retransmission timeout.
-        - The pause between that timeout and the next attempt.
-
-        The sender keeps sending new messages for `last_ns` after the loss, which can postpone the timeout.
+        They are the time until its first probe packet, the time until its first timeout, and the pause after that
+        timeout. `last_ns` is how long the sender keeps sending new messages after the loss.
         """
         # New messages are assumed to leave at regular intervals. Each restarts the probe timer (RFC 9002, 6.2.1;
         # Linux, tcp_schedule_loss_probe and tcp_send_loss_probe).
@@ -420,10 +416,10 @@ class Connection:
         return probe_ns, max(timeout_ns, (last_ns if gap_ns < silence_ns else next_ns) + silence_ns), 2 * timeout_ns
 
     def _back_off(self, at_ns: float, pause_ns: float, size_bytes: int, *, random_loss: bool = False) -> float:
-        """Retransmit lost data with exponential backoff, and return the time of the attempt that succeeds.
+        """Retransmit lost data with exponential backoff, and return the time of the last attempt.
 
-        The first attempt is at `at_ns`, and the first pause is `pause_ns`. With `random_loss`, attempts can also be
-        lost at random. The connection is closed if no attempt succeeds in time.
+        The first attempt is at `at_ns`, and is followed by a pause of `pause_ns`. With `random_loss`, retransmissions
+        can be lost at random too. If none succeeds in time, the connection is closed.
         """
         # RFC 6298, section 5.5.
         give_up_ns = min(at_ns + GIVE_UP_NS, self.path.end_ns)

@@ -40,7 +40,7 @@ class Contents:
         self.forgotten[lane] = max(end, self.forgotten[lane])
 
     def places_of(self, transaction: bytes) -> tuple[tuple[int, int], ...]:
-        """Return every place at which `transaction` is stored, as pairs of mempool queue and index in that queue."""
+        """Return where `transaction` is stored, as one (mempool queue, index in that queue) pair per copy."""
         return self._places.get(transaction, ())
 
     def select(self, spans: Iterable[Span]) -> tuple[bytes, ...]:

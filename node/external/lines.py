@@ -30,7 +30,8 @@ Rejection = Literal[
 
 
 class Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The base of all objects in a line."""
+    """The base class of the JSON objects in an external replica program's messages and actions. Unknown keys are
+    errors."""
 
 
 # Messages between replicas
@@ -59,7 +60,10 @@ class VoteQuorum(Part, frozen=True, kw_only=True):
 
 
 class TimeoutQuorum(Part, frozen=True, kw_only=True):
-    """The timeouts of several replicas in one view. `high_views` has the view of each signer's certificate."""
+    """A certificate that several replicas timed out in `view`.
+
+    `high_views[i]` is the view of the highest block certificate that `signers[i]` reported.
+    """
 
     view: Integer
     signers: tuple[Natural, ...]
@@ -68,7 +72,7 @@ class TimeoutQuorum(Part, frozen=True, kw_only=True):
 
 
 class DeclaredVote(Part, frozen=True, kw_only=True):
-    """A vote inside the body of a program's own message."""
+    """A vote that an external replica program declares to be inside one of its custom messages."""
 
     phase: str
     view: Integer
@@ -99,8 +103,10 @@ class VoteMessage(PeerMessage, frozen=True, kw_only=True, tag="vote"):
 
 
 class TimeoutMessage(PeerMessage, frozen=True, kw_only=True, tag="timeout"):
-    """The end of a view, with the sender's highest certificate. Quorbit signs it, and the receiver gets the
-    signature."""
+    """A message that says that the sender has timed out in `view`. It carries the sender's highest certificate.
+
+    Quorbit adds the signature.
+    """
 
     view: Integer
     certificate: VoteQuorum
@@ -123,10 +129,10 @@ class AncestorsMessage(PeerMessage, frozen=True, kw_only=True, tag="ancestors"):
 
 
 class OwnMessage(PeerMessage, frozen=True, kw_only=True, tag="own"):
-    """A message in the program's own encoding, counted under `name`.
+    """A custom message of an external replica program, whose `body` Quorbit does not decode.
 
-    The other fields declare what the message contains: the `block` that it proposes, further `blocks`, `votes` and
-    `certificates`.
+    `name` is the message type in statistics. The other fields list the proposed block, and any other blocks, votes and
+    certificates in the message.
     """
 
     name: Word
@@ -144,7 +150,7 @@ AnyMessage = ProposalMessage | VoteMessage | TimeoutMessage | FetchMessage | Anc
 
 
 class Event(Struct, frozen=True, kw_only=True, tag_field="event"):
-    """The base of all events."""
+    """The base class of the events that Quorbit sends to an external replica program."""
 
 
 class HelloEvent(Event, frozen=True, kw_only=True, tag="hello"):
@@ -154,9 +160,10 @@ class HelloEvent(Event, frozen=True, kw_only=True, tag="hello"):
 
 
 class StartEvent(Event, frozen=True, kw_only=True, tag="start"):
-    """The start or restart of replica `me`. It replaces any earlier replica that had the same `seat`.
+    """An event that tells an external program to start or restart the replica `me`.
 
-    `stored` and `blocks` are the values that the replica stored and the blocks that it held before a crash.
+    `seat` identifies the replica within the program, and replaces any earlier replica with that `seat`. After a crash,
+    `stored` and `blocks` return what the replica had saved.
     """
 
     seat: int
@@ -196,9 +203,9 @@ class TimerEvent(Event, frozen=True, kw_only=True, tag="timer"):
 
 
 class MessagePattern(Part, frozen=True, kw_only=True):
-    """The protocol's message pattern at zero load, from which Quorbit computes a lower bound on finality.
+    """How a protocol's replicas exchange messages to commit a block. Quorbit derives a lower bound on finality from it.
 
-    `phases` is for all_to_all, and `chain` is for chained.
+    `phases` applies only to the kind "all_to_all", and `chain` only to the kind "chained".
     """
 
     kind: Literal["all_to_all", "chained", "star", "two_paths"]
@@ -207,7 +214,10 @@ class MessagePattern(Part, frozen=True, kw_only=True):
 
 
 class Facts(Part, frozen=True, kw_only=True):
-    """The properties of the protocol, as in `quorbit.protocol.ProtocolFacts`."""
+    """The properties that an external replica program declares for its protocol, such as its name and fault tolerance.
+
+    The fields are those of `quorbit.protocol.ProtocolFacts`.
+    """
 
     name: Word
     paper: str = NOT_SAID
@@ -254,7 +264,7 @@ class LeaderReply(Struct, frozen=True):
 
 
 class BuildReply(Struct, frozen=True):
-    """The reply to the question `build`."""
+    """Quorbit's reply to an external replica program that has asked it to build a new block."""
 
     block: BlockHeader
 
@@ -266,7 +276,7 @@ Question = LeaderQuestion | BuildQuestion
 
 
 class Action(Part, frozen=True, kw_only=True, tag_field="do"):
-    """The base of all effects."""
+    """The base class of the actions that an external replica program asks Quorbit to carry out."""
 
 
 class SendAction(Action, frozen=True, kw_only=True, tag="send"):

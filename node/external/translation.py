@@ -23,7 +23,10 @@ from quorbit.node.external import lines
 
 
 class Opaque(Message, frozen=True, array_like=True, tag=True):
-    """A message whose `body` only a replica program can read. The other fields declare what the message contains."""
+    """A custom message of an external replica program, whose `body` Quorbit does not decode.
+
+    The other fields list the blocks, votes and certificates in the message.
+    """
 
     name: str
     body: bytes
@@ -85,7 +88,7 @@ def header_of(block: Block) -> lines.BlockHeader:
 
 
 def to_line(message: Message) -> lines.AnyMessage:
-    """Convert a received message to the form in which a program sees it."""
+    """Convert a received message to the JSON form that is passed to an external replica program."""
     match message:
         case Vote(phase=phase, view=view, height=height, block=name, signature=signature):
             return lines.VoteMessage(phase=phase, view=view, height=height, block_id=name.hex(), signature=signature)
@@ -151,7 +154,8 @@ class LineReader:
         self._n = n
 
     def block(self, name: str) -> Block:
-        """Return the block with the hexadecimal id `name`."""
+        """Return the replica's block whose id is the hexadecimal string `name`. Raises ValueError if it has no such
+        block."""
         block = self.blocks.get(bytes.fromhex(name))
         if block is None:
             raise ValueError(f"this replica has not built, received or recovered a block {name[:8]!r}")
@@ -164,7 +168,8 @@ class LineReader:
         return ReplicaId(number)
 
     def message(self, line: lines.AnyMessage) -> Message:
-        """Convert a message that the program sends to an unsigned message for the host."""
+        """Convert a message from an external program's JSON output to one of Quorbit's message objects, still
+        unsigned."""
         match line:
             case lines.VoteMessage():
                 return _vote(line)

@@ -26,7 +26,7 @@ MAX_WAIT_NS = 1_000_000_000
 
 
 class ReceivedFrame(NamedTuple):
-    """A frame whose signature is still to be verified."""
+    """A signed message (frame) that has arrived over MQTT, and whose signature has not been verified yet."""
 
     topic: str
     payload: bytes
@@ -34,10 +34,10 @@ class ReceivedFrame(NamedTuple):
 
 
 class Inbox:
-    """A queue that postpones the verification of received frames (signed messages) until shortly before delivery.
+    """A queue that holds each received signed message (frame) until shortly before its delivery time.
 
-    The callback `due_ns` returns a frame's delivery time. The callback `accept` then gets the frames in order of
-    arrival.
+    This postpones the work of verifying its signature. The callback `due_ns` gives a frame's delivery time, and the
+    callback `accept` receives the released frames in order of arrival.
     """
 
     # If possible, `accept` gets each frame at least `VERIFY_AHEAD_NS` before its delivery time.
@@ -58,7 +58,10 @@ class Inbox:
         self._count = 0
 
     def put(self, topic: str, payload: bytes) -> None:
-        """Parse and queue a received payload. Raises `Refused` if it is malformed or has no due time for this node."""
+        """Parse the MQTT `payload` and add it to the queue.
+
+        Raises `Refused` if the payload is malformed or does not say when to deliver it at this node.
+        """
         frame = parse_frame(payload)
         # Control frames are urgent. Releasing one also releases all earlier frames, to keep the order.
         passed_ns, release_ns = self._clock.passed_ns, 0

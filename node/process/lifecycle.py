@@ -58,7 +58,10 @@ class NodeAssignment:
 
 
 def shorten_collection_pauses(*, served: bool) -> None:
-    """Limit the work of Python's garbage collector in this process. `served` is True if the node answers RPC."""
+    """Tune Python's garbage collector so that it pauses this node only briefly.
+
+    Set `served` if the node answers RPC requests; only then are full collections still run.
+    """
     # Everything loaded so far lives until the end, so the garbage collector need not scan it.
     gc.freeze()
     # A full collection scans all blocks so far, so its pause would grow. Young cycles are still freed. A served node

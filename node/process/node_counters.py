@@ -43,12 +43,13 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     gossip: GossipAccount = msgspec.field(default_factory=GossipAccount)
 
     def refuse(self, reason: str) -> None:
-        """Count a frame that was dropped."""
+        """Count one message (frame) from another process that was refused for this `reason`."""
         self.refused[reason] = self.refused.get(reason, 0) + 1
 
 
 def refusal_text(refused: Mapping[str, int]) -> str:
-    """Format the counts of dropped frames as a clause to append to an error message; "" if there were none."""
+    """Return a clause for an error message that lists how many messages were `refused` for each reason; "" if none
+    were."""
     listed = ", ".join(f"{count:,} {reason.replace('_', ' ')}" for reason, count in refused.items())
     return f", and refused frames from others: {listed}" if listed else ""
 

@@ -116,10 +116,8 @@ class ReliableStream:
         self._publish(to, payload)
 
     def forget(self, before_ns: int) -> None:
-        """Drop old messages from the resend buffer, oldest first.
-
-        Stops at the first message that is due at any receiver at or after `before_ns`.
-        """
+        """Drop old messages from the resend buffer: those that were due at all their receivers before `before_ns`."""
+        # This stops at the first message that must be kept.
         while self._buffer and max(self._buffer[0].due_ns) < before_ns:
             self._buffer_bytes -= len(self._buffer.popleft().payload)
 
@@ -135,9 +133,10 @@ class ReliableStream:
     # Receiving
 
     def receive(self, frame: Frame) -> MessageFrame | None:
-        """Process a frame from a peer, and return the replica's message in it if that message is next in sequence.
+        """Handle a signed `frame` from a peer. If it holds the peer's next message in sequence, return that message.
 
-        Returns None for a control frame or a message after a gap. Raises `Refused` for a replayed or malformed frame.
+        Other frames, such as resend requests or messages that are out of order, give None. Raises `Refused` for a
+        replayed or malformed frame.
         """
         peer = self._peers[frame.sender]
         if frame.incarnation < peer.incarnation:
@@ -163,9 +162,10 @@ class ReliableStream:
         return None
 
     def due_ns(self, frame: Frame, message: MessageFrame) -> int:
-        """Return the time at which `message` is due at this node; negative if the modelled network dropped it.
+        """Return the time at which this node must deliver `message`; negative if the simulated network dropped it.
 
-        Raises `Refused` if the sender is unknown or the number of due times is wrong.
+        `frame` is the signed wrapper in which the message arrived. Raises `Refused` if its sender is unknown or its
+        list of delivery times has the wrong length.
         """
         if not 0 <= frame.sender < self._n:
             raise Refused(Refusal.UNKNOWN_SENDER)
@@ -215,8 +215,8 @@ class ReliableStream:
     def _resend(self, to: int, to_all: bool, sequence: int, boot_ns: int) -> None:
         """Resend the messages that the node `to` has missed, starting at the sequence number `sequence`.
 
-        `to_all` is True for broadcasts and False for unicasts. The receiver's replica started at `boot_ns`, and needs
-        no messages from before then.
+        `to_all` selects the broadcasts instead of the unicasts. Messages that were due before that node's replica
+        started, at `boot_ns`, are skipped.
         """
         stream = ALL if to_all else to
         sent_count = self._sent_count[stream]
@@ -237,9 +237,9 @@ class ReliableStream:
 
 
 def _receiver_index(receiver: int, sender: int, to: int) -> int:
-    """Return the index at which a message's list of delivery times holds the time for `receiver`.
+    """Return the position of `receiver` in a message's list of delivery times, which has one entry per receiver.
 
-    `to` is the message's address: one node, or `ALL` for a broadcast.
+    `to` is the message's destination: one node, or `ALL` for a broadcast.
     """
     # A unicast has one delivery time. A broadcast has one for each node except the sender, in node order.
     if to != ALL:

@@ -59,9 +59,9 @@ class ReplicaProgress(Observer):
 
 
 class _PublishLanes(Observer):
-    """An observer that tells all other processes about a replica's new transactions.
+    """An observer that sends a replica's new transactions to all other processes before any message refers to them.
 
-    Blocks and batches refer to transactions only by index, so this must happen before the replica sends either.
+    This is needed because blocks and batches contain only the indices of their transactions.
     """
 
     def __init__(self, lanes: ReplicatedLanes, bus: NodeBus) -> None:

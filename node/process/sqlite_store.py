@@ -92,18 +92,19 @@ class SqliteStore:
         return {key: msgspec.msgpack.decode(value, type=_known_type(name)) for key, name, value in rows}
 
     def write(self, key: bytes, value: object) -> None:
-        """Store `value` under `key` in the archive. It becomes durable at the next `commit`."""
+        """Store `value` under `key` in the `archive` table. The value becomes durable at the next `commit`."""
         self._archived[key] = _encode(value)
 
     def read(self, key: bytes, kind: Any) -> Any:
-        """Return the archive's value of type `kind` under `key`, or None if there is none."""
+        """Read the value stored under `key` in the `archive` table, and decode it as type `kind`. Returns None if
+        absent."""
         value = self._archived.get(key)
         if value is None:
             (value,) = self._database.execute("SELECT value FROM archive WHERE key = ?", (key,)).fetchone() or (None,)
         return None if value is None else _decoder(kind).decode(value)
 
     def append(self, record: bytes) -> None:
-        """Add a record to the trace."""
+        """Add an encoded event to the replica's event log (trace). It becomes durable at the next `commit`."""
         self._records.append(record)
 
     def records(self) -> Iterator[bytes]:
@@ -149,10 +150,10 @@ def _decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
 
 
 class TraceChunk(NamedTuple):
-    """A part of a replica's trace, as read from its store.
+    """Some consecutive records of a replica's event log (trace), as read from its SQLite store.
 
-    `position` marks the last record, so that the next read can continue after it. `counters` holds all statistics saved
-    in the store.
+    Pass `position` to the next read to continue after these records. `counters` has the process statistics saved in the
+    store.
     """
 
     records: list[bytes]

@@ -37,7 +37,7 @@ def outgoing(run: str, sender: int, to: int) -> str:
 
 
 def incoming_at_launcher(run: str, n: int) -> list[str]:
-    """Return the topics to which the launcher subscribes for the frames of `n` replicas."""
+    """Return the MQTT topics on which the launcher receives messages from the `n` replicas of `run`."""
     return [outgoing(run, sender, LAUNCHER) for sender in range(n)]
 
 

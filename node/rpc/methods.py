@@ -53,7 +53,7 @@ class RpcMethods:
         executor.listeners.append(self._confirm)
 
     def table(self) -> dict[str, Method]:
-        """Return the methods by name."""
+        """Return a dictionary from each RPC method's name to its handler and parameter types."""
         return {
             "status": Method(self.status, {}),
             "genesis": Method(self.genesis, {}),

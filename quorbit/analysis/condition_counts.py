@@ -47,19 +47,19 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
 
 
 def _times_s(until_s: float, most: int) -> list[float]:
-    """Return evenly spaced sampling times from 0 to `until_s`, about `STEP_S` apart.
+    """Return evenly spaced sampling times from 0 to `until_s`, about `STEP_S` seconds apart.
 
-    `most` limits the number of times, but `ENOUGH_TIMES` are always allowed.
+    The number of times is capped at `most` or at `ENOUGH_TIMES`, whichever is larger.
     """
     count = min(max(ENOUGH_TIMES, most), 1 + round(until_s / STEP_S))
     return [float(time_s) for time_s in np.linspace(0.0, until_s, count)]
 
 
 def _count(flying: Propagator, members: IntArray, times_s: Sequence[float]) -> dict[str, list[tuple[int, int]]]:
-    """Count the satellites and replicas in each orbital condition, such as eclipse, at each of `times_s`.
+    """Count how many satellites, and how many replicas, are in each orbital condition (such as eclipse) at each time.
 
-    `flying` computes the satellites' positions. `members` has the satellite index of each replica. Returns a list per
-    condition, with one (satellite count, replica count) pair per time.
+    `flying` computes the satellites' positions, and `members` has each replica's satellite index. The result maps each
+    condition to one (satellites, replicas) pair per time.
     """
     counts: dict[str, list[tuple[int, int]]] = {name: [] for name in CONDITIONS}
     for some_s in np.array_split(times_s, min(len(times_s), 1 + len(flying) * len(times_s) // _SAMPLES_AT_ONCE)):

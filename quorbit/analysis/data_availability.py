@@ -49,9 +49,9 @@ class Coding:
     def tolerated_failures(self, held: IntArray, left: int) -> int:
         """Return how many groups of satellites, such as orbital planes, can fail without losing an erasure-coded block.
 
-        `held` says how many pieces of the block each group stores, and `left` how many are available in total. The
-        groups with the most pieces are assumed to fail first.
+        Group i stores `held[i]` pieces of the block, and `left` pieces are available in total.
         """
+        # The groups with the most pieces are assumed to fail first.
         lost = np.cumsum(np.sort(held)[::-1])
         return int(np.searchsorted(lost, left - self.needed, side="right"))
 

@@ -63,7 +63,10 @@ class Domains:
         return [name for domain in domains for name in self.targets[domain]]
 
     def of_nodes(self, plan: MeshSource) -> IntArray:
-        """Return the failure domain number of each node in the network `plan`: satellites first, then stations."""
+        """Return, for each node of the network `plan`, the number of its failure domain (a group that fails together).
+
+        The satellites come first, then the ground stations.
+        """
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
@@ -238,10 +241,10 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
 
 
 def _smallest_cut(graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray, count: int) -> Cut | None:
-    """Find the fewest failure domains whose loss leaves no connected quorum, in a network that may have one-way links.
+    """Find the fewest failure domains (groups of nodes that fail together) whose loss leaves no connected quorum.
 
-    `graph` has all links, and `two_way` has only the two-way links. `domain_of` assigns each node to one of `count`
-    domains.
+    `graph` has all links, and `two_way` has only those that work in both directions. Node i is in the domain
+    `domain_of[i]`, and there are `count` domains.
     """
     # The search ignores directions. A cut of all links is certain, and none is smaller than that of the two-way links.
     cut = smallest_cut(graph, domain_of, count)
@@ -285,9 +288,10 @@ def _stops(world: World) -> Iterator[Episodes]:
 
 
 def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: float) -> float | None:
-    """Return when a quorum of replicas is connected again, if the nodes in the mask `down` fail for good at `at_s`.
+    """Return the time until which consensus is halted if the nodes in the mask `down` fail permanently at `at_s`.
 
-    Returns `at_s` if a quorum stays connected. Returns None if no recovery is found before the run ends.
+    That is the first time at which a quorum of replicas is connected, which may be `at_s` itself. Returns None if no
+    such time is found within the run.
     """
     # Links are reconfigured around the failed nodes.
     scenario, at_ns = world.scenario, round(at_s * SECOND_NS)
@@ -312,7 +316,7 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
 
 
 def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
-    """Add up a quantity, such as the nodes' votes, for each of `count` failure domains.
+    """Return a total for each of `count` failure domains (groups of nodes that fail together), such as its votes.
 
     Item i adds its `amount` to the domain `domain_of[i]`. Items in no domain are ignored.
     """
@@ -324,10 +328,9 @@ def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) 
 def voting_graph(
     network: NetworkModel, votes: IntArray, quorum: int, at_s: float, *, two_way: bool = False
 ) -> VotingGraph:
-    """Build the graph of the links that are usable at `at_s`, with a voting weight on each node.
+    """Build a graph of the network at `at_s` in which each node has the total `votes` of the replicas that it hosts.
 
-    `votes` has each replica's weight. A node's weight is the sum over the replicas that the node hosts. With `two_way`,
-    links that exist in only one direction are left out.
+    The edges are the usable links. With `two_way`, links that work in only one direction are left out.
     """
     mesh = network.mesh()
     held = np.zeros(len(mesh.node_names), dtype=np.int64)

@@ -37,10 +37,10 @@ def handover_rows(
     until_ns: int,
     each: Callable[[Sequence[int]], Iterable[int]] = iter,
 ) -> list[dict[str, float | None]]:
-    """Return statistics on how often ground stations switch satellites and new inter-satellite links are set up.
+    """Measure how often ground stations switch satellites and new inter-satellite links are set up, up to `until_ns`.
 
-    The result is one JSON row for the time up to `until_ns`, or no row if links are never reconfigured. `each` wraps
-    the main loop to report progress.
+    Returns a list with one JSON row, which is empty if links are never reconfigured. `each` can wrap the main loop in a
+    progress bar.
     """
     # An acquisition is the setting up of a new inter-satellite link (ISL), and counts for the satellites at both ends.
     # `mean_hold_s` is the summed lifetime of all ISLs divided by the number of acquisitions.

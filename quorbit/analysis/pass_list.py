@@ -47,9 +47,10 @@ def _rounded_ns(time_s: float) -> int:
 def _with_links(
     passes: Iterable[Pass], served: Iterable[GroundWindow], topology: Topology
 ) -> Iterator[tuple[Pass, int, int, str]]:
-    """Match the ground links in `served` to satellite passes, and yield (pass, start in ns, end in ns, status).
+    """Yield (pass, start in ns, end in ns, status) for each satellite pass, saying whether it carries a ground link.
 
-    Each link yields the period in which it is up, as `BOOKED`. A pass without a link is yielded whole, as `AVAILABLE`.
+    A pass with a link in `served` is `BOOKED`, and gets the link's times. Any other pass is `AVAILABLE`, and keeps its
+    own times.
     """
     by_link: dict[tuple[int, int], list[Pass]] = {}
     for each in passes:

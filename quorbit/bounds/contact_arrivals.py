@@ -22,10 +22,9 @@ class ContactArrivals:
         self._members = len(plan.members)
 
     def steps(self, times_ns: IntArray) -> IntArray:
-        """Return 0 for every time, because this class treats the whole run as a single period.
-
-        The method exists for compatibility with `PlanArrivals`, which splits a run into periods of constant delay.
-        """
+        """Return the number of the period that contains each time. It is always 0, because this class has only one
+        period."""
+        # The method exists for compatibility with `PlanArrivals`, which splits a run into periods of constant delay.
         return np.zeros(len(times_ns), dtype=np.int64)
 
     def within(self, first: int, last: int, times: int = 0) -> ContactArrivals:

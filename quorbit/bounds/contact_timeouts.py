@@ -258,9 +258,9 @@ def slowest_decision_s(
 def _search_longest_ns(
     committed_ns: Callable[[IntArray, IntArray], IntArray], starts_ns: IntArray, views: IntArray, most: int
 ) -> int:
-    """Estimate the longest time from a proposal to its commit, over all `views` and proposal times `starts_ns`.
+    """Estimate the worst-case time from a proposal to its commit, for any of `views` and any start time in `starts_ns`.
 
-    The callback `committed_ns` gives the commit time of each proposal. The search stops after about `most` proposals.
+    `committed_ns(views, times)` gives the commit times of such proposals. At most about `most` proposals are tried.
     """
     # This is a bisection. Unless it reaches `most`, it ends within a factor of `TIMEOUT_MARGIN` of the true maximum.
     first, last = np.zeros(len(views), dtype=np.int64), np.full(len(views), len(starts_ns) - 1)

@@ -38,10 +38,10 @@ class DagRounds:
 
     @classmethod
     def from_start(cls, arrive: Arrive, committee: Committee, count: int, slots: int, decided_after: int) -> DagRounds:
-        """Compute the block creation times of the first `count` rounds, from propagation delays alone.
+        """Compute the earliest time at which each replica can make its block in each of the first `count` DAG rounds.
 
-        All replicas start at time 0. Each round has `slots` leaders. A leader's block is decided `decided_after` rounds
-        later.
+        All replicas start at time 0, and `arrive` computes message arrival times. Each round has `slots` leaders, whose
+        blocks are decided `decided_after` rounds later.
         """
         made_ns = np.full((count + 1, committee.n), FAR)
         made_ns[1] = 0
@@ -53,8 +53,8 @@ class DagRounds:
     def commits_ns(self, arrive: Arrive, numbers: IntArray, proposers: IntArray, committee: Committee) -> IntArray:
         """Return the earliest time at which each replica can commit each block, indexed [block, replica].
 
-        `numbers` has each block's round, and `proposers` has each block's author. A block that never becomes final gets
-        the time `FAR`.
+        Block i was made by the replica `proposers[i]` in round `numbers[i]`. A block that never becomes final gets the
+        sentinel `FAR`.
         """
         # A block never becomes final if no leader's block descends from it.
         deciding = self._deciding_rounds(arrive, numbers, proposers)
@@ -72,10 +72,10 @@ class DagRounds:
         return np.maximum(final_ns, held_ns)
 
     def _next_round_ns(self, arrive: Arrive, made_ns: IntArray, numbers: IntArray, committee: Committee) -> IntArray:
-        """Return the earliest time at which each replica can make its block of the next round.
+        """Given when each replica made its block in a DAG round, return the earliest time for its block in the next
+        round.
 
-        `made_ns` has the block creation times of several rounds, with one row per round and one column per replica.
-        `numbers` has the round number of each row.
+        Several rounds are handled at once: row i of `made_ns` is for round `numbers[i]`, and has a column per replica.
         """
         leaders = self.leaders[numbers]
         led_ns = np.take_along_axis(made_ns, leaders, axis=1)
@@ -84,9 +84,9 @@ class DagRounds:
         return next_ns
 
     def _deciding_rounds(self, arrive: Arrive, numbers: IntArray, proposers: IntArray) -> IntArray:
-        """Return the round in which each block becomes final; 0 if it never does.
+        """Return the DAG round in which each block becomes final, or 0 if it never does.
 
-        `numbers` has the round in which each block was made, and `proposers` has each block's author.
+        Block i was made by the replica `proposers[i]` in round `numbers[i]`. `arrive` computes message arrival times.
         """
         # A non-leader's block becomes final together with the first block that a leader made after receiving it.
         deciding = np.zeros_like(numbers)
@@ -107,9 +107,9 @@ class DagRounds:
 
 
 def leaders_of(rounds: int, committee: Committee, slots: int, lead: Leaders = round_robin) -> IntArray:
-    """Return the leaders of the first `rounds` rounds of a DAG protocol, with one row of `slots` leaders per round.
+    """Return the leaders of a DAG protocol's first `rounds` rounds, as one row per round with `slots` leaders each.
 
-    `lead` gives the leader of each view. With two slots, for example, round 5 has the leaders of views 5 and 6.
+    Round r is led by the leaders of views r, r+1 and so on, as the function `lead` chooses them.
     """
     slots = min(slots, committee.n)
     led = [lead(committee, View(number)) for number in range(rounds + slots)]

@@ -36,14 +36,13 @@ half the distance that two satellites close in one step, at 16 km/s."""
 
 
 class EarliestArrivals:
-    """A callable that looks up the earliest arrival times of messages in precomputed delay matrices.
+    """A function object that looks up the earliest arrival times of messages in precomputed delay matrices.
 
-    Time is divided into steps, which are periods of constant delay.
-
-    - `begins_ns[step]`: the step's start time, ascending. No message is sent before the first step.
-    - `delay_ns[step, source, target]`: the delay of a message that arrives within the step; `FAR` without a route.
-    - `longer_ns[step, source, target]`: the delay of a message that is still in flight when the step ends.
+    There is one matrix per step, a period of constant delay. `begins_ns` has the steps' start times. `delay_ns` applies
+    to a message that arrives in the step in which it was sent, and `longer_ns` to one that arrives later.
     """
+    # Both arrays of delays are indexed [step, source, target], and have `FAR` where there is no route. `begins_ns`
+    # ascends, and no message is sent before the first step.
 
     def __init__(self, begins_ns: IntArray, delay_ns: IntArray, longer_ns: IntArray | None = None) -> None:
         self._begins_ns = begins_ns
@@ -78,9 +77,9 @@ class SparseArrivals:
     """
 
     def __init__(self, plan: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
-        """Store the network's delays over time (`plan`) and the start of each period of constant delay (`begins_ns`).
+        """Prepare to look up the network delays in `plan`, which stay constant between the times in `begins_ns`.
 
-        `jumps` has the ascending indices of the periods that begin with a topology change.
+        `jumps` has the ascending indices into `begins_ns` at which the topology changes.
         """
         self._plan = plan
         self._begins_ns = begins_ns
@@ -130,17 +129,17 @@ class PlanArrivals:
         jumps_ns: Iterable[int] | None = None,
         members: Sequence[int] | None = None,
     ) -> None:
-        """Divide the time up to `until_ns` into steps: the periods between updates of the network's delays in `plan`.
+        """Prepare to compute the earliest arrival times of messages until `until_ns`, from the network delays in
+        `plan`.
 
-        - `links` is the link graph if messages travel hop by hop. It is None if a message's delay is fixed when it is
-          sent.
-        - `passing_on` lists the replicas that relay broadcasts, which may be faster than the direct route. It is None
-          without relaying.
-        - `jumps_ns` has the times of topology changes. It is None if any update may change the topology.
-        - `members` selects the hosts of `plan` that are the replicas 0, 1 and so on. It is None for all.
+        - `links`: the link graph, if messages travel hop by hop
+        - `passing_on`: the replicas that relay broadcasts, if any
+        - `jumps_ns`: the times of topology changes; by default any update of the delays may be one
+        - `members`: the hosts in `plan` that are the replicas, in order; by default all
         """
         self._members = len(plan.endpoints) if members is None else members
         plan = plan if members is None else Selected(plan, members)
+        # Time is divided into steps: the periods between updates of the delays.
         every_ns = np.array([0, *plan.changes_ns(until_ns)], dtype=np.int64)
         self.begins_ns = every_ns
         if links is not None and jumps_ns is not None:
@@ -159,10 +158,10 @@ class PlanArrivals:
         return np.searchsorted(self.begins_ns, times_ns, side="right") - 1
 
     def within(self, first: int, last: int, times: int = MANY) -> EarliestArrivals | SparseArrivals:
-        """Return a function that gives the earliest arrival times of messages during one part of the run.
+        """Return a function that gives the earliest arrival times of messages sent during the steps `first` to `last`.
 
-        The run is divided into numbered periods of constant delay, and the function covers periods `first` to `last`.
-        `times` is the expected number of distinct send times, and affects only speed.
+        A step is a numbered period of constant delay. `times` is a hint for speed: how many different send times will
+        be looked up.
         """
         settled = self._links is None and self._passing_on is None
         if settled and self._jumps is not None and last - first > times:
@@ -182,17 +181,16 @@ class PlanArrivals:
         return EarliestArrivals(begins_ns, delay_ns, np.stack(longer_ns))
 
     def _last_step_in_flight(self, step: int, delay_ns: IntArray) -> int:
-        """Return the last step (period between delay updates) in which a message sent in `step` can still be
-        in flight."""
+        """Return the latest step in which a message sent in `step` can arrive. A step is a period of constant delay."""
         if step + 1 == len(self.begins_ns):
             return step
         longest_ns = delay_ns[delay_ns < FAR].max(initial=0)
         return max(step + 1, int(self.steps(self.begins_ns[step + 1] + longest_ns)))
 
     def _least_ns(self, first: int, last: int) -> IntArray:
-        """Return the lowest possible delay between each pair of replicas during one part of the run.
+        """Return the lowest possible delay between each pair of replicas during the steps `first` to `last`.
 
-        The run is divided into numbered periods of constant delay, and the result covers periods `first` to `last`.
+        A step is a numbered period of the run in which the network's delays are constant.
         """
         # Every hop is given its lowest delay of these periods.
         delay_ns = self._known.get((first, last))
@@ -246,10 +244,9 @@ def earliest_arrivals(
 def shortest_delays_ns(
     meshes: Sequence[Mesh], plan: MeshSource, members: int | Sequence[int], slack_ns: int = 0
 ) -> IntArray:
-    """Return a matrix of lower bounds on the delays between endpoints, over a period in which links change.
+    """Return a lower bound on the delay between each pair of replicas, valid for a whole period in which links change.
 
-    `meshes` are snapshots of the link graph during that period. `members` lists the endpoints to cover; an integer n
-    means the first n.
+    `meshes` are snapshots of the network `plan` during that period. `members` lists the replicas, or is their number.
     """
     # The snapshots are merged into one graph, in which each link has its lowest delay minus `slack_ns`. The bounds are
     # the shortest paths in that graph, indexed [source, target].

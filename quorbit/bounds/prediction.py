@@ -128,7 +128,7 @@ def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, 
 
 
 def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Committee) -> Proposals:
-    """Return one proposal for each view, all made at time 0 with all replicas up."""
+    """Return an idealised proposal for each of `views`: it is made at time 0, while all replicas are up."""
     turns = range(turns_needed(facts, epochs=committee.n))
     leaders = [[round_robin(committee, View(view + turn)) for turn in turns] for view in views]
     up = np.ones((len(views), committee.n), dtype=np.bool_)
@@ -227,9 +227,9 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 def _add_leader_bounds(
     found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
 ) -> ScenarioBound:
-    """Return a copy of the prediction `found` with a leader-based protocol's lower bound on finality added.
+    """Compute the lower bound on finality of a leader-based protocol, and return a copy of `found` that includes it.
 
-    `still` is a function that gives the arrival times of messages.
+    `found` is the prediction so far. The function `still` gives message arrival times.
     """
     # The statistics cover a sample of leaders, each of which proposes at time 0.
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
@@ -238,9 +238,9 @@ def _add_leader_bounds(
 
 
 def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
-    """Return a copy of the prediction `found` with a DAG protocol's lower bound on finality added.
+    """Compute a DAG protocol's lower bound on finality, and return a copy of the prediction `found` that includes it.
 
-    `still` is a function that gives the arrival times of messages. `slots` is the number of leaders per round.
+    The function `still` gives message arrival times. `slots` is the number of leaders per round.
     """
     # The statistics cover a sample of proposers, in rounds after the warm-up.
     assert shape.decided_after is not None, "shape_of() has asked"
@@ -254,9 +254,11 @@ def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: 
 
 
 def _add_statistics(found: ScenarioBound, commits_ns: IntArray, leaders: int, committee: Committee) -> ScenarioBound:
-    """Return a copy of the prediction `found` with statistics of commit times added.
+    """Summarise the lower bounds in `commits_ns`, and return a copy of the prediction `found` that includes the
+    summary.
 
-    `commits_ns[block, replica]` is the least time from proposal to commit. `leaders` is the number of sampled leaders.
+    `commits_ns[block, replica]` is the least possible time from proposal to commit. `leaders` is the number of leaders
+    that were sampled.
     """
     # The statistics cover four milestones: a block is committed by one replica, by half, by a quorum, and by all.
     n = committee.n

@@ -1,7 +1,7 @@
-"""Splits the trace of a run with epochs or followers into one ordinary trace for each epoch.
+"""Splits the event trace of a run with changing committees or non-voting followers into one trace per epoch.
 
-The observers of an epoch see a run of the unmodified protocol: unwrapped messages, and replicas numbered by seat. Their
-cost therefore depends on the size of the committee, not on the number of hosts.
+Each epoch's observers see what looks like an ordinary run, with replicas numbered by their position in the committee.
+Their cost therefore depends on the size of the committee, not on the number of hosts.
 """
 
 from __future__ import annotations
@@ -112,7 +112,8 @@ class EpochRouter(Observer):
 
     @property
     def ledgers(self) -> dict[int, Ledger]:
-        """The ledger of each epoch in which anything happened."""
+        """Each epoch's record of when blocks were received and committed, by epoch number. Epochs without events have
+        none."""
         return {number: epoch.ledger for number, epoch in sorted(self._epochs.items())}
 
     def honest_seats(self, epoch: int) -> frozenset[int]:
@@ -232,7 +233,11 @@ class EpochRouter(Observer):
                 self._hand_over(now_ns)
 
     def _hand_over(self, now_ns: int) -> None:
-        """Advance to the next epoch, and tell the ledger which positions in the new committee are up or down."""
+        """Switch to the next epoch's committee.
+
+        The record of block times tracks committee positions, so it is told of each position that goes down or comes up
+        because its host has changed.
+        """
         old, new = self._membership.committees[self.current : self.current + 2]
         self.current += 1
         for seat, (before, after) in enumerate(zip(old, new, strict=True)):
@@ -254,9 +259,9 @@ class EpochRouter(Observer):
             observer.restarted(now_ns, seat)
 
     def _seats_of(self, host: ReplicaId) -> Sequence[tuple[Observer, ReplicaId]]:
-        """Return the observers that must be told when `host` crashes or restarts.
+        """Return (observer, replica number) for each observer that must be told when `host` crashes or restarts.
 
-        Each observer is paired with the committee position by which it knows the host.
+        The replica number is the host's position in the committee that the observer watches.
         """
         seats, terms = self._membership.seats, self._membership.terms.get(host, ())
         found: list[tuple[Any, ReplicaId]] = [
@@ -268,7 +273,10 @@ class EpochRouter(Observer):
 
 
 class _Arrivals(Observer):
-    """Reports each arrival of a protocol message to the message recorder, naming the receiver by committee position."""
+    """An observer that passes message arrivals on to the message recorder.
+
+    It converts each receiver's host number to its position in the committee.
+    """
 
     def __init__(self, membership: Membership, unwrapped: Cache[int, SeatedEnvelope], recorder: Recorder) -> None:
         self._seats, self._unwrapped, self._recorder = membership.seats, unwrapped, recorder
