@@ -83,6 +83,7 @@ class _SlowStart:
 
 class HeldLanes:
     """A replica's store of transaction batches. Each sender's batches form a chain, called its lane."""
+
     # Every stored batch is also available from other replicas.
 
     def __init__(self, n: int) -> None:

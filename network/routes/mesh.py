@@ -31,6 +31,7 @@ class LinkClass(IntEnum):
 @dataclass(frozen=True, eq=False)
 class Mesh:
     """A read-only snapshot of a network's links, as a directed graph with a delay and a rate for each link."""
+
     # All arrays except `within_ns` have one entry per link, in the order of the graph's edges.
 
     ways: ShortestPaths

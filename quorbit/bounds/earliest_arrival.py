@@ -41,6 +41,7 @@ class EarliestArrivals:
     There is one matrix per step, a period of constant delay. `begins_ns` has the steps' start times. `delay_ns` applies
     to a message that arrives in the step in which it was sent, and `longer_ns` to one that arrives later.
     """
+
     # Both arrays of delays are indexed [step, source, target], and have `FAR` where there is no route. `begins_ns`
     # ascends, and no message is sent before the first step.
 

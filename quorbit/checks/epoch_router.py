@@ -48,7 +48,8 @@ class _EpochNotary:
         self._notary, self._wrap, self._epoch = notary, wrap, epoch
 
     def check(self, envelope: SeatedEnvelope) -> bool:
-        """Return True if all signatures in the message are valid, judging it as it was sent: with its epoch tag."""
+        """Return True if all signatures in a message are valid. They are checked on the original, which names its
+        epoch."""
         return self._notary.check(envelope.wrapped)
 
     def vouches(self, evidence: Iterable[Evidence]) -> bool:
@@ -61,14 +62,19 @@ class _EpochNotary:
 
 
 class _EpochPool:
-    """Validates the transactions in one epoch's blocks, treating the epoch as a continuation of the previous one."""
+    """Checks that the blocks of one epoch contain valid transactions.
+
+    The epoch's first block must continue where the previous epoch's last block ended.
+    """
 
     def __init__(self, pool: Pool, chain: OneChain, epoch: int) -> None:
         self._pool, self._anchors, self._epoch = pool, chain.anchors, epoch
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if the payload's transactions were submitted by `now_ns` and come next after the block
-        `parent`."""
+        """Return True if a block's `payload` is valid at `now_ns`.
+
+        Its transactions must have been submitted, and must directly follow those of the block `parent`.
+        """
         if not parent.height and self._epoch < len(self._anchors):
             _, parent = self._anchors[self._epoch]
         return self._pool.valid(payload, parent, now_ns)
@@ -76,7 +82,7 @@ class _EpochPool:
 
 @dataclass(eq=False)
 class _Epoch:
-    """The observers of one epoch."""
+    """The observers that record and check the events of one epoch, the term of office of one committee."""
 
     ledger: Ledger
     """The times of the epoch's blocks, as the protocol numbers them."""

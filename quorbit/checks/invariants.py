@@ -91,9 +91,10 @@ class Check(Observer):
             self.first = _violation(self.name, sentence, now_ns, replicas, blocks)
 
     def commits_alike(self, commits: int) -> None:
-        """Count `commits` further commits as checked, because they are identical to those of a replica already checked.
+        """Add `commits` to the number of checked commits, for replicas whose history repeats one that was already
+        checked.
 
-        The base class does nothing.
+        This base class counts nothing.
         """
 
     def verdict(self) -> Verdict:
@@ -232,28 +233,26 @@ class Confirmations(Check):
             self._check_reversal(now_ns, replica, last, block)
 
     def _check_reversal(self, now_ns: int, replica: ReplicaId, last: Block, block: Block) -> None:
-        """Check that a replica's commit of `block` is a valid switch to another branch, and record a violation if not.
+        """Check a commit of `block` with which a replica switches to another branch. `last` is its previous commit.
 
-        `last` is the replica's previous commit. The switch is valid if `block` replaces a different committed block
-        that has the same parent. The run's first valid switch is saved in `first_reversal`.
+        This is a violation unless `block` replaces a committed block that has the same parent.
         """
         replaced = self._ancestor(last, block.height)
         if block.parent != self._ancestor(last, block.height - 1).id or block.id == replaced.id:
             sentence = f"replica {replica} committed height {block.height} after height {last.height}"
             self.violate(sentence, now_ns, [replica], [last.id, block.id])
+        # Keep the run's first valid switch.
         elif self.first_reversal is None:
             old, new = replaced.id.hex()[:8], block.id.hex()[:8]
             sentence = f"height {block.height}: replica {replica} had {old} and has {new}"
             self.first_reversal = _violation("reversals", sentence, now_ns, [replica], [replaced.id, block.id])
 
     def _deep_enough(self, tip: Block, block: Block) -> bool:
-        """Return True if `block` has enough confirmations on a replica's chain, whose newest block is `tip`.
-
-        If the replica has never reported a newest block, `tip` is genesis and every block passes.
-        """
+        """Return True if `block` is buried deep enough to be committed, on the chain that ends at the block `tip`."""
         confirmed = self._confirmed.get(tip.id)
         if confirmed is None:
             confirmed = self._confirmed[tip.id] = self._ancestor(tip, tip.height - self._deep + 1)
+        # If the replica has never reported its chain head, `tip` is genesis and every block passes.
         return block.id == confirmed.id or tip is GENESIS or block.id == self._ancestor(confirmed, block.height).id
 
     def _ancestor(self, block: Block, height: int) -> Block:
@@ -542,9 +541,9 @@ def conservation_verdict(copies: CopyCounts) -> Verdict:
 
 
 def bound_verdict(ok: bool | None, check: str) -> Verdict:
-    """Return a `Verdict` for the check that no block became final faster than propagation delays allow.
+    """Report the result of checking that no block became final faster than propagation delays allow.
 
-    `ok` is the check's outcome, or None if the check does not apply. `check` describes the outcome in words.
+    `ok` says whether the check passed, and is None if it does not apply. `check` is the text to show.
     """
     violations = (check.removeprefix("FAILED: "),) if ok is False else ()
     return Verdict("zero-load bound", ok is not False, check, violations, applies=ok is not None)

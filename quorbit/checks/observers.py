@@ -50,7 +50,7 @@ LARGE_DELTA_RATIO: Final = 3.0
 
 @dataclass(frozen=True, eq=False)
 class Watch:
-    """The observers of one run."""
+    """All observers that are attached to one run, such as its safety checks and its record of block times."""
 
     ledger: Ledger
     digest: Digest

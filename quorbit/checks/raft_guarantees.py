@@ -69,9 +69,10 @@ class Elections(Check):
                 self._compare(now_ns, view, block, later)
 
     def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
-        """Check Raft's Leader Completeness rule for one block: a new leader's log must contain all committed blocks.
+        """Check that the leader of the view `later` started with the block `final`, which was committed in the view
+        `earlier`.
 
-        The block `final` was committed in the view `earlier`. The leader of the view `later` must have started with it.
+        This is Raft's Leader Completeness rule: a new leader's log must contain all committed blocks.
         """
         if later <= earlier:
             return

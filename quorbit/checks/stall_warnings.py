@@ -139,7 +139,7 @@ def _short_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
 
 
 def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:
-    """Return the times of a run's view changes, leaving out those that a change of committee may explain."""
+    """Return the times of a run's view changes, except those that happen while a new committee is still starting up."""
     # Until an epoch's first block is final, some of its voters may still be missing.
     ledger, membership = metrics.ledger, setup.config.membership
     if membership is None or membership.length_ns is None:

@@ -72,7 +72,7 @@ def _run() -> Diagnosis:
 
 
 def _others() -> Iterator[Diagnosis]:
-    """Yield the diagnoses of all optional features and packages."""
+    """Check each optional feature and package, such as MQTT brokers, and yield a diagnosis for each."""
     yield _brokers()
     yield _emulation()
     for package, (extra, use) in EXTRAS.items():

@@ -57,7 +57,10 @@ def reproduce(
 
 
 def _select_names(ids: Sequence[str]) -> Sequence[str]:
-    """Return the given names, or all names if none is given. Raises BadParameter for an unknown name."""
+    """Return the names of the published experiments to reproduce: `ids`, or all of them if `ids` is empty.
+
+    Raises BadParameter for an unknown name.
+    """
     from quorbit.scenario.quantities import unknown_name_message
 
     known = published_names()

@@ -40,8 +40,7 @@ class LoggedEvent(NamedTuple):
 
 @dataclass(frozen=True)
 class RunStart:
-    """The moment at which a run started, as Unix time and monotonic time, and the value of the `{start}`
-    placeholder."""
+    """The moment at which an emulation started, on both the Unix clock and the monotonic clock."""
 
     start_s: int
     """The value of the placeholder `{start}`: the Unix time in seconds at which the first program started."""

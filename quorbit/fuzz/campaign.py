@@ -190,7 +190,11 @@ def find_hidden_randomness(protocol: str, seed: int) -> str | None:
 
 
 def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:
-    """Yield the tasks of all strategies, mixed in the proportions of `TASK_SHARES`."""
+    """Yield a fuzzing campaign's tasks, alternating between its strategies in the proportions given by `TASK_SHARES`.
+
+    `runs` limits the number of random scenarios, `schedules` the Twins tests, and `steps` the runs with a random order
+    of events.
+    """
     strategies: tuple[Iterable[Task], ...] = (
         _step_tasks(campaign, steps),
         _scenario_tasks(campaign, count() if runs is None else range(runs)),

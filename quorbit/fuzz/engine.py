@@ -97,9 +97,9 @@ def run_engine_campaign(
 def _run_in_order(
     pairs: Sequence[WorkerPair], protocols: Sequence[str], seed: int, numbers: Iterator[int]
 ) -> Iterator[tuple[int, Tables, Trial]]:
-    """Draw random scenarios, run them in parallel, and yield (number, scenario, outcome) for each, in order.
+    """Generate and run one random scenario for each of `numbers`, and yield (number, scenario, outcome) in that order.
 
-    `numbers` says which scenarios of this `seed` to draw. Each runs on one of the `pairs` of worker processes.
+    The scenarios run in parallel, each on one of the `pairs` of worker processes.
     """
     under_way: deque[tuple[int, Tables, Callable[[], Trial]]] = deque()
     for number in numbers:

@@ -68,8 +68,10 @@ def _simplify_scenario(tables: Tables) -> Iterator[Tables]:
 
 
 def _without_keys(tables: Tables) -> Iterator[Tables]:
-    """Yield variants of a scenario with one key, table or list item removed, outermost first. Many of them
-    are invalid."""
+    """Yield copies of a scenario that each lack one key, table or list item, starting at the top level.
+
+    The copies are not validated, and many are invalid.
+    """
     paths: deque[tuple[Any, ...]] = deque((key,) for key in tables if key not in _LEFT_ALONE)
     paths.extend(("consensus", key) for key in tables["consensus"] if key == "parameters")
     while paths:

@@ -238,7 +238,7 @@ class _Worker:
                 self._copied_unix_ns = asked_ns
 
     async def report(self) -> WorkerReport:
-        """Measure the clock again, and return the report on this worker."""
+        """Return this Dask worker's end-of-run report, with a new measurement of its clock offset."""
         # A worker that is lost only now has already delivered its traces.
         loss, clock_at_end = self.loss, None
         with suppress(WorkerLostError):
@@ -257,7 +257,7 @@ class _Worker:
 
 
 class RemoteProcess:
-    """A `NodeProcess` on a Dask worker."""
+    """A handle on a node process that runs on a Dask worker."""
 
     def __init__(self, worker: _Worker, spec: NodeSpec) -> None:
         self._worker = worker

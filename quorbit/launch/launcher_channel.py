@@ -116,7 +116,8 @@ class LauncherChannel:
 
     @property
     def refusals(self) -> str:
-        """A note for error messages that says how many frames the nodes and the launcher rejected; "" if none."""
+        """A clause for error messages that counts the MQTT messages refused by the nodes and the launcher; "" if none
+        were."""
         return refusal_text(sum(map(Counter, self.refused_by.values()), self.refused))
 
     def has_report(self, replica: int) -> bool:

@@ -1,4 +1,7 @@
-"""The launcher's additions for a served chain: ports, ABCI applications, rolling timetables, and an open end."""
+"""Launcher support for `quorbit serve`, which runs a chain that answers RPC requests until the user stops it.
+
+It claims the ports, starts any ABCI applications, and keeps sending the nodes their upcoming network delays.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ NOTICE_S: Final = 0.3
 
 @dataclass(frozen=True)
 class Serving:
-    """The user's choices for a served chain."""
+    """The options of `quorbit serve`: the replicas' RPC ports, and the location of the clients."""
 
     ports: tuple[int, ...]
     """The RPC port of each replica."""
@@ -132,10 +135,10 @@ class ServedRun:
             channel.reconfigure(await asyncio.to_thread(self.configs_at, self._passed_ns(channel.start_unix_ns)))
 
     def end(self, start_unix_ns: int) -> int | None:
-        """Shorten the scenario so that the run ends in a moment, and return the end time in ns of run time.
+        """Make the run end shortly from now, and return its new end time in ns since the start.
 
-        `start_unix_ns` is when the run began. Returns None if it is too early for a complete result, because the run
-        has not begun or a fault is still ahead.
+        `start_unix_ns` is when the run began. Returns None if the run cannot give a complete result yet, because it has
+        not begun or a fault is still to come.
         """
         world, now_ns = self.setup.world, self._passed_ns(start_unix_ns)
         end_s = min(round(now_ns / 1e9 + NOTICE_S / self._scale, 3), world.scenario.duration_s)

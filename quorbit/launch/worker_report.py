@@ -15,7 +15,7 @@ UNSAVED_NS: Final = round(1.5 * HEARTBEAT_S * 1e9)
 
 @dataclass(frozen=True)
 class WorkerReport:
-    """The replicas, clock measurements and fate of one Dask worker."""
+    """An end-of-run report on one Dask worker: the replicas that it ran, its clock offset, and whether it was lost."""
 
     address: str
     replicas: Sequence[int]

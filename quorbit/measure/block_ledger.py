@@ -112,9 +112,9 @@ class Ledger(Observer):
         return up
 
     def last_commits_ns(self, hosts: Iterable[int], at_ns: int) -> dict[int, int]:
-        """Return each replica's last commit time, leaving out the replicas that are down at `at_ns`.
+        """Return {host number: time of its last commit} for the replicas that are up at `at_ns`.
 
-        `hosts` has each replica's host number, which becomes its key. A replica without commits gets `NOT_YET`.
+        `hosts` gives the host number of each replica. The time is `NOT_YET` for a replica that never committed.
         """
         last_ns, up = self.committed_ns.max(axis=0, initial=NOT_YET), self.up_within(at_ns, at_ns)
         return {host: int(last_ns[column]) for column, host in enumerate(hosts) if up[column]}
@@ -129,7 +129,8 @@ class Ledger(Observer):
 
     @property
     def branch_ends(self) -> list[int]:
-        """The ledger rows of the newest block on each branch that a replica followed, including abandoned branches."""
+        """The last block of each branch that some replica followed, including abandoned ones, as row indices in this
+        ledger."""
         # Each was a replica's chain head when that replica switched to another branch, or when the run ended.
         return [self._row[tip] for tip in self._abandoned.union(tip.id for tip in self._tips) if tip != GENESIS.id]
 

@@ -134,8 +134,10 @@ class HandoverRecord(Observer):
             self._count(now_ns, kind, len(due_ns) * size_bytes)
 
     def _count(self, now_ns: int, kind: str, size_bytes: int) -> None:
-        """Add sent bytes to the cost of a committee change: the next one if it is being prepared, else the
-        latest one."""
+        """Add `size_bytes` of traffic to the cost of a committee change.
+
+        The bytes count towards the next change once its preparation has begun, and otherwise towards the previous one.
+        """
         epoch = len(self._began_ns) - 1
         end_ns = self._membership.end_ns(epoch)
         preparing = end_ns is not None and now_ns >= end_ns - self._lead_ns and epoch in self._first_commit_ns

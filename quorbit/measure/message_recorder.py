@@ -61,9 +61,9 @@ class Disturbance(NamedTuple):
 
 
 class SeatedEnvelope(Envelope):
-    """A sent message as one epoch's checks see it: without its epoch tag, and addressed by committee position.
+    """A sent message whose sender and receiver are given as positions in one epoch's committee, not as host numbers.
 
-    `wrapped` is the original envelope. `voters` has the host number for each position.
+    `wrapped` is the envelope as it was really sent. `voters` maps each position to its host number.
     """
 
     __slots__ = ("voters", "wrapped")
@@ -85,9 +85,10 @@ class Sent(NamedTuple):
     due_ns: IntArray
 
     def hosts(self, replicas: Any) -> Any:
-        """Convert replica numbers in this message to host numbers. `replicas` is one number or an array.
+        """Return the host number of a replica that this message names, or the host numbers of an array of `replicas`.
 
-        The two differ only if the message numbers replicas by their position in an epoch's committee.
+        A conversion is needed only in runs with changing committees, whose messages name replicas by committee
+        position.
         """
         return self.envelope.voters[replicas] if isinstance(self.envelope, SeatedEnvelope) else replicas
 
@@ -188,15 +189,16 @@ class Recorder(Observer):
         return table, rows
 
     def account(self, messages: int, blocks: int) -> KeptMessages:
-        """Return a summary of the recorded sample for the run's result.
+        """Describe for the run's result how large the recorded sample of messages is.
 
-        `messages` is the number of messages kept, and `blocks` is the number of blocks whose messages were all kept.
+        The sample has `messages` messages, and is complete for `blocks` blocks.
         """
         lanes = self.ledger.n if self._lanes is None else MAX_RECORDED_REPLICAS
         return KeptMessages(messages=messages, of=self._messages, blocks=blocks, replicas=lanes)
 
     def _view_and_block_row(self, message: Message) -> tuple[int, int]:
-        """Return a message's view and the ledger row of the block that it refers to. Each is -1 if there is none."""
+        """Return a message's view, and the index in the ledger of the block that it is about. Each is -1 if there is
+        none."""
         block = message.proposes()
         if block is not None:
             return block.view, self.ledger.row(block.id)
@@ -227,8 +229,7 @@ class Recorder(Observer):
     def _select_sample(self, room: int) -> tuple[BoolArray, IntArray]:
         """Choose which recorded messages to keep, so that they fit into a table of `room` rows.
 
-        Messages are chosen block by block, most interesting block first. Return a boolean mask over the messages, and
-        the ledger rows of the chosen blocks.
+        Returns a boolean mask of the kept messages, and the indices of the blocks whose messages are all kept.
         """
         self._sent.sort(key=lambda each: each.now_ns)  # hosts' own clocks run ahead
         copies = np.array([len(each.targets) for each in self._sent], dtype=np.int64)
@@ -238,6 +239,7 @@ class Recorder(Observer):
         at_ns = np.array([each.now_ns for each in self._sent], dtype=np.int64)
         first, last = np.searchsorted(at_ns, begin_ns), np.searchsorted(at_ns, end_ns, side="right")
         kept, rows = np.zeros(len(copies), dtype=np.bool_), []
+        # Messages are chosen block by block, most interesting block first.
         for row in self._rank_blocks(begin_ns, end_ns, took_ns):
             life = slice(first[row], last[row])
             more = int(copies[life][~kept[life]].sum())
@@ -250,10 +252,11 @@ class Recorder(Observer):
         return kept, np.array(sorted(rows), dtype=np.int64)
 
     def _recording_windows(self) -> tuple[IntArray, IntArray, IntArray]:
-        """Return when the recording of each block's messages starts and ends, and how long each block took.
+        """Return three arrays with an entry per block: when recording its messages starts, when it ends, and its
+        latency.
 
-        The result is three arrays with one entry per block: start, end and duration. The duration runs from the
-        proposal until the median replica commits the block (in a mining protocol: receives it).
+        The latency is the time from the proposal until half of the replicas have committed the block, or received it if
+        blocks are mined.
         """
         # Recording starts at the proposal. The duration is `NEVER_NS` if the median replica never gets that far.
         ledger = self.ledger
@@ -270,9 +273,9 @@ class Recorder(Observer):
         )
 
     def _rank_blocks(self, begin_ns: IntArray, end_ns: IntArray, took_ns: IntArray) -> list[int]:
-        """Rank the completed blocks by how much their messages are worth keeping, and return their ledger rows.
+        """Return the indices of the finished blocks, with those whose messages are most worth keeping first.
 
-        The arrays give each block's start, end and duration.
+        Each block's recording runs from `begin_ns` to `end_ns`. `took_ns` is how long the block took to finish.
         """
         # The order is: the slowest block, the median, the first, those with a view change, and then the rest, evenly
         # spread over the run.

@@ -160,7 +160,7 @@ class PropagationMetrics(ReportPart, frozen=True, kw_only=True):
 
 @dataclass(frozen=True)
 class FinalChain:
-    """The final chain as rows of the `Ledger`, with counts of committed, reversed and stale blocks."""
+    """The chain that a run ended with, and counts of the run's committed, reversed and stale blocks."""
 
     rows: IntArray
     """Rows of the final chain, by height: the highest committed block and its ancestors."""
@@ -197,11 +197,13 @@ def is_stale(height: IntArray, final: BoolArray) -> BoolArray:
 
 
 class BlockMetrics:
-    """Computes a run's finality, fork and propagation metrics from the block times in its `ledger`.
+    """Computes a run's finality, fork and propagation metrics from the block times in `ledger`.
 
-    `honest` is a boolean mask of the honest replicas, and `weights` has each replica's stake or hash power. If the
-    committee changes, `honest` covers only the last committee, and `seating` gives each block's committee.
+    `honest` is a mask of the honest replicas, and `weights` has their stakes or hash power. `seating` is given only if
+    the committee changes, and says who was on it for each block.
     """
+
+    # If the committee changes, the argument `honest` describes only the last committee.
 
     def __init__(
         self, ledger: Ledger, honest: BoolArray, weights: FloatArray, duration_ns: int, seating: Seating | None = None
@@ -254,7 +256,7 @@ class BlockMetrics:
 
     @cached_property
     def finality_ns(self) -> tuple[IntArray, IntArray]:
-        """Two arrays: the ledger rows of the final blocks, and each block's time from proposal to finality.
+        """The final blocks' indices in the ledger, and each one's time from proposal to finality.
 
         A block is final once half of the replicas have committed it.
         """
@@ -277,21 +279,23 @@ class BlockMetrics:
 
     @cached_property
     def _commits_ns(self) -> IntArray:
-        """The times from proposal to commit at each replica, with one sorted row per block of the final chain.
+        """For each block of the final chain, a sorted row of the times from its proposal to each replica's commit.
 
-        A missing commit is `NEVER_NS`.
+        A replica that never committed the block has the time `NEVER_NS`.
         """
         # Replicas that were not honest and up at the block's proposal get `NEVER_NS` too.
         return self._since_proposal(self.ledger.committed_ns)
 
     def _since_proposal(self, reached_ns: IntArray) -> IntArray:
-        """Convert event times, such as commit times, into times since each block's proposal.
+        """Return, for each block of the final chain, a sorted row of how long after its proposal each replica had an
+        event.
 
-        `reached_ns` is indexed [block, replica]. The result has one sorted row per block of the final chain. Replicas
-        that never had the event, or were not honest and up at the proposal, get `NEVER_NS`.
+        `reached_ns[block, replica]` is the time of the event, such as a commit. A replica without the event gets
+        `NEVER_NS`.
         """
         rows = self.chain.rows
         reached, base = reached_ns[rows], self._base[rows]
+        # Replicas that were not honest and up at the proposal get `NEVER_NS` too.
         times = np.where(base & (reached != NOT_YET), reached - self.ledger.proposed_ns[rows][:, None], NEVER_NS)
         times.sort(axis=1)
         return times
@@ -319,9 +323,9 @@ class BlockMetrics:
 
     @property
     def final_ns(self) -> tuple[IntArray, IntArray]:
-        """Two arrays: the ledger rows of the final blocks, and the time at which the median replica committed each.
+        """The final blocks' indices in the ledger, and the time since the start of the run at which each became final.
 
-        Times are measured from the start of the run.
+        A block is final once half of the replicas have committed it.
         """
         rows, median_ns = self.finality_ns
         return rows, self.ledger.proposed_ns[rows] + median_ns
@@ -340,10 +344,8 @@ class BlockMetrics:
 
     @cached_property
     def proposing_hosts(self) -> IntArray:
-        """The number of the host that proposed each block of the final chain, by height.
-
-        It differs from `proposers`, which has committee positions, only if the committee changes during the run.
-        """
+        """The host that proposed each block of the final chain, in order of height."""
+        # `proposers` has committee positions instead. The two differ only if the committee changes during the run.
         return self.hosts[self.chain.rows, self.proposers]
 
     @property
@@ -352,9 +354,9 @@ class BlockMetrics:
         return sum(self.ledger.transaction_bytes(self.ledger.blocks[row].payload) for row in self.chain.rows.tolist())
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
-        """Yield (block, proposal time, event time) for the blocks in the ledger's `rows`.
+        """Yield (block, proposal time, `times_ns[i]`) for each block `rows[i]` of the ledger.
 
-        `times_ns` supplies the event time for each block, such as when it became final.
+        For example, pass the times at which the blocks became final.
         """
         proposed_ns = self.ledger.proposed_ns
         for row, at_ns in zip(rows.tolist(), times_ns.tolist(), strict=True):
@@ -386,10 +388,10 @@ class BlockMetrics:
         endpoints: Sequence[str] = (),
         stakes: Sequence[int] | None = None,
     ) -> ConsensusMetrics:
-        """Compute the measured consensus metrics of a run, such as finality, forks and fairness.
+        """Compute a run's consensus metrics, such as finality, forks and fairness.
 
-        `views` is the number of views entered, and `timed_out` is how many of them followed a timeout. `endpoints` has
-        each replica's location. `stakes` is None if each replica has one vote.
+        The run had `views` views, of which `timed_out` began with a timeout. `endpoints` and `stakes` have an entry per
+        replica; without `stakes`, each replica has one vote.
         """
         # The values that theory predicts are added later.
         ledger, chain = self.ledger, self.chain
@@ -527,9 +529,9 @@ def _effective_mbps(sizes: IntArray, at_ns: IntArray) -> Summary | None:
 
 
 def _at_share(ascending: IntArray, sizes: IntArray, share: float) -> IntArray:
-    """Return the `share` quantile of each row of `ascending`, whose rows are sorted.
+    """Return one quantile of each sorted row of `ascending`. For example, `share` = 0.5 gives the medians.
 
-    `sizes` says how many values at the start of each row count.
+    Only the first `sizes[i]` values of row i count.
     """
     # Of m values, the quantile is the ⌈share·m⌉-th smallest.
     return _at_rank(ascending, np.maximum(1, np.ceil(share * sizes - 1e-9).astype(np.int64)))

@@ -67,9 +67,9 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
 
 
 def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]:
-    """Return two arrays: the most confirmations that each block ever had, and the abandoned branch that it is on.
+    """Return two arrays with an entry per block: its highest number of confirmations, and its abandoned branch, if any.
 
-    `final` has the ledger rows of the final chain.
+    `final` has the indices in `ledger` of the blocks on the final chain.
     """
     # A branch is identified by the ledger row of its first block; -1 means none.
     # The number of confirmations is the highest at any replica, and 0 for a block that is higher than the final chain.
@@ -93,9 +93,10 @@ def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]
 
 
 def miner_revenues(proposers: IntArray, weights: FloatArray, honest: BoolArray) -> list[MinerRevenue]:
-    """Compute the share of the final chain that each Byzantine miner with hash power has mined.
+    """Compute each Byzantine miner's revenue: the share of the final chain's blocks that it mined.
 
-    `proposers` has the miner of each block of the final chain, by height.
+    `proposers` has the miner of each of those blocks. `weights` has each miner's hash power; miners with none are
+    skipped.
     """
     found = []
     for miner in np.flatnonzero(~honest & (weights > 0)).tolist():

@@ -91,7 +91,7 @@ def read_bookings(path: Path) -> BookingRows:
 
 
 def plain_name(table: TableFile, cell: str) -> str:
-    """Return a name as written, except that an integer in a spreadsheet's format, such as 43076.0, becomes digits."""
+    """Return the name in a table `cell`, undoing a spreadsheet's number format: "43076.0" becomes "43076"."""
     if cell[:1].isdecimal() and not cell.isdecimal() and "_" not in cell and table.is_number(cell):
         number = table.number(cell)
         return str(int(number)) if number.is_integer() and number < 1e15 else cell
@@ -106,7 +106,10 @@ def is_booked(table: TableFile, line: int, status: str) -> bool:
 
 
 def _named_rows(table: TableFile, header: Header) -> Iterator[tuple[Row, tuple[str, str]]]:
-    """Yield each data row of a table of bookings, padded to the header's width, with the names of its link's ends."""
+    """Yield each data row of a table of booked passes, together with the names of the pass's station and satellite.
+
+    Short rows are padded with empty cells.
+    """
     places = header.places
     ends = next((pair for pair in (("station", "satellite"), ("source", "target")) if places.keys() >= set(pair)), None)
     above = [cells[0] for line, cells in table.rows() if line < header.line] if ends is None else []

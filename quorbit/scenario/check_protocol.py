@@ -139,9 +139,9 @@ def check_parameters(
 
 
 def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:
-    """Return the upper limit of a built-in protocol's time parameter, such as `block_interval_s`.
+    """Return the largest allowed value of the protocol parameter `key`, such as `block_interval_s`.
 
-    Return None if `key` is not a time, or if a user's protocol declares it.
+    Only the time parameters of built-in protocols have such a limit. All others give None.
     """
     owner = next((each for each in model.__mro__ if key in inspect.get_annotations(each)), model)
     if not owner.__module__.startswith("quorbit.consensus."):
@@ -225,7 +225,7 @@ def parameters_of(name: str) -> tuple[str, ...]:
 
 
 def facts_of(name: str) -> ProtocolFacts | None:
-    """Return the `ProtocolFacts` of the named protocol, or None for an unknown protocol."""
+    """Return the declared properties of the protocol `name`, such as its fault tolerance; None if it is unknown."""
     try:
         return load_protocol(name).facts
     except LookupError:

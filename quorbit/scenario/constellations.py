@@ -32,10 +32,11 @@ class NamedConstellation:
     """Name of an example scenario that supplies the shells and `[network]` keys, in place of `shells`."""
 
     def shell_tables(self) -> list[ShellTable]:
-        """Make the `[[shell]]` tables, named s1, s2 and so on. Each later shell links to the first."""
+        """Return this constellation's orbital shells as a scenario's `[[shell]]` tables, named s1, s2 and so on."""
         if self.example is not None:
             shells: Any = Example(self.example).tables["shell"]
             return _renamed(shells, [f"s{number}" for number in range(1, len(shells) + 1)])
+        # Each later shell links to the first.
         return [
             {"name": f"s{index + 1}", **dict(zip(_GEOMETRY, shell, strict=True)), "phasing": 1, **(self.keys or {})}
             | ({"links_to": ["s1"]} if index else {})
@@ -132,9 +133,9 @@ def _is_array_of_tables(value: object) -> bool:
 
 
 def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -> int:
-    """Merge the user's `[[shell]]` table `written` into the list `shells`, and return its index there.
+    """Apply a user's `[[shell]]` table `written` to a built-in constellation's `shells`, by updating or adding a shell.
 
-    The table either updates a shell or is appended. `position` is the table's index among the file's shells.
+    Returns that shell's index. `position` is the table's index in the user's file.
     """
     # A table with the name of a listed shell updates that shell. An unnamed table that does not fully define its orbits
     # updates `shells[position]`. Any other table is appended.

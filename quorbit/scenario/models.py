@@ -254,7 +254,8 @@ class Fault(_WithDeclared):
 
     @property
     def condition(self) -> Condition | None:
-        """The orbital condition that `during` names, built with this fault's settings; None without `during`."""
+        """The orbital condition, such as eclipse, in which this fault is active; None unless its key `during` names
+        one."""
         if self.during is None:
             return None
         return rules_from(CONDITIONS[self.during], lambda name: getattr(self, name))
@@ -272,7 +273,7 @@ class Fault(_WithDeclared):
 
     @property
     def victim_names(self) -> tuple[str, ...] | None:
-        """The victims as a tuple, or None if the file names none."""
+        """The names in this fault's key `victims`, as a tuple even if there is only one; None if the key is not set."""
         return None if self.victims is None else _as_tuple(self.victims)
 
     @property
@@ -316,7 +317,7 @@ class Mqtt(Table):
 
     @property
     def fixed_scale(self) -> float:
-        """The time scale as a number, once the launcher has replaced "auto" by its choice."""
+        """The `time_scale` setting as a number. Use it only after the launcher has replaced "auto" with a number."""
         assert not isinstance(self.time_scale, str), "the scale is chosen before the run"
         return self.time_scale
 

@@ -227,13 +227,14 @@ class Places:
 
     @cached_property
     def weighted(self) -> bool:
-        """True if replicas may differ in weight."""
+        """True if the scenario sets different weights (stake or hash power) for its replicas or ground stations."""
         own = [station.weight for station in self.draft.ground_station if station.weight is not None]
         return len({*own, *(block.weight for block in self.draft.committee)}) > 1
 
     @cached_property
     def laboratory_members(self) -> int:
-        """The number of hosts without a physical position, whose endpoints are lab/0, lab/1 and so on."""
+        """The number of replicas and followers that have no physical position. Their endpoints are lab/0, lab/1 and so
+        on."""
         tables = (*self.draft.committee, *map(as_committee_table, self.draft.follower))
         return sum(self.members(block) for block in tables if block.on == LABORATORY)
 

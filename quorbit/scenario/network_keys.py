@@ -222,7 +222,10 @@ class Elements(ShellKeys):
 
 
 def pattern_of(shell: object) -> str | None:
-    """Return the `pattern` of a shell, given as a dictionary or a model. Return None for an unknown pattern."""
+    """Return the type of an orbital shell, such as "walker_delta", or None if the type is unknown.
+
+    `shell` is a `[[shell]]` table, either as a raw dictionary or already validated.
+    """
     if isinstance(shell, Mapping):
         pattern = shell.get("pattern", "walker_delta")
         return pattern if pattern in PATTERNS else None

@@ -50,7 +50,10 @@ class PlaceNames:
         return alike
 
     def find(self, name: str) -> str | None:
-        """Return the exact match for `name`, else the only match in another spelling, else None."""
+        """Look up `name` among the stored names, ignoring case and word separators if there is no exact match.
+
+        Returns the stored spelling, or None if no name or several names match.
+        """
         return name if name in self._names else self._alike.get(place_key(name))
 
     def spell(self, endpoint: str) -> str:
@@ -58,6 +61,6 @@ class PlaceNames:
         return _STATION.sub(lambda found: f"{found[1]}/{self.find(found[2]) or self._find_city(found[2])}", endpoint)
 
     def _find_city(self, name: str) -> str:
-        """Return this set's name for the city `name`. If there is no unique match, return `name` unchanged."""
+        """Return the stored name that means the same city as `name`, or `name` itself unless there is exactly one."""
         same = [other for other in self._names if city_key(other) == city_key(name)]
         return same[0] if len(same) == 1 else name

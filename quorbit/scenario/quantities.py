@@ -125,9 +125,9 @@ class Allowed:
 
 @dataclass(frozen=True)
 class Choice:
-    """A type annotation that restricts a string to the names in `menu`, or to those of the annotated `Literal`.
+    """A pydantic annotation that allows only the strings in `menu`, by default those of the annotated `Literal`.
 
-    `instead` lists common wrong names, each with the setting that the error message recommends.
+    `instead` has (common wrong value, advice) pairs for the error message.
     """
 
     menu: tuple[str, ...] = ()

@@ -98,7 +98,7 @@ def scenario_markdown() -> str:
 
 
 def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:
-    """Yield the descriptions of the JSON Schemas `tables` as Markdown, as a bullet list if there are several."""
+    """Yield the description of each scenario table in `tables` as Markdown. Several descriptions form a bullet list."""
     for table in tables:
         # Several schemas are the variants of `[[shell]]`. Each becomes a list item that begins with its `pattern`.
         pattern = table["properties"].get("pattern", {}).get("const")

@@ -88,10 +88,10 @@ class _Progress:
 
 
 def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
-    """Measure what fraction of the blocks or transactions finished, and what fraction should have finished.
+    """Compare the fraction of blocks or transactions that became final in some runs with the fraction that had time to.
 
-    `rows` are run summaries. `key` is the metric that counts finished items, and `among.key` is the metric that counts
-    all items. Returns None if nothing finished.
+    `rows` has a summary per run. `key` names the count of finished items, and `among.key` the count of all items.
+    Returns None if nothing finished.
     """
     rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
     if not rows:
@@ -103,10 +103,10 @@ def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress 
 
 
 def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
-    """Estimate how many of a run's blocks or transactions started early enough to finish before the run ended.
+    """Estimate how many of a run's blocks or transactions had enough time to become final before the run ended.
 
-    `numbers` maps metric names to the run's values. `key` is the metric that counts finished items, and `among.key` is
-    the metric that counts all items.
+    `numbers` has the run's metrics by name. `key` names the count of finished items, and `among.key` the count of all
+    items.
     """
     if among.things == "transactions":  # a transaction waits for a block, then for its finality
         pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
@@ -150,10 +150,9 @@ def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
 
 
 def _has_stopped(row: Row, furthest: float) -> bool:
-    """Return True if a run stopped finalising blocks early, while another run of the study kept going.
+    """Return True if the run summarised in `row` stopped finalising blocks early, compared with the study's other runs.
 
-    `row` is the run's summary. `furthest` says how long the most persistent run kept finalising, as a fraction of its
-    duration.
+    `furthest` is the latest time at which any run finalised a block, as a fraction of that run's duration.
     """
     # Another variant must have finalised a block in the second half of this run's final stall.
     silence = 1 - _last_final_share(row)

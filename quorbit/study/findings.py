@@ -92,7 +92,8 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
         return [caveat for caveat in self.caveats if caveat.marked and variant in caveat.variants]
 
     def display(self, name: str) -> tuple[str, DisplayUnit]:
-        """Return the heading and the display unit for this metric's table column, which is called `name`."""
+        """Return the heading and the display unit for a table column that shows this metric. `name` is the column's
+        name."""
         # A column with the default name gets a convenient unit, such as seconds for long times. A column that the user
         # named keeps the stored unit, because the name may mention that unit. Fractions are always shown in percent.
         label = Metric(self.metric).label
@@ -185,10 +186,10 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     @property
     def level_order(self) -> list[int]:
-        """The display order of the values on the study's main axis, as a list of indices.
+        """The order in which to display the values of the study's main varied setting, as a list of indices.
 
-        Numeric values ascend, and variants named by the user keep the user's order. Other values are sorted from best
-        to worst result.
+        Numbers are in ascending order, and named variants in the user's order. Other values go from best to worst
+        result.
         """
         design = self.design
         if design.axis.numeric or (design.axis.named and any(design.values.values())):

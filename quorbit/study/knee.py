@@ -103,9 +103,9 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
 
 
 def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
-    """Lengthen a run with full blocks until its throughput is steady. Returns (duration in seconds, throughput).
+    """Find a run length at which the throughput with full blocks is steady. Returns (seconds, throughput).
 
-    This generator yields up to three scenarios. The caller runs each one and sends back the run's summary.
+    This generator yields up to three ever longer scenarios. The caller runs each one and sends back the run's summary.
     """
     duration_s = scenario.duration_s
     for attempts_left in (2, 1, 0):
@@ -119,9 +119,9 @@ def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
 
 
 def _startup_s(row: Row, duration_s: float) -> float:
-    """Estimate how many seconds a run took to reach its steady throughput, given the run's summary `row`.
+    """Estimate the warm-up time in seconds of a run with full blocks, from the run's summary `row`.
 
-    The run must have had full blocks. The estimate is at least the median finality time.
+    The estimate is at least the median finality time.
     """
     # The estimate is the time lost before throughput is steady, as with cold connections. It sets the warm-up of later
     # runs: at 70 % load, the start-up backlog is gone after 3.3 times the lost time.

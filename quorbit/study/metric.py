@@ -79,22 +79,22 @@ class Metric:
 
     @property
     def among(self) -> tuple[tuple[str, OutOf], ...]:
-        """The keys of the counts that show how complete this metric's sample is.
+        """The counts that show how much of a run this metric covers, as pairs that describe a part and its total.
 
-        For example, a latency covers only the blocks that became final, out of all proposed blocks. Each entry pairs
-        the key of the covered count with an `OutOf` that names the total count.
+        For example, a latency covers only the final blocks out of all proposed blocks. Each pair is (result key of the
+        part, `OutOf` with the key of the total).
         """
         own = f"{self.key.rpartition('.')[0]}.count"
         return tuple((each.got or own, each) for each in self._definition.among)
 
     @property
     def is_share(self) -> bool:
-        """True for rates such as the fork rate, which a result stores together with their counts."""
+        """True if the metric is a proportion of counted events, such as the fork rate."""
         return self.key.endswith("_rate.value")
 
     @property
     def unit(self) -> str:
-        """The text that follows a stored value, such as " ms"; "" for counts and shares."""
+        """The unit to print after a value of this metric, such as " ms"; "" for counts and proportions."""
         return f" {self.label.unit}" if self.label.unit not in ("", PERCENT) else ""
 
     @cached_property
@@ -104,7 +104,7 @@ class Metric:
 
     @property
     def theory(self) -> str:
-        """The display name of the metric's predicted value: "lower bound" or "theory"."""
+        """The label for this metric's theoretical value in a figure: "lower bound" for a time, otherwise "theory"."""
         return "lower bound" if self.label.unit == "ms" else "theory"
 
 

@@ -131,7 +131,8 @@ class Panel:
         return places
 
     def _set_key_axis(self, scale: AxisScale) -> dict[str, Place]:
-        """Set up the x-axis to show the study's main varied setting, and return each variant's x position."""
+        """Set up the x-axis to show the main setting that the study varies, and return each variant's x position by
+        name."""
         axes, design = self.axes, self.findings.design
         label, levels = design.axis.label, design.axis.levels
         values = [level.number for level in levels if level.number is not None]

@@ -179,7 +179,10 @@ def _run(
     enough: Callable[[], bool] | None,
     began_s: float,
 ) -> bool:
-    """Run the clock until `end_ns`. Return True if the run was stopped early."""
+    """Run the simulation's events until `end_ns`. Return True if it was stopped early.
+
+    `progress` is called now and then with the run's progress. The run stops as soon as `enough()` returns True.
+    """
     clock = machine.clock
     idle_limit = _STANDSTILL + _STANDSTILL_ROUNDS * len(machine.hosts) ** 2
     before_ns, idle, known = -1, 0, 0

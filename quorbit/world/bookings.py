@@ -166,9 +166,9 @@ def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator
 def _losses(
     station: GroundStation, wanted_ns: int, in_view_ns: int, served_ns: int, tolerance_ns: int
 ) -> Iterator[tuple[str, str]]:
-    """Yield (kind of problem, description) for each reason why a booked satellite pass is shortened or unused.
+    """Yield (kind of problem, description) for each reason why a booked satellite pass cannot be used in full.
 
-    `wanted_ns` is the booked duration. The satellite is visible for `in_view_ns` of it, and has an antenna for
+    The booking lasts `wanted_ns`. Of that time, the satellite is visible for `in_view_ns`, and gets an antenna for
     `served_ns`.
     """
     mask = "the horizon" if station.horizon_deg else f"elevation_mask_deg = {station.elevation_mask_deg:g}"

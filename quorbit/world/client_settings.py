@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, eq=False)
 class Submission:
-    """One client's source of transactions and its target replica."""
+    """How one client submits transactions: from a recorded file or at a mean rate, and to which replica."""
 
     recorded: Transactions | None
     """The transactions read from the client's `trace` file, if it has one."""

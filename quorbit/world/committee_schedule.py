@@ -47,7 +47,7 @@ class Placement:
 
 
 class Geometry:
-    """Computes the route delays and eclipses by which satellites are chosen as voters, ignoring outages."""
+    """Computes route delays and eclipses for choosing which satellites join a committee. Outages are ignored."""
 
     def __init__(self, scenario: Scenario, constellation: Constellation, endpoints: Sequence[str]) -> None:
         self._scenario = scenario

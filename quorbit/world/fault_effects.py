@@ -109,9 +109,9 @@ def _unit(world: World, fault: Fault) -> str:
 
 
 def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:
-    """Count how often each fault added to one replica's downtime. The result is keyed by fault index.
+    """Count, for each fault index, the crashes of one replica that made its downtime longer.
 
-    `crashes` lists the scheduled crashes as (fault index, time window). `crashes_ns` has the times at which the replica
+    `crashes` has the scheduled crashes as (fault index, time window). `crashes_ns` has the times at which the replica
     really crashed.
     """
     # A crash adds nothing if other crashes keep the replica down for the same period anyway.

@@ -14,14 +14,15 @@ from quorbit.network.space.constellation import Constellation
 
 @dataclass(frozen=True)
 class Target:
-    """The replicas, endpoints, links and clients that a fault's target names cover.
+    """Everything that a fault affects. An endpoint is a location in the network, such as a satellite or a station.
 
-    - `replicas`: the named replicas, and those at a named endpoint.
-    - `endpoints`: the named endpoints, and those of named replicas.
-    - `links`: the named links, as pairs of endpoints.
-    - `pairs`: pairs of replicas or clients at the two ends of one of these links.
-    - `clients`: the clients at one of the endpoints, numbered after the replicas.
+    - `replicas`, `clients`: those that the fault names, or that are at an affected endpoint
+    - `endpoints`: those that the fault names, or that host a named replica
+    - `links`: the named links, as pairs of endpoints
+    - `pairs`: the pairs of replicas or clients that those links connect
     """
+
+    # Clients are numbered after the replicas.
 
     replicas: frozenset[int] = frozenset()
     endpoints: frozenset[str] = frozenset()
@@ -50,10 +51,9 @@ def _parts(target: str) -> tuple[str, str]:
 
 
 class Directory:
-    """Resolves fault target names, such as plane/s1/4, to the replicas, clients, endpoints and links of one network.
+    """Looks up which replicas, clients, endpoints and links a fault's target name, such as plane/s1/4, refers to."""
 
-    In a network that combines satellites and fibre (`hybrid`), gs/NAME and net/NAME are the same endpoint.
-    """
+    # In a network that combines satellites and fibre (`hybrid`), gs/NAME and net/NAME are the same endpoint.
 
     def __init__(
         self,

@@ -52,10 +52,9 @@ _Times = list[tuple[int, int]]
 def episodes_of(
     scenario: Scenario, directory: Directory, constellation: Constellation | None = None, *, to_run: bool = True
 ) -> tuple[Episodes, ...]:
-    """Compute each fault's episodes: the time windows in which the fault is active, each with its target.
+    """Return each fault's episodes. An episode is a time window in which the fault is active, with what it affects.
 
-    Raises `ScenarioError` if computing the episodes would need too much memory or time. With `to_run`, the cost of
-    simulating them counts too.
+    Raises `ScenarioError` if there would be too many to compute or, with `to_run`, to simulate.
     """
     found: list[Episodes] = []
     for number, fault in enumerate(scenario.fault):
@@ -90,15 +89,16 @@ def episodes_of(
 
 
 def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard], to_run: bool) -> list[_Times]:
-    """Draw the downtime intervals of the random crashes of `scenario.fault[number]`.
+    """Draw random crashes for the fault `scenario.fault[number]`, and return each victim's periods of downtime.
 
-    `hazards` maps each victim's name to its crash rate over time. Each victim has its own random stream.
+    `hazards` maps each victim's name to its crash rate over time.
     """
     reboot_s = scenario.fault[number].reboot_s
     reboot_ns = max(1, seconds(REBOOT_S if reboot_s is None else reboot_s))
     crashes = sum(hazard.mean_crashes(reboot_ns) for hazard in hazards.values())
     exposed_s = sum(float(hazard.times_s[-1] - hazard.times_s[0]) for hazard in hazards.values())
     require_resources(scenario, [crash_need(scenario, number, crashes, exposed_s, to_run)])
+    # Each victim has its own random stream.
     return [
         hazard.draw(reboot_ns, python_random(scenario.seed, f"fault/{number}/{name}"))
         for name, hazard in hazards.items()
@@ -145,7 +145,7 @@ def _condition_times(
 
 
 def outage_in(episode: Episode) -> Outage:
-    """Convert one active period of an outage fault to the network package's `Outage`."""
+    """Convert one active period (`episode`) of an outage fault to an `Outage`, the form that the network model uses."""
     target, window = episode.target, episode.window
     return Outage(window.begin_ns, window.end_ns, target.endpoints, target.links)
 

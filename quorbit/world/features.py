@@ -203,7 +203,8 @@ class FeatureUse:
         return ".".join(part for part in self.key if isinstance(part, str))
 
     def refusal(self, text: str) -> Mistake:
-        """Build the mistake that an engine reports for this key if it does not support the feature."""
+        """Build the scenario error, with the message `text`, that rejects this key because its feature is
+        unsupported."""
         return Mistake(self.key, text, ABSENT if isinstance(self.value, tuple | BaseModel) else self.value)
 
     def __str__(self) -> str:
@@ -221,9 +222,9 @@ class Features:
         return any(use.feature is feature for use in self.uses)
 
     def outside(self, supported: Set[Feature]) -> list[FeatureUse]:
-        """Find the features that this run uses and `supported` lacks, and return a scenario setting that turns each on.
+        """Return the scenario settings that turn on features which are not in `supported`, one setting per feature.
 
-        A sub-feature is left out if its parent feature is unsupported too.
+        A feature is not listed if it is part of another unsupported feature.
         """
         unsupported = {use.feature: use for use in self.uses if use.feature not in supported}
         return [use for use in unsupported.values() if use.within not in unsupported]

@@ -42,7 +42,7 @@ NO_TRAFFIC_TO_COUNT: Final = frozenset(
 
 @dataclass(frozen=True)
 class CompactBlocks:
-    """Blocks that carry references in place of transactions."""
+    """The settings for compact blocks, which are sent with short references in place of their transactions."""
 
     reference_bytes: int
     receivers: tuple[CompactRules | None, ...]
@@ -68,7 +68,7 @@ class MessagingRules:
 
 
 def messaging_rules_of(world: World, features: Features) -> MessagingRules:
-    """Build the messaging settings for a world's scenario."""
+    """Build the settings for how replicas send and broadcast messages, from the scenario's `[network]` table."""
     network = world.scenario.network
     method = DISSEMINATIONS[network.dissemination]
     return MessagingRules(

@@ -42,14 +42,14 @@ SLOWEST_TRANSFER_BITS_PER_S = 100e6
 
 @dataclass(frozen=True, eq=False)
 class Setup:
-    """The inputs of a run, for any engine: the world, the protocol, and the settings derived from them."""
+    """Everything needed to start a run: the scenario with its network (`world`), the protocol, and derived settings."""
 
     world: World
     protocol: type[Replica]
 
     @property
     def scenario(self) -> Scenario:
-        """The scenario, with `start` filled in from its element sets if it was not given."""
+        """The scenario to run. If it gave no `start` time, one has been derived from its satellites' orbital data."""
         return self.world.scenario
 
     @cached_property
@@ -59,12 +59,12 @@ class Setup:
 
     @cached_property
     def features(self) -> Features:
-        """The optional parts of the model that this run uses."""
+        """The optional simulation features, such as gossip or faults, that this run's scenario turns on."""
         return features_of(self.scenario)
 
     @cached_property
     def config(self) -> RunConfig:
-        """The configuration of all hosts."""
+        """The protocol and run settings that all replicas share."""
         return run_config_of(self.world, self.protocol)
 
     @cached_property
@@ -85,7 +85,8 @@ class Setup:
 
     @cached_property
     def down(self) -> list[tuple[tuple[int, int | None], ...]]:
-        """The windows in ns in which each replica's node is down."""
+        """For each replica, the periods in which it is down, as (begin, end) in ns. The end is None if it never
+        restarts."""
         return list(_downtimes(self.world))
 
     @property
@@ -212,10 +213,9 @@ def committee_of(world: World, protocol: type[Replica]) -> Committee:
 
 
 def planes_of(world: World, size: int | None = None) -> Planes:
-    """Group the replicas by orbital plane. A replica outside any plane forms a group of its own.
+    """Group the replicas by orbital plane, or into runs of `size` consecutive replicas if `size` is given.
 
-    If `size` is given, each group is that many consecutive replicas instead. The result is empty if the grouping is
-    trivial: one group, or one replica per group.
+    Returns () if there would be only one group, or only one replica in each group.
     """
     sky = world.constellation
 
@@ -224,6 +224,7 @@ def planes_of(world: World, size: int | None = None) -> Planes:
             return replica // size
         place = None if sky is None or place_of(endpoint) != ORBIT else sky.endpoints.index(endpoint)
         if sky is None or place is None or sky.plane_of[place] == NO_PLANE:
+            # Outside any plane, replicas are grouped by endpoint.
             return endpoint
         return int(sky.shell_of[place]), int(sky.plane_of[place])
 
@@ -293,9 +294,9 @@ def view_ns_of(scenario: Scenario, facts: ProtocolFacts) -> int:
 
 
 def _adversaries(world: World, number: int, fault: Fault, round_ns: int) -> Iterator[Adversary]:
-    """Yield the `Adversary` records for one Byzantine fault, whose index in the scenario is `number`.
+    """Convert the Byzantine `fault` into `Adversary` settings, which say which replicas misbehave, how and when.
 
-    Replicas that misbehave in exactly the same time windows share one record.
+    `number` is the fault's index in the scenario. Replicas with identical time windows share one `Adversary`.
     """
     assert fault.behaviour is not None, "a byzantine fault has a behaviour"
     victims, schedule = fault.victim_names, None

@@ -35,9 +35,10 @@ Path = tuple[str, ...]
 
 
 def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
-    """Yield (path, key, value) for every field of the message `value`, including nested fields.
+    """Yield all fields of the message `value`, including nested ones, as (path, key, value).
 
-    A path looks like `("block", "height")`. The key identifies the same field in other messages.
+    The path locates a field, as in `("block", "height")`. The key identifies it across messages. The arguments `path`
+    and `owner` are for the recursion.
     """
     # A key consists of the struct's type and the field's name.
     inner: list[tuple[str, object, Any]]
@@ -59,9 +60,10 @@ def _fields(message: Message) -> list[tuple[Path, object, Any]]:
 
 
 def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
-    """Return (path, key, value) for every field of `message`, including nested fields.
+    """List all fields of `message`, including nested ones, as (path, key, value).
 
-    A path looks like `("block", "height")`. The key identifies the same field in other messages.
+    The path locates a field, as in `("block", "height")`. The key is its (class, name), for matching it in other
+    messages.
     """
     # The result is cached if the message is hashable.
     try:
@@ -120,10 +122,10 @@ def mutate(message: Message, field: str, change: str, known: Sequence[Message]) 
 
 
 def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
-    """Return a different value for a message field, borrowed from the earlier messages in `known`.
+    """Return a replacement for the value `old` of a message field, taken from the same field in the `known` messages.
 
-    `key` identifies the field, and `old` is its current value. `age` selects among the values found, where 0 is the
-    newest. Raises `IndexError` if none is found.
+    `key` identifies the field. `age` picks the candidate: 0 is the newest, 1 the one before it. Raises `IndexError` if
+    there is no candidate.
     """
     # For a hash field, the ids of all known blocks are candidates too.
     values: list[Any] = []

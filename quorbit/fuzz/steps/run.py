@@ -248,9 +248,9 @@ class Run(Cluster):
     # The fair phase
 
     def _run_fairly(self, stalled: float) -> None:
-        """Test that the replicas commit again after the fuzzer's script, once all messages and timers are on time.
+        """After the fuzzer's script, deliver all messages on time and check that the replicas commit new blocks again.
 
-        A replica counts as stalled if it commits nothing for `stalled` view timeouts, plus a grace period.
+        `stalled` is how many view timeouts a replica may go without a commit, in addition to a grace period.
         """
         # The grace period allows for timeouts that grew during the script. The test ends when every honest replica has
         # committed enough new blocks, or one has stalled.
@@ -285,9 +285,10 @@ class Run(Cluster):
         self.features |= {RECOVERIES} if least >= goal else set()
 
     def _advance(self, queue: deque[tuple[int, int, Envelope]]) -> bool:
-        """Handle the next event of the recovery phase: the earliest timer, or the earliest deliveries in `queue`.
+        """Deliver the next messages in `queue` or fire the next timer, whichever is due first. Returns False if none is
+        left.
 
-        Returns False if no event is left.
+        This is used after the fuzzer's script has ended, when the network is reliable again.
         """
         for to, envelope in self.outbox:  # which grows meanwhile
             if to in self.stopped:

@@ -72,8 +72,10 @@ class Step(NamedTuple):
 
 
 class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A reproducible fuzzer run: the committee, the sequence of steps, and the settings of the recovery test after
-    them."""
+    """A fuzzer run that can be replayed: a committee, and a sequence of steps such as message deliveries and restarts.
+
+    It also has the settings for testing that the replicas recover after those steps.
+    """
 
     protocol: str
     replicas: Annotated[int, msgspec.Meta(ge=2, le=1000)]

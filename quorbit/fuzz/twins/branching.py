@@ -27,9 +27,9 @@ Script = tuple[Choices, bool]
 
 
 def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
-    """Simulate the Twins `schedules` in order and yield their outcomes.
+    """Simulate each Twins schedule (a leader and a network partition per round), and yield the outcomes in order.
 
-    Stop iterating after an outcome in which the protocol raised an exception.
+    If an outcome reports that the protocol raised an exception, the caller must stop iterating.
     """
     # Neighbouring schedules share the simulation of their common prefix. After an exception, that state cannot be
     # reused.
@@ -39,9 +39,9 @@ def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
 
 
 def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Simulate several Twins schedules and yield their outcomes.
+    """Simulate a batch of Twins schedules (a leader and a network partition per round), and yield their outcomes.
 
-    `scripts` has pairs of a schedule and a flag. The flag says whether to test that the replicas recover afterwards.
+    Each entry of `scripts` is (schedule, whether to test afterwards that the replicas recover).
     """
     # With `arena.branching`, initial rounds that several schedules share are simulated only once.
     if arena.branching:
@@ -51,10 +51,10 @@ def play_similar(arena: Arena, scripts: Sequence[Script]) -> Iterator[Outcome]:
 
 
 def _play_branches(arena: Arena, trunk: Play | None, scripts: Sequence[Script]) -> Iterator[Outcome]:
-    """Simulate the Twins schedules in `scripts` from a shared starting point, and yield their outcomes.
+    """Simulate Twins schedules that all begin with the same rounds, and yield their outcomes.
 
-    `trunk` is a paused simulation of the rounds with which all the schedules begin. If it is None, they are simulated
-    from the start.
+    `trunk` is a paused simulation of those first rounds, from which each schedule in `scripts` continues. If it is
+    None, they start from the beginning.
     """
     (first, recover), *others = scripts
     play = _start_play(arena, trunk, first)
@@ -76,6 +76,6 @@ def _start_play(arena: Arena, trunk: Play | None, choices: Choices) -> Play:
 
 
 def _common_rounds(one: Choices, script: Script) -> int:
-    """Return the number of leading rounds that two schedules have in common."""
+    """Return for how many rounds, from the start, the schedule `one` agrees with the schedule in `script`."""
     other, _ = script
     return next((number for number, (a, b) in enumerate(zip(one, other, strict=True)) if a != b), len(one))

@@ -1,7 +1,7 @@
-"""Which nodes can reach each other under one partition of a Twins schedule.
+"""Computes who receives each message while the network is partitioned in a Twins test.
 
-Nodes 0 to n-1 are the replicas, node n is the second copy of the twin. Both copies of the twin run on one machine: a
-message that reaches both is one event of that machine.
+In a Twins test one replica, the twin, runs as two copies. Nodes 0 to n-1 are the replicas, and node n is the twin's
+second copy. Both copies run on one machine, so a message that reaches both is a single event.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ message."""
 
 
 class Hearing:
-    """The receivers of each node's messages in one partition."""
+    """A table of which nodes receive each node's messages while the network is partitioned."""
 
     def __init__(self, groups: Partition, n: int, twin: int, told: tuple[int, ...] = ()) -> None:
         """Compute which nodes can hear each other when the network is partitioned into `groups`.
 
-        There are `n` replicas, of which `twin` runs as two nodes. The nodes in `told` receive messages from every
-        group.
+        There are `n` replicas, and the replica `twin` runs as two nodes. The nodes in `told` hear everyone despite the
+        partition.
         """
         self.near = near = {node: group for group in groups for node in group}
         """For each node, the group of nodes that hear it."""

@@ -63,7 +63,10 @@ def set_partitions(nodes: int, most_groups: int) -> Iterator[Partition]:
 
 @dataclass(frozen=True)
 class Space:
-    """All Twins schedules with `rounds` rounds for a committee whose last replica runs as two copies."""
+    """The set of all test schedules for the Twins fuzzer, in which the committee's last replica runs as two copies.
+
+    A schedule picks a leader and a network partition for each of `rounds` rounds.
+    """
 
     committee: Committee
     rounds: int

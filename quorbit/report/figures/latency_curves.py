@@ -170,10 +170,10 @@ def propagation_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
-    """Return lower bounds on how fast blocks can spread, as a curve per replica location, such as orbit or ground.
+    """Return the fastest possible block propagation, as one curve for each kind of location, such as orbit or ground.
 
-    Each row of a curve is (fraction of replicas, p5, p50, p95), with the percentiles in ms. Returns {} if the run has
-    no satellites or is too large.
+    Each row of a curve is a fraction of the replicas, then the 5th, 50th and 95th percentile of the time in ms to reach
+    it. Returns {} if the run has no satellites or is too large.
     """
     # These lower bounds count only signal travel time and waiting for a link. They use a sample of the blocks.
     if not result.scenario.shell or result.committee_size > MAX_BOUND_REPLICAS or not can_recompute_routes(result):
@@ -190,9 +190,9 @@ def propagation_delay_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
-    """Group the honest voting replicas by kind of location, such as orbit or ground.
+    """Return a mask of the honest voters for each kind of location, such as orbit or ground.
 
-    Each group is a Boolean mask with a row per block and a column per voter.
+    Each mask is indexed [block, voter], because the committee may change between blocks.
     """
     places = np.array([place_of(endpoint) for endpoint in result.replicas["endpoint"].to_pylist()])
     honest = result.replicas["honest"].to_numpy()
@@ -201,10 +201,10 @@ def _replicas_by_location(result: Result) -> dict[str, BoolArray]:
 
 
 def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArray:
-    """Return a curve of how long blocks took to reach each fraction of the replicas.
+    """Return a curve of block propagation: how long blocks took to reach each fraction of the replicas.
 
-    `times_ms[block, replica]` is an arrival time, which counts only where the mask `base` is True. Each row of the
-    curve is (fraction, 5th percentile, median, 95th percentile).
+    Each row is (fraction, 5th percentile, median, 95th percentile). `times_ms[block, replica]` has the arrival times,
+    and the mask `base` selects those that count.
     """
     # Blocks that never reached a fraction are ignored. A fraction that most blocks never reached gets no row.
     steps = evenly_spaced_indices(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)

@@ -24,10 +24,10 @@ MAX_DURATION_FACTOR: Final = 3
 
 @dataclass(frozen=True, eq=False)
 class MessageLog:
-    """The blocks whose messages a run recorded, and those messages, as arrays in order of time.
+    """The recorded messages of a run and the blocks that they belong to, as arrays in order of time.
 
-    The arrays refer to a replica by its index in `replicas`. One extra index at the end stands for a proposer that is
-    not in that list.
+    Replicas are given as indices into `replicas`. The index `len(replicas)` stands for a proposer that is not in that
+    list.
     """
 
     replicas: IntArray
@@ -118,10 +118,10 @@ def _slots(replicas: IntArray, of: IntArray) -> IntArray:
 def _block_timings(
     result: Result, rows: IntArray, replicas: IntArray
 ) -> tuple[FloatArray, FloatArray, FloatArray, FloatArray]:
-    """Compute the times that the message diagram shows for some blocks, given as `rows` of `result.blocks`.
+    """Compute the times, in ms, that the message diagram shows for the blocks in these `rows` of `result.blocks`.
 
-    Returns four arrays in ms: proposal times, lengths of the time axis, reception times and commit times. The last two
-    are measured from the proposal, and have a column per replica.
+    Returns (proposal times, lengths of the time axes, delays until each replica received the block, delays until each
+    committed it).
     """
     times = block_times(result)
     proposer = result.blocks["proposer"].to_numpy()[rows]

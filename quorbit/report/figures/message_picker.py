@@ -48,10 +48,10 @@ def message_picker(result: Result) -> str:
 
 
 def _data(result: Result, log: MessageLog, chosen: int) -> tuple[dict[str, Any], str]:
-    """Return the data that the block slider's JavaScript needs to redraw the message diagram.
+    """Return the data with which the report's JavaScript redraws the message diagram when another block is selected.
 
-    The first value is a dictionary of settings, including the layout of the arrays. The second is the packed arrays in
-    base64.
+    The result is a dictionary of settings, and the message arrays packed in base64. `chosen` is the block that is shown
+    first.
     """
     step_ms = float(np.median(log.end_ms)) / STEPS or 1.0
     endpoints = np.array(result.replicas["endpoint"].to_pylist())

@@ -47,10 +47,9 @@ class LinkLifetimes(NamedTuple):
     """The delay beyond straight-line propagation; for fibre, the whole delay."""
 
     def rows_at(self, ends: IntArray, before_ns: IntArray) -> IntArray:
-        """Find the table row of the link between each pair of endpoints in `ends`.
+        """For each pair of endpoints in `ends`, return the row in this table of the most recent link between them.
 
-        Each pair has a time in `before_ns`, and matches the last link that was set up before that time. A pair without
-        a match gives -1.
+        Only links that came up before the pair's time in `before_ns` count. A pair without such a link gets -1.
         """
         ends, begin_ns = np.concatenate((self.ends, ends)), np.concatenate((self.begin_ns, before_ns))
         asked = np.arange(len(ends)) >= len(self.ends)
@@ -104,7 +103,8 @@ class DrawnNetwork:
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
     def _link_lifetimes(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> LinkLifetimes:
-        """Compute the lifetime of each link by sampling the topology at every time at which it can change."""
+        """Find the periods up to `until_ns` in which each link is up, by sampling the network whenever its links may
+        change."""
         moments: list[tuple[int, _LinkSnapshot]] = []
         positions_km = self.position_function(np.arange(len(self.names)))
         choices_ns = [0, *sorted(at_ns for at_ns in delays.link_changes_ns(until_ns) if at_ns < until_ns)]

@@ -142,15 +142,18 @@ def scene_of(result: Result, world: World | None = None) -> Scene:
 
 
 class SceneBuilder:
-    """The part of a scene that is known before the run starts: endpoint positions, links and the coastline."""
+    """Builds the data for the globe view of a run.
+
+    Positions, links and the coastline are prepared once, because they do not depend on what happens in the run.
+    """
 
     def __init__(
         self, world: World, until_s: float, *, alone: bool = False, notes: ProtocolNotes | None = None
     ) -> None:
         """Prepare the positions and links that the globe shows for the first `until_s` seconds.
 
-        Set `alone` to show the network without replicas. `notes` supplies the quorum size and view names of a stored
-        run, so that its protocol need not be loaded.
+        Set `alone` to show the network without replicas. For a stored run, pass the saved `notes` on its protocol, so
+        that the protocol need not be loaded.
         """
         start = world.scenario.start
         assert start is not None, "element sets decide it where the scenario does not"
@@ -289,7 +292,10 @@ def load_window_ns(loads: Table) -> int:
 
 
 def _add_loads(columns: PackedColumns, run: SceneRun, links: LinkLifetimes, names: Sequence[str]) -> None:
-    """Add the load of each link in each time window. Links are full duplex, so the busier direction is used."""
+    """Add the traffic on each link in each time window to the globe's data (`columns`).
+
+    Of a link's two directions, the busier one is used.
+    """
     begin_ns, size = (run.loads[name].to_numpy() for name in ("begin_ns", "bytes"))
     begins_ns = np.unique(begin_ns)
     window_ns = load_window_ns(run.loads)
@@ -344,7 +350,10 @@ def _add_committees(columns: PackedColumns, run: SceneRun, world: World) -> int:
 def _add_blocks(
     columns: PackedColumns, run: SceneRun, seats: int, until_s: float, name_of: ViewNames, model: NetworkModel
 ) -> None:
-    """Add the blocks proposed up to `until_s`, with the times at which replicas received and committed them."""
+    """Add the blocks proposed up to `until_s` to the globe's data (`columns`), with their reception and commit times.
+
+    `seats` is the size of the committee.
+    """
     proposed_ns = run.blocks["proposed_ns"].to_numpy()
     rows = np.flatnonzero(proposed_ns <= until_s * SECOND_NS)
     blocks = run.blocks.take(rows)
@@ -378,7 +387,7 @@ def _milliseconds(column: ChunkedArray) -> FloatArray:
 def _add_disturbances(
     columns: PackedColumns, run: SceneRun, world: World, network: DrawnNetwork, drawn: IntArray
 ) -> None:
-    """Add the outages of endpoints and the times of view changes."""
+    """Add to the globe's data (`columns`) when each drawn satellite or station is down, and when views change."""
     number = {network.names[place]: row for row, place in enumerate(drawn.tolist())}
     down = [
         (number[endpoint], outage.begin_ns / SECOND_NS, min((outage.end_ns or np.inf) / SECOND_NS, run.until_s))

@@ -206,7 +206,8 @@ def _table_context(result: Result) -> dict[str, Any]:
 
 
 def _command_context(result: Result, folder: Path) -> dict[str, Any]:
-    """Return the template variables for the follow-up commands, the Quorbit version and the digest."""
+    """Return the page's template variables for commands that repeat or explore the run, its Quorbit version and its
+    hash."""
     scenario = folder / "scenario.toml"
     return {
         "repeat": command_line("quorbit", "run", scenario),

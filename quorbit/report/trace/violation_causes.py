@@ -85,9 +85,10 @@ def _block_event_lines(replayer: RunReplayer, violation: Violation) -> list[Line
 
 
 def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> dict[str, tuple[int, int]]:
-    """Return `blocks` plus the descendants that may have caused them to be committed by the time `until_ns`.
+    """Return {block hash: (proposal time in ns, view)} for `blocks` and for the descendants that may have committed
+    them.
 
-    The result maps each block's hash to (proposal time in ns, view).
+    Committing a later block can commit its ancestors too. Only events up to `until_ns` count.
     """
     result = replayer.result
     columns = (result.blocks[name].to_pylist() for name in ("block", "parent", "height", "proposed_ns", "view"))
@@ -106,10 +107,9 @@ def _lineage(replayer: RunReplayer, blocks: Collection[str], until_ns: int) -> d
 
 
 def _decided_by(replayer: RunReplayer, until_ns: int) -> Callable[[int, int], int]:
-    """Return a function that tells how far up the chain to look for the cause of a block's commit.
+    """Return a function that gives the height of the highest descendant that may have caused a block to be committed.
 
-    The function takes the block's row in `result.blocks` and its height. It returns the greatest height worth
-    examining. Commits after `until_ns` are ignored.
+    Its arguments are the block's row in `result.blocks` and the block's height. Commits after `until_ns` are ignored.
     """
     # A descendant can trigger a commit in two ways: committing a block also commits its ancestors, and chained
     # protocols commit a block once later blocks confirm it.

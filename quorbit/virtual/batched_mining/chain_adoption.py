@@ -79,10 +79,10 @@ class Replay:
         return row, replica
 
     def _sort_orphans(self, row: IntArray, replica: IntArray, by: IntArray) -> None:
-        """Sort blocks that arrived before their ancestors into the order in which their miners accept them.
+        """Sort blocks that had to wait for a missing ancestor into the order in which their miners accept them.
 
-        Miner `replica[i]` accepts block `row[i]`, and the array `row` is sorted in place. `by[block, miner]` is the
-        ancestor that the block waited for.
+        Entry i is the block `row[i]` at the miner `replica[i]`; `row` is sorted in place. `by[block, miner]` is the
+        awaited ancestor.
         """
         # Only blocks of equal height that waited for the same ancestor at the same replica compete with each other.
         cause, height = by[row, replica], self._height[row]
@@ -110,9 +110,10 @@ class Replay:
                 self._check_descendants(pruned, mined_ns, last_ns)
 
     def _check_descendants(self, pruned: int, mined_ns: IntArray, last_ns: IntArray) -> None:
-        """Raise `NeedsEventsError` if a miner may receive a block that extends a fork which the miner has deleted.
+        """Raise `NeedsEventsError` if a miner may receive a block on a fork that it has already deleted from memory.
 
-        Miners regularly delete losing forks to save memory. `pruned` is the height of the deletion to check.
+        Only the event-by-event simulation can handle that case. This call checks the forks deleted at the height
+        `pruned`.
         """
         deep = pruned + self._confirmations - 1
         branch, finals = dict[int, int](), list[tuple[int, int]]()
@@ -128,9 +129,9 @@ class Replay:
                 raise NeedsEventsError(_FORGOTTEN)
 
     def _adopt(self) -> IntArray:
-        """Return a matrix of the block that each miner (column) adopts as its chain head at each height (row).
+        """Return which block each miner takes as its chain head at each height, as a matrix indexed [height, miner].
 
-        Blocks are numbered in mining order. An entry of -1 means that the miner adopts no block at that height.
+        Blocks are numbered in mining order. An entry is -1 if the miner's head was never at that height.
         """
         by_height = np.split(np.argsort(self._height, kind="stable"), np.cumsum(np.bincount(self._height))[:-1])
         adopted = np.full((len(by_height), self._n), -1)
@@ -162,9 +163,10 @@ class Replay:
         return Commits(by[order], row[order], replica[order]), undone
 
     def _path(self, row: int, final: int) -> list[int]:
-        """Return the blocks that a miner must commit to reach the block `row`, oldest first.
+        """Return the blocks, oldest first, that a miner commits when its last committed block changes from `final` to
+        `row`.
 
-        `final` is the block that the miner committed last. All blocks are identified by their numbers in mining order.
+        Blocks are numbered in mining order.
         """
         # The list starts just above the two blocks' common ancestor and ends with `row`.
         path = []
@@ -215,10 +217,9 @@ class Replay:
             watch.digest.add(records[written:].tobytes())
 
     def _records(self, begin: int, end: int) -> tuple[npt.NDArray[np.void], IntArray]:
-        """Encode the block arrivals numbered `begin` to `end - 1` as binary records, to be hashed into the run's
-        digest.
+        """Encode the events caused by the block arrivals `begin` to `end - 1` as binary records, for the run's hash.
 
-        One arrival can give several records. Returns the records, and the index at which each arrival's records start.
+        Returns the records, and the index of each arrival's first record.
         """
         # Each arrival gives one record, plus one for each commit or change of chain head that it causes.
         row, replica, commits = self._row[begin:end], self._replica[begin:end], self._commits

@@ -118,8 +118,10 @@ def mine(machine: Machine, report_progress: ReportProgress) -> None:
 def _mine_in_order(
     machine: Machine, timers: Timers, end_ns: int, report_progress: ReportProgress
 ) -> tuple[ArrivalTable, list[MinedBlock], int]:
-    """Mine blocks one by one, and get each block's arrival times from the network model. Return the arrival table, the
-    mined blocks, and the time at which the run ended."""
+    """Simulate mining one block at a time, asking the network model when each block reaches the other miners.
+
+    Returns the table of arrival times, the mined blocks, and the time at which the run ended.
+    """
     config, mined_blocks = machine.setup.config, list[MinedBlock]()
     known = ArrivalTable(config.delta_ns, end_ns)
     while (timer := timers.next)[0] <= end_ns:

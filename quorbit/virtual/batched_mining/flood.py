@@ -36,7 +36,8 @@ class BatchedFlood:
         return max(1, int(self._links.least_ns(np.zeros(1, np.int64))[0]) + self._validation_ns)
 
     def sizes(self, envelope: Envelope) -> tuple[int, int]:
-        """Return the block's full size and 0 omitted bytes, because flooding does not use compact blocks."""
+        """Return (bytes sent, bytes saved by compact blocks) for a block message. Flooding always sends the
+        full block."""
         return envelope.size_bytes, 0
 
     def spread(self, mined: BlockBatch) -> BatchArrivals:
@@ -56,7 +57,7 @@ class BatchedFlood:
         return BatchArrivals(came_ns, turns, flooding.over_ns)
 
     def forget(self, rows: BoolArray) -> None:
-        """Discard the recorded link traffic of the blocks in the boolean mask `rows`."""
+        """Discard the link traffic that was recorded for some blocks. `rows` is a boolean mask over all blocks."""
         self._crossed = [some.only(~rows[some.block]) for some in self._crossed]
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:

@@ -29,10 +29,9 @@ FIRST_TURN: Final = 2
 
 
 class LinkCrossings(NamedTuple):
-    """A table of the block copies that were handed to links, with one array per column.
+    """A table with one row for each transmission of a block over a link, stored as one array per column."""
 
-    Some columns use 32-bit integers to save memory, because there are millions of copies.
-    """
+    # Some columns use 32-bit integers to save memory, because there are millions of rows.
 
     block: npt.NDArray[np.int32]
     life: npt.NDArray[np.int32]
@@ -46,12 +45,12 @@ class LinkCrossings(NamedTuple):
     """Time at which each copy reaches the far end, even if the link disappears earlier; or `Drop.BUFFER_FULL`."""
 
     def only(self, some: BoolArray) -> LinkCrossings:
-        """Return the copies selected by a boolean mask."""
+        """Return a table with only the rows (link transmissions) that the boolean mask `some` selects."""
         return self if some.all() else LinkCrossings._make(column[some] for column in self)
 
     @staticmethod
     def together(parts: Sequence[LinkCrossings]) -> LinkCrossings:
-        """Concatenate several sets of copies."""
+        """Concatenate several tables of link transmissions into one."""
         return LinkCrossings._make(np.concatenate(column) for column in zip(*parts, strict=True))
 
 
@@ -88,15 +87,15 @@ class FloodArrays:
         """Time at which the last copy of each block has crossed its link."""
 
     def spread(self) -> LinkCrossings:
-        """Flood all blocks to completion, and return every copy that was handed to a link."""
+        """Flood all blocks until no node has anything left to forward, and return a table of all link transmissions."""
         while len(cells := self._due()):
             self._forward(cells)
         return LinkCrossings.together(self._crossed)
 
     def _due(self) -> IntArray:
-        """Return the indices of the (block, node) pairs for which the node is next due to forward the block.
+        """Return the next batch of forwarding events, each of which is the index of a (block, node) pair.
 
-        These events are so close in time that none can cause another, so they can be processed together.
+        The events of a batch are so close in time that none can cause another.
         """
         next_ns = self._next_ns.reshape(-1, self._nodes)
         if len(self._live) < len(next_ns):
@@ -139,9 +138,10 @@ class FloodArrays:
         self._count += len(block)
 
     def _cross(self, block: IntArray, life: IntArray, delay_ns: IntArray, now_ns: IntArray) -> LinkCrossings:
-        """Send copies of blocks over queued links, and return a table of their waiting, sending and arrival times.
+        """Send blocks over links with queues, and return a table of each transmission's waiting, sending and arrival
+        time.
 
-        Each argument has one entry per copy. `life` has the index of the link that the copy crosses.
+        Transmission i hands the block `block[i]` to the link `life[i]` at the time `now_ns[i]`.
         """
         links, size_bytes = self._links, self._mined.full_bytes[block]
         takes_ns = size_bytes * links.ns_per_byte[life]
@@ -162,8 +162,8 @@ class FloodArrays:
         return LinkCrossings(block.astype(np.int32), life.astype(np.int32), now_ns, wait_ns, free_ns, due_ns)
 
     def _deliver(self, crossed: LinkCrossings, turns: IntArray) -> None:
-        """Deliver copies to the far ends of their links. Only the earliest copy of a block at each node has
-        an effect."""
+        """Process the arrivals of the block transmissions in `crossed`. Each node uses only the first copy of
+        a block."""
         come = (crossed.due_ns >= 0) & (crossed.due_ns < self._links.ends_ns[crossed.life])
         goals = crossed.block.astype(np.int64) * self._nodes + self._links.head[crossed.life]
         come &= self.passed_ns[goals] == FAR_NS
@@ -178,10 +178,10 @@ class FloodArrays:
 
 
 def _split_into_rounds(server: IntArray) -> list[IntArray]:
-    """Split queued jobs into batches that each have at most one job per server. Return each batch's job indices.
+    """Split jobs into rounds in which each server handles at most one job, and return each round's job indices.
 
-    `server[i]` is the server of job i, with jobs in arrival order. The first batch has every server's first job, and so
-    on.
+    Job i goes to `server[i]`, and each server takes its jobs in order. For example, [5, 5, 7] gives [0, 2] and then
+    [1].
     """
     order = np.argsort(server, kind="stable")
     begins = np.diff(server[order], prepend=-1) != 0

@@ -32,11 +32,9 @@ class FloodCounters:
         crossed: LinkCrossings,
         end_ns: int,
     ) -> None:
-        """Work out which flooded copies of blocks were delivered, and which were lost to a full buffer or a broken
-        link.
+        """Work out which transmissions of blocks arrived, and which were lost to a full buffer or a broken link.
 
-        `crossed` lists the copies that were sent over links. It must not include any sent after the run's end,
-        `end_ns`.
+        `crossed` lists the transmissions over links. None may have been sent after `end_ns`, the end of the run.
         """
         fabric = machine.messaging.delivery.fabric
         assert fabric is not None, "a flood goes over links"
@@ -60,8 +58,7 @@ class FloodCounters:
         self._waited_ns = crossed.wait_ns + others_ns
 
     def enter(self) -> None:
-        """Add the flooded block copies to the run's counters of deliveries, bytes per replica, delays and
-        link traffic."""
+        """Update the run's counters of deliveries, bytes, delays and link traffic with all flooded blocks."""
         self._count_copies()
         self._count_replica_bytes()
         self._count_delays()

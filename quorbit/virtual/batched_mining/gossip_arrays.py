@@ -149,9 +149,9 @@ class GossipBatch:
         return GossipMessages.together(self._sent)
 
     def due(self) -> IntArray:
-        """Return the indices of the (block, miner) pairs whose pending events are due next.
+        """Return the next batch of events to process, each of which is the index of a (block, miner) pair.
 
-        These events are so close in time that none can cause another. They can therefore be processed together.
+        The events of a batch are so close in time that none can cause another.
         """
         next_ns = self._next_ns.reshape(-1, self._n)
         if len(self._live) < len(next_ns):
@@ -192,7 +192,10 @@ class GossipBatch:
         return compact.lack(self._asked_peer[cells], member, self._mined.left_out_bytes[block], now_ns)
 
     def _request_missing(self, cells: IntArray, now_ns: IntArray) -> None:
-        """Send requests for missing transactions to the peers that sent the compact blocks."""
+        """Let miners request the transactions that they lack from the peers that sent them compact blocks.
+
+        Each entry of `cells` is the index of a (block, miner) pair.
+        """
         block, member = np.divmod(cells, self._n)
         sizes, whom = self._gossip.question_bytes[member], self._asked_peer[cells]
         due_ns = self._gossip.internet.small_due_ns(member, whom, sizes, now_ns)
@@ -205,10 +208,10 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _answer(self, cells: IntArray, now_ns: IntArray, again: BoolArray) -> None:
-        """Send replies to miners that have requested a block. `cells` has one (block, miner) pair per request.
+        """Answer miners' requests for blocks. Each entry of `cells` is the index of a (block, requesting miner) pair.
 
-        A reply normally carries the block. The mask `again` marks follow-up requests, whose replies carry the missing
-        transactions.
+        Where the mask `again` is True, the miner already has the compact block, and gets the transactions that it
+        lacks.
         """
         gossip, mined = self._gossip, self._mined
         # An uplink serves in order of arrival.
@@ -234,9 +237,9 @@ class GossipBatch:
         self._look_ahead(cells, due_ns, causes == HEADER)
 
     def _note_requests(self, cells: IntArray, due_ns: IntArray) -> None:
-        """Record miners' requests for blocks as sent messages, for the traffic statistics.
+        """Add miners' requests for blocks to the traffic statistics.
 
-        `cells` has one (block, miner) pair per request, and `due_ns` has the requests' arrival times.
+        Each entry of `cells` is the index of a (block, requesting miner) pair. `due_ns` says when each request arrives.
         """
         # A request is recorded only once it has arrived. Until then, the simulation may find an earlier announcement,
         # which changes the request's time and target.
@@ -249,9 +252,10 @@ class GossipBatch:
         self._sent.append(sent.narrow())
 
     def _look_ahead(self, cells: IntArray, due_ns: IntArray, compactly: BoolArray) -> None:
-        """Save time by handling the arrival of requested blocks now, where no other event can change the outcome.
+        """Handle the arrival of requested blocks ahead of time, where no other event can affect it. This is an
+        optimisation.
 
-        `cells` has the (block, miner) pairs, and `due_ns` has the arrival times. The mask `compactly` marks compact
+        `cells` has the indices of (block, miner) pairs, `due_ns` their arrival times, and `compactly` marks the compact
         blocks.
         """
         # A miner that lacks transactions of a compact block requests them. A miner with a complete block accepts it,

@@ -62,7 +62,7 @@ class LinkArrays:
         self._least_ns = np.zeros(len(self.steps_ns), np.int64)
 
     def _scan_plan(self) -> None:
-        """Go through all link updates of the run. Record each new topology, and each period for which a link exists."""
+        """Scan the whole run for link changes, and record each new topology and the lifetime of each link."""
         alive: dict[Link, int] = {}
         lives: list[npt.NDArray[np.int32]] = []
         ends_ns: list[int] = []
@@ -98,9 +98,9 @@ class LinkArrays:
         return following - 1
 
     def leaving(self, step: IntArray, node: IntArray) -> tuple[IntArray, IntArray]:
-        """List the outgoing links of many nodes at once. `step[i]` is the time step at which to look up `node[i]`.
+        """List the outgoing links of each `node[i]` during the time step `step[i]`.
 
-        Returns two arrays with one entry per link: the position i of the link's node, and the link's index in that time
+        Returns two arrays with an entry per link: the i that the link belongs to, and the link's index within that
         step.
         """
         graph = self.graph_at[step]
@@ -110,16 +110,17 @@ class LinkArrays:
         return np.repeat(np.arange(len(node)), count), np.arange(int(count.sum())) - np.repeat(begin - first, count)
 
     def life(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Convert link indices that hold for one time step to indices that hold for the whole run.
+        """Return a permanent id for each link `edge[i]` of the time step `step[i]`. The id is an index into
+        `self.links`.
 
-        `edge[i]` is a link's index in the time step `step[i]`. The results are indices into `self.links`.
+        This is needed because each time step numbers its links separately.
         """
         # A step is a period between link updates. A link that disappears and returns has a new entry in `self.links`.
         lives: IntArray = self._lives[self._begin[self.graph_at[step]] + edge].astype(np.int64)
         return lives
 
     def delay_ns(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Return the delay of each link `edge[i]` in the time step `step[i]`.
+        """Look up link delays: entry i is the delay of the link `edge[i]` during the time step `step[i]`.
 
         Call `least_ns(step)` first, which loads these delays.
         """
@@ -127,9 +128,9 @@ class LinkArrays:
         return delay_ns
 
     def least_ns(self, step: IntArray) -> IntArray:
-        """Return the lowest delay of any link, for each time step in `step`.
+        """Return the smallest link delay in each of the given time steps (periods between link updates).
 
-        This also loads the link delays of these steps, so that `delay_ns` can look them up.
+        As a side effect, this loads all link delays of these steps for `delay_ns`.
         """
         if (self._row[step] < 0).any():
             needed = np.unique(step)

@@ -40,23 +40,27 @@ class Timers:
 
     @property
     def next(self) -> tuple[int, ReplicaId, int]:
-        """The next block to be mined, as (due time, miner, the miner's count of random draws)."""
+        """The next block to be mined, as (time, miner, serial number among that miner's blocks)."""
         due_ns, me = self._due[0]
         return due_ns, ReplicaId(me), self._drawn[me]
 
     def go_on(self, now_ns: int) -> None:
-        """Replace the earliest mining timer, which fired at `now_ns`, with a new random timer for the same miner.
+        """Schedule the next block of the miner that has just mined one at `now_ns`, at a random later time.
 
-        The new timer includes the time that the miner needs to sign its block.
+        This replaces the earliest timer in the queue.
         """
         _, me = self._due[0]
         instant_ns = self._miners[me].draw_instant()
         assert instant_ns is not None, "who has mined has a share"
         self._drawn[me] += 1
+        # The new timer includes the time that the miner needs to sign its block.
         heapreplace(self._due, (max(instant_ns, now_ns) + self._sign_ns, me))
 
     def until(self, end_ns: int) -> list[tuple[int, ReplicaId, int]]:
-        """Pop and return all timers due by `end_ns`, assuming that no CPU is busy when its timer is due."""
+        """Advance mining to `end_ns`, and return (time, miner, serial number) for each block that is mined by then.
+
+        This assumes that a busy CPU never delays mining.
+        """
         found = []
         while self.next[0] <= end_ns:
             found.append(self.next)
@@ -86,9 +90,9 @@ class MinedBlock:
 
 
 def make_block(machine: Machine, parent: Block, me: ReplicaId, instant: int, now_ns: int) -> MinedBlock:
-    """Build and sign the block that miner `me` mines on `parent` at `now_ns`.
+    """Build and sign the block that the miner `me` mines on `parent` at `now_ns`.
 
-    `instant` is the number of mining times that this miner has drawn so far.
+    `instant` is the block's serial number among this miner's blocks.
     """
     config = machine.setup.config
     payload = machine.mempool.payloads(me)(now_ns, config.block_max_bytes, parent)
