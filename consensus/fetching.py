@@ -47,7 +47,10 @@ class Request:
     """
 
     def __init__(self, seat: Seat, source: ReplicaId, due_ns: int) -> None:
-        """Schedule the first request, to the peer `source`, for the time `due_ns`."""
+        """Start a fetch of missing data. The first request will go to the peer `source` at the time `due_ns`.
+
+        `seat` holds the settings of the fetching replica.
+        """
         self.due_ns = due_ns
         self.max_bytes = MIN_ANSWER_BYTES
         self.unanswered = 0
@@ -119,9 +122,9 @@ class Request:
         return True
 
     def _adapt(self, peer: ReplicaId, now_ns: int, size_bytes: int, full: bool) -> None:
-        """Tune the next request to the answer just received: choose which peer to ask, for how much, and the timeout.
+        """Choose the peer, size and timeout of the next request, after `peer` has answered with `size_bytes`.
 
-        `peer` answered with `size_bytes`. `full` is True if it sent everything requested, or everything it had.
+        `full` is True if that peer sent everything requested, or everything it had.
         """
         delta_ns, round_trip_ns = self._seat.delta_ns, now_ns - self._sent_ns[peer]
         if self._fastest_ns is None:
@@ -140,8 +143,7 @@ class Request:
         self._timeout_ns = min(max(needed_ns, self._timeout_ns * 7 // 8), TURN_DELTAS * delta_ns)
 
     def _end_turn(self) -> None:
-        """Prepare to ask a different peer: return to the smallest request size, and forget the measured round-trip
-        time."""
+        """Reset the request size and the measured round-trip time, before asking a different peer for data."""
         self.max_bytes, self._fastest_ns = MIN_ANSWER_BYTES, None
 
     def _after(self, peer: ReplicaId) -> ReplicaId:

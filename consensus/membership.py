@@ -36,7 +36,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def follower_set(self) -> frozenset[ReplicaId]:
-        """The followers as a set."""
+        """The hosts that follow the chain without voting, as a set for fast lookups."""
         return frozenset(self.followers)
 
     @cached_property

@@ -1,9 +1,11 @@
-"""Messages between replicas, and the blocks and certificates inside them.
+"""The messages that several protocols share, and the blocks and certificates inside them.
 
-A protocol may define further messages by subclassing `Message`; these are the ones several protocols share. The
-host signs what a replica emits (`statement`), checks what it receives (`evidence`), and asks four questions of
-any message without knowing its protocol: which block it proposes, which votes it casts, which certificates it carries,
-and how many payload bytes travel with it beyond its encoding.
+A protocol defines further messages by subclassing `Message`. The methods of that class let the runtime handle a message
+without knowing its protocol. They give:
+
+- the data to sign (`statement`) and the signatures to verify (`evidence`)
+- the block that the message proposes, the votes that it casts and the certificates that it carries
+- the size of the transactions that travel with it, in addition to its encoding
 """
 
 from __future__ import annotations
@@ -46,10 +48,8 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def lanes(self) -> tuple[Span, ...]:
-        """Always empty, because this payload takes its transactions from a single queue.
-
-        `LanePayload` has the same attribute, and lists there what it takes from each of several queues.
-        """
+        """An empty tuple. This exists only to match `LanePayload`, which takes transactions from several queues
+        (lanes)."""
         return ()
 
     def emptied(self) -> Payload:
@@ -66,9 +66,10 @@ class Content(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class LanePayload:
-    """A block's transactions, in runs where clients submit them to several queues (lanes).
+    """The transactions of a block, taken from several mempool queues (lanes).
 
-    `count` and `size_bytes` are the block's totals. `first` is the number of transactions in all earlier blocks.
+    `count` is their number, and `size_bytes` is their total size. `first` is the number of transactions in all earlier
+    blocks.
     """
 
     # Not a `Struct`: a union with `Payload` would then need a tag, which would change its encoding and all digests.
@@ -100,7 +101,10 @@ _NO_CONTENT = Content(0, ())
 
 
 def content_of(payload: AnyPayload) -> Content:
-    """Return the content of a payload, which is empty if the run has no application."""
+    """Return the actual bytes of the transactions in a block's `payload`.
+
+    The result is empty in runs that model only transaction sizes, because no application executes them.
+    """
     return payload.content if isinstance(payload, LanePayload) and isinstance(payload.content, Content) else _NO_CONTENT
 
 
@@ -141,7 +145,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
 
     @property
     def kind(self) -> str:
-        """The name under which this message is counted."""
+        """The lower-case name of this message's type, such as "proposal". Traffic statistics are grouped by it."""
         return type(self).__name__.lower()
 
     def statement(self) -> Message:
@@ -153,7 +157,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, kw_only=True, tag=Tr
         return iter(())
 
     def evidence(self) -> Iterator[Evidence]:
-        """Yield (signer, statement, signature) for every signature in this message except the sender's own."""
+        """Yield (signer, signed message, signature) for each signature to verify, apart from the sender's own."""
         for certificate in self.certificates():
             yield from certificate.evidence()
 
@@ -203,7 +207,7 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
 def votes_in(message: Message) -> Iterator[CastVote]:
     """Return the votes that `message` casts.
 
-    Prefer this to `message.votes()`, because protocols written for Quorbit 0.2.0 may use that name for something else.
+    Unlike `message.votes()`, this also works for older protocols whose messages have an unrelated attribute `votes`.
     """
     if type(message).votes in (Message.votes, Vote.votes):
         return message.votes()
@@ -295,9 +299,9 @@ class Proposal(Message, frozen=True, array_like=True, tag=True):
 
 
 class UnsentProposal(Message, frozen=True, array_like=True, tag=True):
-    """A placeholder message that tells a run's observers about a block which was created but not yet sent.
+    """A placeholder message for a block that a replica has created but not yet sent.
 
-    It stands for a `Proposed` report, and no replica receives it.
+    It lets a run's metrics and checks record the block like any other proposal. No replica receives it.
     """
 
     block: Block

@@ -61,10 +61,11 @@ class ProposalPace(msgspec.Struct, frozen=True):
         return max(self.interval_ns, 0 if self.propose_empty else self.patience_ns + self.poll_ns)
 
     def wait_ns(self, now_ns: int, since_ns: int, previous_ns: int, anything_to_say: bool) -> int:
-        """Return how long the leader must wait before calling this again; 0 means propose now.
+        """Return 0 if the leader may propose now. Otherwise return how long it should wait before asking again.
 
-        `since_ns` is the start of the leader's turn. `previous_ns` is when the previous block was made or first seen.
-        `anything_to_say` is True if there are transactions to propose, or proposed ones that are not final yet.
+        - `since_ns`: when the leader's turn began
+        - `previous_ns`: when the previous block was made or first seen
+        - `anything_to_say`: True if any transactions are waiting to be proposed or to become final
         """
         interval_ns = previous_ns + self.interval_ns - now_ns
         if interval_ns > 0:

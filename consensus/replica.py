@@ -62,7 +62,7 @@ def honest_member(protocol: type[Replica], seat: Seat, members: Sequence[Replica
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """The arguments with which a replica is created: its number, the committee, timing, and its sources of payloads."""
+    """Everything that a replica gets when it is created, such as its number, its committee and its timeout."""
 
     me: ReplicaId
     committee: Committee
@@ -121,10 +121,10 @@ class TwoPaths(msgspec.Struct, frozen=True):
 
 
 class PlaneByPlane(msgspec.Struct, frozen=True):
-    """The message pattern in which each orbital plane votes first, and the planes' representatives vote afterwards.
+    """The message pattern of two-level consensus among satellites, with one representative per orbital plane.
 
-    The leader proposes to the representatives, which pass the proposal and later the decision to their planes. Both
-    levels vote all-to-all twice.
+    Each representative passes the leader's proposal to its plane, which votes on it. The representatives then vote
+    among themselves, and tell their planes the decision. Each of the two levels has two all-to-all voting phases.
     """
 
 
@@ -228,9 +228,9 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def published_verification(self) -> str:
-        """The method of verifying signatures in the protocol's published design: "aggregate", "batch" or "single".
+        """How the protocol's authors verify signatures: "aggregate", "batch" or "single" (one by one).
 
-        A scenario selects this method with `[compute] verification = "published"`.
+        A scenario adopts this method by setting `[compute] verification = "published"`.
         """
         return "aggregate" if self.aggregates else "batch" if self.verifies_in_batches else "single"
 
@@ -321,7 +321,8 @@ class Replica(ABC):
 
     @classmethod
     def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
-        """Return the replicas whose blocks of `view` may be committed: by default, only the view's leader.
+        """Return the replicas that are allowed to propose a block in `view`. By default, that is only the view's
+        leader.
 
         `lead(committee, view)` gives the leader of a view in this run.
         """

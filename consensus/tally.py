@@ -20,16 +20,16 @@ MAX_OPEN_SLOTS = 1024
 def may_open(places: Collection[Collection[ReplicaId]], sender: ReplicaId) -> bool:
     """Return True if a vote from `sender` may start a new vote count, for example for a view not seen before.
 
-    Each sender may start only a limited number, so that a Byzantine replica cannot exhaust memory. `places` holds the
-    voters of each existing count, in order of arrival.
+    The number of counts per sender is limited, so that a Byzantine replica cannot exhaust memory. `places` has one
+    entry per existing count: its voters, beginning with the one that started it.
     """
     return len(places) < MAX_OPEN_SLOTS or sum(next(iter(voters), None) == sender for voters in places) < MAX_OPEN_SLOTS
 
 
 class Votes(Generic[Slot, VoteValue]):
-    """A generic vote counter. It keeps each replica's first vote in each slot, such as a view, and ignores later ones.
+    """A generic counter of votes on several subjects, such as views. Only a replica's first vote on a subject counts.
 
-    `stakes` gives each replica's voting weight, as in `Committee`; if it is None, each replica has one vote.
+    `stakes` gives each replica's voting weight. If it is None, all weights are 1.
     """
 
     def __init__(self, quorum: int, stakes: Sequence[int] | None = None) -> None:
@@ -40,8 +40,7 @@ class Votes(Generic[Slot, VoteValue]):
         """The stake that has voted in each slot. Empty without stakes, because the number of voters then suffices."""
 
     def _count(self, sender: ReplicaId, place: Slot, said: VoteValue) -> dict[ReplicaId, VoteValue] | None:
-        """Count one vote from `sender`. `place` is what the vote is about, such as a view, and `said` is the vote
-        itself.
+        """Count the vote `said`, which `sender` has cast on the subject `place`, such as a view.
 
         If this vote completes a quorum, return all votes on that subject, sorted by replica. Otherwise return None.
         """
@@ -117,7 +116,7 @@ class TimeoutTally(Votes[View, Timeout]):
 
 
 class Ballot:
-    """Each replica's first vote in one phase of one view, with a count per block."""
+    """Counts the votes for each block in one phase of one view. Only a replica's first vote counts."""
 
     __slots__ = ("_stakes", "count", "votes")
 
@@ -163,24 +162,25 @@ class Ballot:
 def brought_one_by_one(
     quorum: int, counted: Callable[[Vote], bool], stakes: Sequence[int] | None = None
 ) -> Callable[[Vote], Ballot]:
-    """Return a factory of ordinary `Ballot` vote counters, which receive each vote as a separate message.
+    """Return a factory of plain vote counters (`Ballot`), to which a replica adds each vote as it arrives.
 
-    `stakes` gives each replica's voting weight. `quorum` and `counted` are ignored.
+    `stakes` gives each replica's voting weight. `quorum` and `counted` are ignored: only the simulator's faster, bulk
+    counters need them.
     """
     # This is the default of `Seat.ballots`.
     return Ballot if stakes is None else partial(Ballot, stakes=stakes)
 
 
 class MakeTally(Protocol):
-    """The type of `Seat.tally`: a factory that creates a `Tally` for a quorum."""
+    """The type of a function that creates a vote counter (`Tally`), given the quorum size and the voting weights."""
 
     def __call__(self, quorum: int, stakes: Sequence[int] | None = None) -> Tally: ...
 
 
 class MakeBallots(Protocol):
-    """The interface for choosing how a replica counts votes.
+    """The type of a function that returns a factory of vote counters (`Ballot`).
 
-    A call returns a factory, which creates a `Ballot` (a vote counter) when given the first vote of a phase.
+    A replica calls that factory with the first vote of each phase.
     """
 
     # This is the type of `Seat.ballots`.

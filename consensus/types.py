@@ -47,13 +47,15 @@ class Committee:
         two_rounds: bool = False,
         planes: Planes = (),
     ) -> Committee:
-        """Build the committee of `n` replicas for a protocol that needs n > `resilience`·f.
+        """Build a committee of `n` replicas, and compute its quorum size and the number of Byzantine faults it
+        tolerates.
 
-        - `resilience` 2 means that replicas may only crash, so f is 0.
-        - `quorum` overrides the computed quorum size, for repeating published experiments.
-        - `by_stake` gives each replica as many votes as its entry in `weights`, if the weights differ.
-        - `two_rounds` says that the protocol votes twice, which allows a smaller quorum at `resilience` 5.
-        - `planes` groups the replicas by orbital plane; only the first replica of each plane then has votes.
+        - `resilience`: 3 for a protocol that needs n > 3f, 5 for n > 5f, or 2 if it tolerates only crashes (f is then
+          0).
+        - `quorum`: overrides the computed quorum size, for repeating published experiments.
+        - `by_stake`: if True and the `weights` differ, they are the replicas' numbers of votes.
+        - `two_rounds`: True if the protocol votes twice, which allows a smaller quorum when n > 5f.
+        - `planes`: the replicas of each orbital plane. If given, only the first replica of each plane votes.
         """
         if n < 1:
             raise ValueError(f"a committee needs at least one replica, not {n}")
@@ -69,7 +71,8 @@ class Committee:
 
     @property
     def total(self) -> int:
-        """The total number of votes."""
+        """The committee's total voting weight: the sum of the stakes, or the number of replicas if there are
+        no stakes."""
         return self.n if self.stakes is None else sum(self.stakes)
 
     @property
@@ -88,8 +91,8 @@ class Committee:
     def silenced(self, faulty: Collection[ReplicaId], most: Callable[[int], int]) -> Collection[ReplicaId]:
         """Return the replicas whose votes are lost if the replicas in `faulty` fail. Normally that is `faulty` itself.
 
-        In some protocols one replica votes for its whole orbital plane, and loses that vote if too much of the plane
-        fails. `most(size)` gives the number of failures that a plane of `size` replicas tolerates.
+        In two-level protocols, only one representative per orbital plane votes. Its vote is lost if it fails, or if
+        more than `most(plane size)` replicas of its plane fail.
         """
         if not self.planes:
             return faulty

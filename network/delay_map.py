@@ -171,13 +171,11 @@ class DelayMap(ABC):
         return self.changes_ns(until_ns)
 
     def measured(self, now_ns: int) -> Snapshot:
-        """Return the delays computed for exactly `now_ns`. In contrast, `at` returns those of the latest periodic
-        update."""
+        """Return the exact delays at `now_ns`. The method `at` may instead return those of the last periodic update."""
         return self.at(now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """Count the routes that are broken or changed by the outage that starts at `begin_ns`, with one count per
-        receiver.
+        """Count, for each receiver, how many of its routes the outage that starts at `begin_ns` breaks or changes.
 
         Returns None if this delay map cannot count them.
         """
@@ -237,13 +235,15 @@ class DirectRoutes:
 
     @cached_property
     def links(self) -> IntArray:
-        """The directed links, as rows of (source, target) indices. Two replicas or clients at the same location have no
-        link."""
+        """The directed links, as rows of (source, target) indices. Endpoints that share a location need no link."""
         _, place = np.unique(np.array(self.names), return_inverse=True)
         return np.argwhere(self.reachable & np.not_equal.outer(place, place[: self.reachable.shape[1]]))
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """Return the names of `source` and `target`, one name if they are equal, or () if there is no link."""
+        """Return the route from `source` to `target` as a tuple of their two names, or () if they have no link.
+
+        The route from an endpoint to itself has only one name.
+        """
         if source == target:
             return (self.names[source],)
         if not self.reachable[source, target]:
@@ -399,8 +399,10 @@ class Selected(DelayMap):
         return self._plan.constant
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the minimum delays at `now_ns` between the selected replicas or clients, without routes, link rates or
-        jitter."""
+        """Return the minimum delays at `now_ns` between the endpoints that this view of the network includes.
+
+        The result has no routes, link rates or jitter.
+        """
         delay_ns = self._plan.at(now_ns).delay_ns[self._members][:, self._members]
         return OneHop(delay_ns, np.zeros(delay_ns.shape), None, None)
 

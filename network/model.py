@@ -112,16 +112,15 @@ class NetworkModel(ABC):
 
     @abstractmethod
     def channel_config(self, common: ChannelConfig, down: Iterable[Windows]) -> ChannelConfig:
-        """Return the settings for simulating message delay and loss under this network model.
+        """Return a copy of the loss and fault settings `common`, with this network model's delay settings added.
 
-        `common` has the loss and fault settings that all models share; the result is a copy with delay settings added.
         `down` lists the periods in which each replica is down.
         """
 
     def timetable(self, source: int | slice, period_ns: tuple[int, int] | None = None) -> Timetable:
-        """Precompute the delays of messages from `source`, which is one sender's index or `EVERYBODY`.
+        """Precompute a table of the message delays from the sender `source` to all receivers, as they change over time.
 
-        `period_ns` is the (begin, end) of the time to cover. The default is the whole run.
+        Pass `EVERYBODY` to cover all senders. `period_ns` limits the table to a (begin, end) period of the run.
         """
         since_ns, until_ns = period_ns or (0, self.duration_ns)
         return Timetable.of(self.delays, source, until_ns, since_ns)
@@ -131,7 +130,10 @@ class NetworkModel(ABC):
         return RouteCounter(self.delays, self.duration_ns)
 
     def delivery(self, parts: DeliveryParts) -> Delivery:
-        """Build the forwarding and the traffic accounting for one run."""
+        """Build the objects that deliver a run's messages and count their traffic.
+
+        `parts` holds what they need, such as the run's clock.
+        """
         counter, clock = self.counter(parts.channel), parts.clock
         direct = parts.direct(counter.count)
 
@@ -143,7 +145,7 @@ class NetworkModel(ABC):
 
     @property
     def idle_below_bytes(self) -> float:
-        """The message size below which sending a message never makes other messages wait. It is infinite by default."""
+        """The size below which a message never makes other messages queue. It is infinite in a model without queues."""
         return inf
 
     @property
@@ -388,7 +390,8 @@ class WaitForContacts(NetworkModel):
         return self.source
 
     def connectivity(self, at_ns: int) -> IntArray:
-        """Return the links that a message sent at `at_ns` can wait for: all that exist within the next 24 hours."""
+        """Return the links that a message sent at `at_ns` could use: all that are up at some time in the next
+        24 hours."""
         # The order in which the links appear does not matter: links are assumed to recur, and a stored message can wait
         # for the next occurrence.
         return links_in_contact(self.source(at_ns + DAY_NS), self.outages, at_ns)

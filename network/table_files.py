@@ -162,9 +162,10 @@ class TableFile:
     def _layout_headers(
         self, rows: list[Row], columns: Sequence[Column], layouts: Sequence[Layout]
     ) -> Iterator[Header]:
-        """Guess the column names of a table that has no header row, and yield a `Header` for each guess.
+        """Guess the column names of a table that has no header row.
 
-        `layouts` lists known file formats. A format is a guess if it fits the first of `rows` below any title.
+        `layouts` lists known file formats. A `Header` is yielded for each format that matches the table's first data
+        row.
         """
         titles = sum(1 for _ in takewhile(lambda row: sum(map(bool, row[1])) <= _TITLE_CELLS, rows))
         for line, cells in rows[titles : titles + 1]:
@@ -194,8 +195,8 @@ class TableFile:
     def below(self, header: Header) -> Iterator[Row]:
         """Yield (line number, cells) for each data row below `header`.
 
-        If a column is not in its default unit, that unit is appended to its numbers: "12" under `altitude_km` becomes
-        "12 km". Raises TableError for a row with too many cells, or with conflicting values in duplicate columns.
+        If a heading states a unit other than the default, the cells get that unit: "12" under `altitude_km` becomes "12
+        km". Raises TableError if a row has too many cells, or if duplicate columns disagree.
         """
         # Ignored columns are recorded in `self.unread`.
         self.unread |= header.unread()
@@ -219,11 +220,11 @@ class TableFile:
             yield line, cells
 
     def _one_cell(self, header: Header, column: Column, matches: Sequence[Match], row: Row) -> str:
-        """Return the text that `row` has for `column`, which may appear several times in the header.
+        """Return the value of `column` in `row`, for a table in which several headings may mean that column.
 
-        `matches` lists those appearances. Raises TableError if their cells disagree. A number that is not in the
-        column's default unit gets its unit appended, as in "12 km".
+        `matches` lists those headings. Raises TableError if the cells under them disagree.
         """
+        # A number that is not in the column's default unit gets its unit appended, as in "12 km".
         line, cells = row
         filled = [
             (header.names[place], f"{cell} {unit}" if column.units.get(unit, 1) != 1 and self.is_number(cell) else cell)

@@ -98,7 +98,7 @@ def with_endpoint_bytes(usage: NetworkUsage, meter: Meter, n: int) -> NetworkUsa
 
 
 class RouteCounter(Traffic):
-    """Counts the traffic on each link, by adding each message to all links of the route that it has when sent."""
+    """Counts the traffic on each link. A message is counted on every link of its route at the time of sending."""
 
     def replay(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:
         """Add a message to the traffic counts after the fact, when a replica running as a real process reports it."""

@@ -131,7 +131,7 @@ class _Blocked:
 
 @dataclass(slots=True)
 class _Fetch:
-    """The state of a replica's requests for the batches that it lacks from one creator of batches."""
+    """Tracks a replica's requests for missing transaction batches, all of which were created by the same peer."""
 
     holders: list[int]
     """The peers that should have the missing batches. Requests go to the first peer."""
@@ -287,10 +287,10 @@ class BatchExchange(Intake):
         self._transmit(me, lane, ACKNOWLEDGEMENT, BATCH_BYTES, acknowledgement, now_ns)
 
     def _store_next(self, me: int, lane: int, now_ns: int) -> None:
-        """Record that replica `me` has stored the next transaction batch from replica `lane`.
+        """Record that replica `me` has received the next transaction batch in the sequence that replica `lane` creates.
 
-        Later batches that arrived out of order are stored too. Consensus messages that waited only for these batches
-        are then delivered.
+        This may fill a gap, so that batches which arrived early now count too. It may also release consensus messages
+        that were waiting for these batches.
         """
         stored = self._batches.stored[me]
         stored[lane] += 1
@@ -343,10 +343,9 @@ class BatchExchange(Intake):
     # Fetching
 
     def _want(self, me: int, lane: int, batches: int, holder: int, now_ns: int, *, author_first: bool = False) -> None:
-        """Make replica `me` request missing transaction batches that replica `lane` created.
+        """Make replica `me` fetch whatever it lacks of the first `batches` transaction batches of replica `lane`.
 
-        `batches` is how many of them `me` needs, counted from the first. `holder` is a peer that has them. That peer is
-        asked first, unless `author_first` says to ask their creator first.
+        It first asks `holder`, a peer that has them. With `author_first`, it first asks replica `lane` instead.
         """
         # If a fetch is already under way, `holder` only joins the peers that are asked later.
         stored = self._batches.stored[me][lane]

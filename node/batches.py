@@ -1,9 +1,8 @@
 """The mempools of a run with `[workload.batches]`, in which blocks contain hashes of batches instead of transactions.
 
-Each replica splits its lane (its own sequence of transactions; see `node.client_mempools`) into batches, numbered from
-0. A chain
-includes the batches of each lane in order. Therefore no transaction is committed twice, and the batches of a stale
-block are proposed again. `node.batch_exchange` sends batches to the other replicas.
+Each replica splits its own sequence of transactions (its lane) into batches, numbered from 0. Blocks must include each
+replica's batches in that order. No transaction can therefore be committed twice, and the batches of an abandoned block
+are proposed again. `node.batch_exchange` sends batches to the other replicas.
 """
 
 from __future__ import annotations
@@ -49,10 +48,10 @@ class BatchedLanes(Lanes):
             self.lanes[replica].extend(arrivals_ns[(turn - dealt) % len(replicas) :: len(replicas)], size_bytes)
 
     def seal(self, lane: int, now_ns: int, max_bytes: int) -> int:
-        """Form the next batch from the waiting transactions of replica `lane`, and return the batch's number.
+        """Group the oldest waiting transactions of the replica `lane` into a new batch, and return the batch's number.
 
-        At least one transaction must be waiting. The batch takes the oldest transactions that fit into `max_bytes`. An
-        oversized transaction forms a batch of its own.
+        At least one transaction must be waiting. A batch holds at most `max_bytes`, unless a single transaction is
+        larger.
         """
         transactions, first = self.lanes[lane], self.bounds[lane][-1]
         end = min(transactions.entered_by(now_ns), transactions.end_within(first, max_bytes))
@@ -89,11 +88,11 @@ class BatchedLanes(Lanes):
         return LanePayload(parent.payload.end, count, self._size(spans), spans)
 
     def _stored_from(self, me: int, lane: int, first: int) -> Iterator[tuple[int, int, int]]:
-        """Yield the batches of replica `lane` that replica `me` has stored, from the transaction index `first` on.
+        """Yield the transaction batches that replica `me` has received from the replica `lane`, oldest first.
 
-        Each item is (creation time, `lane`, index after the batch's last transaction).
+        Batches that begin before transaction number `first` are skipped. Each item is (creation time, `lane`, number of
+        the first transaction after the batch).
         """
-        # A batch that begins before `first` is skipped.
         for number in range(self.batches_before(lane, first), self.stored[me][lane]):
             yield self.sealed_ns[lane][number], lane, self.bounds[lane][number + 1]
 

@@ -1,11 +1,12 @@
-"""The mempools of runs with clients. A *lane* is the ordered sequence of the transactions that one replica took in.
+"""The mempools of runs with clients.
 
-A chain includes each lane's transactions in order (`Span`). A censor could not skip a client within a shared lane, so
-each censored client has a separate lane at each replica.
+Each replica queues the transactions that clients send to it. Such a queue is called a *lane*. Blocks take transactions
+from each lane in order, and record how far they got. A child block continues from there, so transactions in abandoned
+blocks automatically become pending again.
 
-A block's payload records the chain's position in each lane (`Payload.lanes`). A child block continues from there, so
-transactions in abandoned blocks become pending again automatically. A replica proposes from its own lane and from what
-others have shared with it, oldest first. A mempool survives a restart.
+A replica proposes the oldest transactions of its own lane and of those that peers have shared with it. A mempool
+survives a restart. Each censored client has a separate lane at each replica, so that a censor can skip its
+transactions.
 """
 
 from __future__ import annotations
@@ -37,7 +38,8 @@ class _RecentValues(array):  # type: ignore[type-arg]  # array cannot be subscri
 
     @classmethod
     def of(cls, values: array[int], first: int) -> _RecentValues:
-        """Copy `values` from the index `first` on."""
+        """Return a copy of `values` that drops the items before index `first`, but keeps the others' original
+        indices."""
         recent = cls(values.typecode, (values[index] for index in range(first, len(values))))
         recent.deleted = first
         return recent
@@ -69,7 +71,8 @@ class Lane:
         return len(self.entered_ns)
 
     def append(self, submitted_ns: int, entered_ns: int, size_bytes: int, client: int = 0) -> None:
-        """Add a transaction."""
+        """Add a transaction that `client` sent at `submitted_ns`, and that entered this mempool queue at
+        `entered_ns`."""
         self.clients.append(client)
         self.submitted_ns.append(submitted_ns)
         self.entered_ns.append(entered_ns)
@@ -118,7 +121,7 @@ class KnownRanges:
         """Time of the last request for what is missing; None if there was none."""
 
     def add(self, first: int, end: int) -> None:
-        """Add transactions `first` to `end - 1`."""
+        """Mark the transactions with the indices `first` to `end - 1` as received."""
         last = self._ranges[-1]
         if last[0] <= first <= last[1]:
             last[1] = max(last[1], end)
@@ -158,7 +161,8 @@ class ClientRecord:
 class Lanes(Observer):
     """The mempools of all replicas in a run with clients.
 
-    Holds the transactions that each replica took in (its lane), and tracks which of them each peer has received.
+    Each replica has a queue (lane) of the transactions that clients sent to it. This class also tracks which of those
+    transactions each peer has received.
     """
 
     def __init__(
@@ -217,12 +221,11 @@ class Lanes(Observer):
         client: int = 0,
         content: bytes = b"",
     ) -> bool:
-        """Add a transaction of `client` to the mempool of `replica`, and return True if there was room for it.
+        """Add a transaction of `client` to the mempool of `replica`. If that is full, count a drop and return False.
 
-        If the mempool is full, the transaction is counted as dropped. `singled_out` equals `client` if a censor targets
-        that client, and is 0 otherwise.
+        `singled_out` is normally 0. For a censored client, pass the client's number to queue its transactions
+        separately.
         """
-        # The transactions of a targeted client are queued separately.
         if self._max_bytes is not None:
             waiting = sum(self._waiting_bytes(replica, each) for each in self._lanes_at[replica])
             if waiting + size_bytes > self._max_bytes:
@@ -243,7 +246,8 @@ class Lanes(Observer):
     ) -> None:
         """Add a transaction of `client` to the mempool of `replica`, even if the mempool is full.
 
-        `singled_out` equals `client` if a censor targets that client, and is 0 otherwise.
+        `singled_out` is normally 0. For a censored client, pass the client's number to queue its transactions
+        separately.
         """
         number = singled_out * len(self._lanes_at) + replica
         if number not in self.lanes:
@@ -264,10 +268,7 @@ class Lanes(Observer):
         return lane in self._lanes_at[replica] or (lane in known and known[lane].has(index))
 
     def _waiting_bytes(self, replica: int, number: int) -> int:
-        """Return the total size of the transactions in one mempool queue that `replica` has not committed yet.
-
-        `number` identifies the queue.
-        """
+        """Return how many bytes of transactions in the mempool queue `number` are still uncommitted at `replica`."""
         lane = self.lanes[number]
         return lane.bytes_of(min(self.committed_end(replica, number), len(lane)), len(lane))
 
@@ -283,9 +284,9 @@ class Lanes(Observer):
                 yield number, shared[number], end
 
     def next_ns(self, replica: int, shared: Counter[int]) -> int | None:
-        """Return when the oldest transaction that `replica` has not yet sent to its peers entered its mempool.
+        """Find the oldest transaction that `replica` has not yet forwarded to its peers, and return when it arrived.
 
-        `shared` counts the transactions already sent from each mempool queue. Returns None if all have been sent.
+        Returns None if there is none. `shared` counts the transactions already forwarded from each mempool queue.
         """
         rest = [each for each in self._lanes_at[replica] if shared[each] < len(self.lanes[each])]
         return min((self.lanes[each].entered_ns[shared[each]] for each in rest), default=None)
@@ -356,10 +357,11 @@ class Lanes(Observer):
         return LanePayload(parent.payload.end, count, self._size(spans), tuple(spans))
 
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
-        """Select the oldest transactions that fit into `max_bytes`.
+        """Choose the transactions for a block: the oldest ones in all mempool queues that together fit into
+        `max_bytes`.
 
-        `ready` maps each transaction queue (lane) to the index range that may be proposed. The result maps each lane to
-        the index after its last selected transaction.
+        `ready` maps each queue to the (first, end) range of its available transactions. The result maps each queue to
+        the end of its chosen range.
         """
         ends = {lane: end for lane, (_, end) in ready.items()}
         if self._bytes(ready, ends) <= max_bytes:
@@ -436,21 +438,21 @@ class Lanes(Observer):
         return sum(len(lane) for number, lane in self.lanes.items() if number // len(self._lanes_at) == client)
 
     def arrivals_ns(self, payload: AnyPayload) -> array[int]:
-        """Return the submission time of each transaction in `payload`, lane by lane."""
+        """Return the submission time of each transaction in `payload`, ordered by mempool queue."""
         times_ns = array("q")
         for lane, first, count in payload.lanes:
             times_ns += self.lanes[lane].submitted_ns[first : first + count]
         return times_ns
 
     def senders(self, payload: AnyPayload) -> array[int]:
-        """Return the number of the client that sent each transaction in `payload`, lane by lane."""
+        """Return the number of the client that sent each transaction in `payload`, ordered by mempool queue."""
         clients = array("i")
         for lane, first, count in payload.lanes:
             clients += self.lanes[lane].clients[first : first + count]
         return clients
 
     def entries_ns(self, payload: AnyPayload) -> array[int]:
-        """Return the time at which each transaction in `payload` entered a mempool, lane by lane."""
+        """Return the time at which each transaction in `payload` entered a mempool, ordered by mempool queue."""
         times_ns = array("q")
         for lane, first, count in payload.lanes:
             times_ns += self.lanes[lane].entered_ns[first : first + count]

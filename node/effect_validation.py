@@ -1,6 +1,7 @@
 """Checks that the effects (actions such as sending or setting a timer) that a replica returns are well-formed.
 
-An effect is checked if carrying it out fails, and once for each new type of message or persisted value.
+Not every effect is checked. A check runs when carrying out an effect fails, and when a type of message or persisted
+value first appears.
 """
 
 from __future__ import annotations
@@ -99,9 +100,10 @@ def short_repr(value: object) -> str:
 
 
 def _fault_in_answers(message: Message) -> str | None:
-    """Call each method that hosts need from `message`, and check that it returns the right type.
+    """Test that a protocol's `message` implements the `Message` interface correctly, by calling its methods.
 
-    Returns a phrase that describes the first faulty method, for an error message. Returns None if all methods work.
+    Returns None if all is well. Otherwise returns part of an error message, which names the first method that raised an
+    exception or returned the wrong type.
     """
     wanted: dict[str, tuple[Callable[[], object], type | UnionType]] = {
         "kind": (lambda: message.kind, str),

@@ -202,8 +202,8 @@ class Host:
     def blame(self, event: Event, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ProtocolError:
         """Build the `ProtocolError` for a failure of the replica while it handled `event`.
 
-        `fault` says what went wrong, and the traceback `frames` says where. `verb` is a phrase such as "raised at" that
-        introduces a location outside the protocol's file.
+        `fault` says what went wrong, and the traceback `frames` says where. If that place is outside the protocol's
+        file, the message introduces it with `verb`, such as "raised at".
         """
         ours = max((number for number, frame in enumerate(frames, 1) if frame.filename == __file__), default=0)
         where = self.contract.place(frames[ours:], verb)
@@ -270,7 +270,10 @@ class Host:
         return None
 
     def _carry_out(self, event: Event, effects: Sequence[Effect]) -> None:
-        """Carry out the effects of an event, and then those of the messages that the replica has sent to itself."""
+        """Execute the `effects` with which the replica responded to `event`.
+
+        Then deliver any messages that the replica has sent to itself.
+        """
         self._event = event
         self._apply_effects(effects)
         if self._self_messages:
@@ -421,7 +424,8 @@ class Host:
             self._trace.sent(self._now_ns, envelope, due_ns, taken_ns)
 
     def _send_each(self, targets: Sequence[ReplicaId], envelope: Envelope, taken_ns: int) -> None:
-        """Send a copy of a signed envelope to each of `targets`, except this replica."""
+        """Send a copy of the signed message `envelope` to each of `targets`, except this replica, and trace
+        each send."""
         assert self._bus is not None, "attach() comes first"
         for to in targets:
             if to != self.me:

@@ -50,7 +50,7 @@ class Pool(Protocol):
         not count."""
 
     def taken_in(self, client: int) -> int:
-        """Return how many transactions of `client` entered a mempool. Works only for a client that a censor targets."""
+        """Return how many transactions of the censored `client` entered a mempool. Other clients are not supported."""
 
     def arrivals_ns(self, payload: AnyPayload) -> Sequence[int]:
         """Return the submission time of each transaction in `payload`."""
@@ -74,7 +74,7 @@ class Mempool:
         self.drops = Counter[str]()
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """Return the function that builds payloads. All replicas share it."""
+        """Return the function that selects the transactions for a new block. It is the same for every replica."""
         return self.payload
 
     def arrived(self, now_ns: int) -> int:

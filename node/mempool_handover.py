@@ -1,9 +1,11 @@
-"""Delivery of clients' transactions in runs with epochs or followers, in which only some hosts can propose them.
+"""Gets clients' transactions to the hosts that can propose them, in runs where only some hosts vote in each epoch.
 
-A replica shares new transactions with the voters of the epoch that the schedule has for that time. When it commits an
-epoch's last block, it hands over the transactions that still wait. Those of its own clients go to all new voters. Those
-of its peers go to the next holder of its seat. Every voter of the next epoch also gets a list of them, and asks the old
-voters in turn for any that it lacks.
+A replica shares new transactions with the voters of the currently scheduled epoch. When it commits an epoch's last
+block, it hands its uncommitted transactions over to the next committee:
+
+- Transactions from its own clients go to all new voters.
+- Transactions from its peers go to its successor, the voter with the same index in the new committee.
+- Every voter of the next epoch gets a list of both kinds, and asks the old voters in turn for any that it lacks.
 
 Messages may be lost, a transaction may arrive after the handover, and a voter may never see its epoch's last block. A
 host that does not vote therefore keeps offering its waiting transactions to the scheduled voters, until more than a
@@ -41,7 +43,8 @@ class Handover(NamedTuple):
 class Offer(NamedTuple):
     """A message that tells a voter of the next epoch which uncommitted transactions `sender` can supply.
 
-    The receiver waits for `turn` retry timeouts before it requests any, so that it asks one sender at a time.
+    Several senders may offer the same transactions. To avoid asking them all at once, the receiver delays its request
+    by `turn` times the retry timeout.
     """
 
     batches: tuple[Batch, ...]
@@ -92,9 +95,9 @@ class CommitteeIntake(Intake):
             self._clock.at(now_ns, self._hand_over, (replica, epoch_of(block)))
 
     def _hand_over(self, voter: tuple[ReplicaId, int], now_ns: int) -> None:
-        """Pass one voter's uncommitted transactions to the voters of the next epoch.
+        """At the end of an epoch, pass a replica's uncommitted transactions to the voters of the next epoch.
 
-        `voter` is a pair of the replica and the epoch that has just ended.
+        `voter` is the tuple (replica, number of the epoch that ended).
         """
         (replica, epoch), membership = voter, self._membership
         seats, following = membership.seats[epoch], membership.committees[epoch + 1]
@@ -182,7 +185,7 @@ class CommitteeIntake(Intake):
             self._send_parcel(offer.receiver, offer.sender, Pull(missing, offer, committed), now_ns)
 
     def _lacking(self, replica: int, batches: Sequence[Batch]) -> tuple[Batch, ...]:
-        """Return the `batches` in which `replica` lacks at least one transaction. Committed ones are not lacking."""
+        """Return the `batches` that contain a transaction which `replica` has neither received nor committed."""
         others = (batch for batch in batches if batch.lane != replica)
         return tuple(each for each in others if self._lanes.known(replica, each.lane).end_from(each.first) < each.end)
 

@@ -43,8 +43,8 @@ class Source:
     def add(self, names: Iterable[str], belongs: Callable[[str], bool]) -> None:
         """Record the source files of the modules `names` and of everything that they import, recursively.
 
-        Only modules in the protocol's folder are recorded. `belongs(package)` must also return True, which says that
-        the module's top-level package is part of the protocol.
+        Modules outside the protocol's folder are skipped. So are modules whose top-level package the predicate
+        `belongs` rejects.
         """
         waiting = list(names)
         while waiting:
@@ -99,10 +99,10 @@ def locate(module: str, folder: Path | None) -> Path | None:
 
 
 def import_protocol(module: str, folder: Path | None) -> ModuleType:
-    """Import a protocol's module, and record its source files. Exceptions from the module propagate.
+    """Import a user's protocol module, and keep a copy of its source files. Exceptions from the module propagate.
 
-    The search order is `sys.path`, `folder`, the working directory. But `folder` comes first if it holds the copy of a
-    protocol that was saved with a run.
+    The module is searched for on `sys.path`, then in `folder`, then in the working directory. If `folder` holds a
+    protocol that was saved with a run, it is searched first.
     """
     if is_ours(module):
         return import_module(module)

@@ -36,7 +36,7 @@ class Archive(Protocol):
 
 
 class MemoryArchive:
-    """An archive in memory, for virtual time."""
+    """An in-memory key-value store for a replica's block history, used in simulations instead of a database."""
 
     def __init__(self) -> None:
         self._values: dict[bytes, Any] = {}

@@ -145,7 +145,8 @@ class Envelope:
 
     @property
     def aggregates(self) -> tuple[Aggregate, ...]:
-        """The groups of signatures in the message that can each be combined into one."""
+        """The (signers, signatures) of each certificate in the message, which could be aggregated into one
+        signature."""
         if self._aggregates is None:
             self._aggregates = tuple(aggregates_in(self.message)) if len(self.signatures) > 1 else ()
         return self._aggregates
@@ -160,7 +161,7 @@ class Envelope:
 
 
 def _longer_if_aggregated(aggregates: Sequence[Aggregate], signatures: Set[bytes], n: int) -> int:
-    """Return how many bytes a message grows if it uses BLS aggregate signatures. The result is usually negative.
+    """Return the change in a message's size, in bytes, if it used BLS aggregate signatures. It is usually negative.
 
     `aggregates` holds the message's certificates, and `signatures` holds all its signatures. `n` is the size of the
     committee.

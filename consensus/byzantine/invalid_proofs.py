@@ -118,8 +118,8 @@ def with_certificates(
 ) -> Message:
     """Return an unsigned copy of `message` in which each certificate `c` is replaced by `change(c)`.
 
-    `keep_lists=False` also empties the fields that hold a tuple of structs. If nothing changes, `message` itself is
-    returned.
+    With `keep_lists=False`, fields that hold a tuple of structs, such as a list of certificates, are emptied. If
+    nothing changes, the original `message` is returned.
     """
     # Nested messages are left alone, because others have signed them.
     changes = _changes(message, change, keep_lists)

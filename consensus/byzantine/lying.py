@@ -143,14 +143,14 @@ class Fork(Byzantine):
         return changes
 
     def _proof(self, below: Block, newest: QuorumCertificate | None) -> QuorumCertificate | None:
-        """Return the certificate to attach to a forked proposal that extends the older block `below`.
+        """Return the certificate with which this adversary justifies a fork from the old block `below`.
 
-        That is the block's own certificate if one is known. Otherwise it is `newest`, taken from the honest proposal.
+        If it knows no certificate for that block, it uses `newest`, the certificate from the honest proposal.
         """
         return self._certificates.get(below.id, newest)
 
     def _shortened(self, chain: Chain, below: Block) -> Chain:
-        """Forge a proof that no block was notarized after the older block `below`.
+        """Forge a proof that the old block `below` is still the latest certified block, to justify a fork from it.
 
         `chain` is the genuine proof. It is returned unchanged if this adversary lacks the certificates for the forgery.
         """
@@ -192,7 +192,10 @@ def _as_fresh_proposal(message: Message) -> Message:
 
 
 class ForkBelowLocks(Fork):
-    """An adversary that forks from its own last final block, which is below the locks of the honest replicas."""
+    """An adversary that tries to make honest replicas abandon the blocks on which they are locked.
+
+    As leader, it ignores those blocks and builds on the last block that it has committed.
+    """
 
     name = "deep_fork"
     does = "proposes on its last final block, with that block's certificate where there is one"
@@ -213,9 +216,9 @@ class ForkBelowLocks(Fork):
 
 
 class BorrowedCertificate(ForkBelowLocks):
-    """An adversary that proposes a fork from its last final block, disguised as an honest proposal.
+    """An adversary that disguises a fork as an honest proposal.
 
-    The disguise is the height and the certificate, which it copies from the honest proposal.
+    Its block extends its last committed block, but copies the height and certificate of the honest proposal.
     """
 
     name = "borrowed_certificate"
@@ -231,7 +234,7 @@ class BorrowedCertificate(ForkBelowLocks):
 
 
 class TwoChains(Fork):
-    """An adversary that proposes on a certified branch which the others have abandoned, to keep two chains growing."""
+    """An adversary that tries to keep two chains growing: as leader, it extends an abandoned but certified branch."""
 
     name = "two_chains"
     does = "proposes on the newest certified block that is off the chain it should extend, or else makes a fork"

@@ -1,7 +1,7 @@
-"""The `assembler` adversary, which collects all signatures that it receives and builds new messages from them.
+"""The `assembler` adversary, which collects the signatures that it receives and forges new messages from them.
 
-Other adversaries only edit the wrapped replica's messages. This one chooses its attack (a `Habit`) once and then
-repeats it, because a protocol stalls for good only if something goes wrong in every view.
+It chooses an attack (a `Habit`) once and repeats it in every view. A single attack would only delay a protocol; a
+repeated one can stall it for good. Other adversaries only edit the messages of an honest replica.
 """
 
 from __future__ import annotations
@@ -49,8 +49,10 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
 
     @classmethod
     def read(cls, text: str) -> Habit:
-        """Parse a habit from a text such as "Timeout to=leader late=0.5". Raises `ValueError` if the text is
-        invalid."""
+        """Parse an attack rule: a message type and its options, as in "Timeout to=leader late=0.5".
+
+        Raises `ValueError` if the text is invalid.
+        """
         says, *others = text.split() or [""]
         if wrong := [each for each in others if each.count("=") != 1]:
             raise ValueError(f"{wrong[0]!r} is not of the form name=value")
@@ -142,9 +144,10 @@ class Assembler(Byzantine):
         return self._recipients_by_kind[kind]
 
     def _sign_too(self, message: Message) -> Iterator[Effect]:
-        """Collect this replica's own signature on a copy of a peer's `message`, for use in later forgeries.
+        """Obtain this adversary's own signature on a copy of a peer's `message`, for use in later forgeries.
 
-        Yields a `Send` of the copy to this replica, or nothing if the signature would be useless.
+        Messages are signed only when sent, so this yields a `Send` of the copy to the adversary itself. It yields
+        nothing if the signature would be useless.
         """
         if message.proposes() is None and self._heard.helps(message.statement()):
             own = rewritten(
@@ -152,15 +155,14 @@ class Assembler(Byzantine):
             )
             if own.statement() not in self._signed:
                 self._signed.put(own.statement(), True)
-                # Only the host can sign. It signs every outgoing message, so send the message to this replica.
                 yield Send(self.me, own)
 
     # Carrying out habits
 
     def _may_run(self, habit: Habit) -> bool:
-        """Return True if the attack `habit` may run now.
+        """Rate-limit the attack `habit`: return True if it may run now, and if so record that it has run.
 
-        An attack that sends several copies of its message runs at most once per quarter of a view timeout.
+        Only attacks that send several copies of a message are limited. They may run four times per view timeout.
         """
         if self._rests_until_ns.get(habit, 0) > self.now_ns:
             return False
@@ -259,9 +261,10 @@ class Assembler(Byzantine):
         return make(self._choice_rng)
 
     def _build_tuple(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
-        """Build a tuple-valued field of a forged message for `view`.
+        """Forge the value of a tuple field, such as a list of certificates, for a message in `view`.
 
-        `name` is the field's name, and `item` is the type of its elements. `beside` holds the fields built so far.
+        The field is called `name`, and its elements have the type `item`. `beside` holds the message's other fields
+        that are already built.
         """
         # Certificates: one for each of the views just before `view`. Messages: those that a quorum sent in `view`.
         # Anything else: the tuple last received in a field called `name`.

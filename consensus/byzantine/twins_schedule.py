@@ -68,7 +68,7 @@ class Rounds:
         return self._facts.leaders()(committee, view)
 
     def place(self, view: int, height: int) -> int:
-        """Return the round of the test schedule in which a replica is when it works on `height` in `view`."""
+        """Convert a replica's `view` and block `height` to a round number of the test schedule."""
         number = self._turn(self._committee, view, height)
         assert number is not None, "a view and a height are a place in any protocol"
         return number
@@ -139,10 +139,9 @@ class RoundTracker:
 
 
 class PartitionedReplica:
-    """A wrapper that drops an honest replica's incoming messages from the other side of a network partition.
+    """Wraps an honest replica, and drops the incoming messages that a test's network partition blocks.
 
-    The test's faulty replica (`twin`) applies the partition itself when sending, so its messages are not filtered
-    again.
+    Messages from the faulty replica `twin` always pass, because that replica applies the partition when it sends.
     """
 
     def __init__(self, honest: StateMachine, tracker: RoundTracker, twin: ReplicaId) -> None:

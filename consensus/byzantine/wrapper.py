@@ -1,7 +1,7 @@
-"""The base of all adversaries: a wrapper around a replica that edits the replica's effects.
+"""The base class of all adversaries. An adversary wraps an honest replica and edits its output.
 
-The wrapped replica runs the honest code and is unaware of the wrapper. A Byzantine replica's facts cannot be trusted
-and are dropped; only its messages, their recipients and their timing are observable.
+The wrapped replica runs the honest code and is unaware of the wrapper. Its reports, such as "I committed this block",
+cannot be trusted and are dropped. Only its messages, their recipients and their timing are observable.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Adversary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Part(NamedTuple):
-    """The constructor arguments of a `Byzantine` wrapper, such as the fault's settings and the replica to wrap."""
+    """The arguments for creating an adversary: the fault's settings, and how to create the honest replica inside."""
 
     seat: Seat
     protocol: type[Replica]
@@ -181,7 +181,7 @@ class Byzantine:
                 self.count_deviation()
 
     def send_instead(self, outgoing: Send | Broadcast, message: Message) -> Iterator[Effect]:
-        """Send `message` in place of an outgoing message, to the same recipients."""
+        """Yield an effect that sends `message` instead of the honest message in `outgoing`, to the same recipients."""
         self.count_deviation()
         yield Send(outgoing.to, message) if isinstance(outgoing, Send) else Broadcast(message, outgoing.to)
 

@@ -75,7 +75,7 @@ class InEpoch(Message, frozen=True, array_like=True, dict=True):
     def newest_ns(self) -> float:
         """The latest timestamp among the blocks in this message, or 0 if it has no blocks.
 
-        The value is infinite if any block is not labelled with the message's epoch.
+        A block from a different epoch than the message counts as infinitely late.
         """
         if type(self.message) is Vote:
             return 0
@@ -163,9 +163,9 @@ class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
 
     @cached_property
     def digests(self) -> tuple[bytes, ...]:
-        """The hash of the whole chain after each of these blocks.
+        """One running hash per block in this message. Each hash covers that block and the whole chain before it.
 
-        The tuple is empty if the last hash differs from the one in the proof of finality.
+        The tuple is empty if the blocks do not match the message's proof of finality.
         """
         digests = [self.before]
         for block in self.blocks:

@@ -93,7 +93,10 @@ _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
 
 def _stride(committee: Committee) -> int:
-    """Return how many view numbers are reserved for each consensus slot."""
+    """Return how many view numbers each consensus slot gets.
+
+    Autobahn packs a slot and a view within that slot into one number, so each slot owns a range of numbers.
+    """
     # One more than a multiple of n, so that each slot starts one round-robin leader further on than the slot before.
     return committee.n * (2**20 // committee.n) + 1
 
@@ -148,7 +151,7 @@ class AutobahnParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True
 
 @dataclass(slots=True)
 class _Slot:
-    """A replica's state for one undecided slot."""
+    """A replica's voting state for one slot (a position in the log) that is not decided yet."""
 
     promise: Promise
     leads: bool
@@ -166,9 +169,9 @@ class _Slot:
 def surviving(reports: Collection[GiveUp], committee: Committee) -> LaneCut | None:
     """Return the proposal that a new leader must repeat because it may already be decided, or None if there is none.
 
-    `reports` are the timeout messages of a quorum. The newest proposal with a certificate or f+1 votes in them is
-    chosen.
+    `reports` are the timeout messages of a quorum. Each names its sender's last vote and newest certificate.
     """
+    # Choose the newest proposal that has a certificate or f+1 reported votes.
     # This covers both ways to decide. Slow path: a quorum confirmed the proposal, so an honest replica reports its
     # certificate, and honest votes for other proposals are from the same or older views. Fast path: all replicas voted
     # for it, so f+1 honest replicas report that vote, and at most f report another.
@@ -467,8 +470,10 @@ class Autobahn(LaneReplica):
                 self.emit(Broadcast(Commit(state.own, decisive)))
 
     def _confirm(self, slot: int) -> None:
-        """Begin the slow path for `slot` by broadcasting the prepare certificate, unless the slot is already
-        decided."""
+        """Start a second round of votes in `slot` (the slow path), by broadcasting the first round's certificate.
+
+        Does nothing if the slot is already decided.
+        """
         state = self._slots.get(slot)
         if state is not None and state.own is not None and state.certificate is not None:
             self.emit(Broadcast(Confirm(state.own, state.certificate)))
@@ -513,7 +518,10 @@ class Autobahn(LaneReplica):
         return None if surviving(message.given_up, self.committee) in (None, cut) else Reason.WRONG_PARENT
 
     def _follows(self, slot: int, view: View) -> bool:
-        """Return True if this replica may still vote in `view` of `slot`. If so, also enter that view if it is new."""
+        """Return True if this replica may still vote in `view` of the consensus instance `slot`.
+
+        If it may, and that view is later than its current one, the replica also enters the view.
+        """
         if slot not in self._slots:
             self._open(slot)
         promise = self._slots[slot].promise
@@ -571,9 +579,9 @@ class Autobahn(LaneReplica):
         self._start_view_timer(slot)
 
     def _give_up(self, slot: int, view: View | None = None) -> None:
-        """Time out in `view` of `slot`, by default its current view, and broadcast a timeout message.
+        """Stop voting in `view` and all earlier views of the consensus instance `slot`, and broadcast a timeout.
 
-        The replica no longer votes in that view or in earlier ones.
+        `view` defaults to the slot's current view.
         """
         promise = self._slots[slot].promise
         self._promise(slot, given_up=max(promise.given_up, promise.view if view is None else view))
@@ -682,10 +690,9 @@ class Autobahn(LaneReplica):
         self._order()
 
     def _follow_chain(self, source: ReplicaId, proven: Proven) -> None:
-        """Advance past the slot that the decision `proven` settles, so that the slot waiting for it can run.
+        """Record that the slot in `proven` is decided, so that the next slot in its pipeline may start.
 
-        Each decision builds on an earlier one. If that earlier decision is missing, it is fetched from the peer
-        `source`.
+        If the pipeline's previous decision is missing, request it from the peer `source`.
         """
         # Deciding slot s lets slot s + `parallel_slots` run. The decision builds on that of s - `parallel_slots`.
         cut, apart = proven.cut, self.parameters.parallel_slots

@@ -67,7 +67,10 @@ class Availability(msgspec.Struct, frozen=True, array_like=True):
             raise ValueError("a proof of availability needs one signature per signer")
 
     def evidence(self, lane: ReplicaId) -> Iterator[Evidence]:
-        """Yield (signer, signed `Acknowledge` message, signature) for each signer. `lane` is the batch's sender."""
+        """Yield (signer, signed message, signature) for each acknowledgement in this proof that a batch is available.
+
+        `lane` is the replica that created the batch.
+        """
         for signer, signature in zip(self.signers, self.signatures, strict=True):
             yield signer, Acknowledge(lane, self.tip), signature
 
@@ -85,7 +88,10 @@ class Car(Message, frozen=True, array_like=True, tag=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Yield this batch as if it were a vote, so that the double-vote check catches two batches at one height."""
+        """Yield a pseudo-vote for this message's transaction batch.
+
+        If the sender creates two batches at one height, the safety checks then report a double vote.
+        """
         yield "batch", self.block.view, self.block.height, self.block.id
 
     def evidence(self) -> Iterator[Evidence]:
@@ -150,9 +156,9 @@ class LaneCut(msgspec.Struct, frozen=True, array_like=True, dict=True):
 
 
 class Proven(msgspec.Struct, frozen=True, array_like=True):
-    """A proposal (`cut`) together with the certificate that it was prepared or committed.
+    """A proposal (`cut`) and the quorum certificate that shows it was prepared or committed.
 
-    The certificate may be None for an old decision, because later decisions refer to it and so prove it.
+    An old decision needs no certificate, because later decisions build on it. Its `certificate` may be None.
     """
 
     cut: LaneCut
@@ -228,9 +234,9 @@ class Commit(Message, frozen=True, array_like=True, tag=True):
 
 
 class FetchCuts(Message, frozen=True, array_like=True, tag=True):
-    """A request for the decisions of the slots after `above` and before `below`.
+    """A lagging replica's request for the decided proposals with slot numbers between `above` and `below`.
 
-    If `below` is None, the range extends to the latest decision. The answer is limited to about `max_bytes`.
+    Both limits are exclusive, and `below` may be None for no limit. The answer is limited to about `max_bytes`.
     """
 
     above: Height
@@ -239,7 +245,10 @@ class FetchCuts(Message, frozen=True, array_like=True, tag=True):
 
 
 class Cuts(Message, frozen=True, array_like=True, tag=True):
-    """The answer to a `FetchCuts` request: decided proposals, latest slot first. The latest ones carry certificates."""
+    """A message that sends decided proposals to a lagging replica, newest first.
+
+    It answers a `FetchCuts` request. Older proposals may come without their certificates.
+    """
 
     decisions: tuple[Proven, ...]
 

@@ -36,7 +36,10 @@ from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 
 class VotePromise(NotarizingPromise, frozen=True):
-    """Minimmit's persisted state: `NotarizingPromise` and the last vote, which is needed to recognise rival votes."""
+    """The voting state that a Minimmit replica persists across restarts.
+
+    It includes the replica's last vote, so that the replica can recognise votes for a competing block.
+    """
 
     vote: Vote
 

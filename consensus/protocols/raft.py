@@ -125,7 +125,7 @@ class Outdated(Message, frozen=True, array_like=True, tag=True):
 
 
 class Behind(Message, frozen=True, array_like=True, tag=True):
-    """A follower's reply to a heartbeat when it lacks the leader's last block. It shows that the follower is alive."""
+    """A follower's reply to a heartbeat: the follower is alive, but lacks the leader's last block."""
 
     view: View
 

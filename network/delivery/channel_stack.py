@@ -65,7 +65,7 @@ class ChannelStack(NamedTuple):
 
 
 def channels(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> ChannelStack:
-    """Build the stack of channels that decides when each message arrives, or whether it is dropped.
+    """Build the layers of simulation (channels) that decide when each message arrives, or whether it is dropped.
 
     `conditions` has the settings for delay, loss and faults. `plan` has the routes and delays between the endpoints.
     """

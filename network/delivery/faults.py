@@ -231,10 +231,10 @@ class NetworkFault(FaultKind, ABC):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the (source, target) pairs of endpoints whose messages the fault affects.
+        """Return which (sender, receiver) pairs a fault affects, given the endpoints and links that it targets.
 
-        The mask `named` selects endpoints: all messages to or from them are affected. `pairs` lists further pairs of
-        endpoints, which are affected in both directions.
+        All messages to or from an endpoint in the boolean mask `named` are affected. So are all messages between the
+        two endpoints of an entry in `pairs`.
         """
         touched = AffectedPairs(named, np.ones_like(named), named)
         for one, other in pairs:
@@ -389,7 +389,7 @@ class Losing(RandomFault):
 
     @property
     def on_packets(self) -> tuple[float, int]:
-        """The fault's effect on each packet, as (loss probability, added delay in ns). The added delay is 0."""
+        """The pair (packet loss probability, added delay in ns). This fault only drops packets, so the delay is 0."""
         return self._probability, 0
 
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
@@ -414,7 +414,7 @@ class LosingSent(Losing):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the affected pairs: all messages from the `named` endpoints."""
+        """Return the (sender, receiver) pairs that this fault affects: those whose sender is in the mask `named`."""
         return AffectedPairs(named, np.ones_like(named), np.zeros_like(named))
 
 
@@ -432,7 +432,7 @@ class LosingReceived(Losing):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the affected pairs: all messages to the `named` endpoints."""
+        """Return the (sender, receiver) pairs that this fault affects: those whose receiver is in the mask `named`."""
         return AffectedPairs(named, named, named)
 
 

@@ -93,9 +93,10 @@ class Direct(Forwarding):
         *,
         idle_below_bytes: float = 0,
     ) -> None:
-        """Set up message delivery at the arrival times that `channel` computes. `count` and `meter` record the traffic.
+        """Prepare to deliver each message at the arrival time that `channel` computes.
 
-        To save time, redundant gossip announcements smaller than `idle_below_bytes` are counted but not delivered.
+        `count` records the traffic per link, and `meter` the traffic per endpoint. As an optimisation, a redundant
+        gossip announcement is only counted, not delivered, if it is smaller than `idle_below_bytes`.
         """
         # A positive `idle_below_bytes` is valid only if no replica is ever down, no message is lost, messages below
         # that size delay no others, and `count` is None.
@@ -192,10 +193,10 @@ class Direct(Forwarding):
         deaf: Sequence[bool],
         first_ns: list[int] | None,
     ) -> None:
-        """Send the gossip announcement `parcel` to a few targets. Useless copies are counted but not delivered.
+        """Send the gossip announcement `parcel` to `targets`. A copy that would have no effect may be counted only.
 
-        A copy is useless if the target ignores the announcement (`deaf[target]`), or gets another copy first.
-        `first_ns[target]` is the arrival time of the target's earliest copy so far.
+        - `deaf[target]` is True if the target would ignore the announcement.
+        - `first_ns[target]` is when the target gets its first copy. Later copies have no effect.
         """
         # Announcements of `idle_below_bytes` or more are never skipped.
         if size_bytes >= self._idle_below_bytes:

@@ -194,11 +194,11 @@ class MessageInFlight:
         return twin
 
     def still_coming(self, now_ns: int, complete_ns: int) -> Trail:
-        """Return the links that later packets of this message are still crossing, as (link, finish time) pairs.
+        """Return the links that this message still occupies, each with the time at which its last packet leaves.
 
-        The message's first packet reached the current node at `now_ns`. Its last packet will do so at `complete_ns`.
+        A long message spans several links at once. Its first packet reached the current node at `now_ns`, and its last
+        packet will at `complete_ns`.
         """
-        # A link's finish time is when the message's last packet leaves that link.
         still = tuple(part for part in self.trail if part[1] > now_ns)
         return still if self.link is None or complete_ns <= now_ns else (*still, (self.link, complete_ns))
 
@@ -213,7 +213,7 @@ class MessageInFlight:
     def bound_for(self) -> Sequence[int]:
         """Return the indices of the receivers that this in-flight message is heading for.
 
-        For a multicast, these are the receivers in the part of the tree behind the message's current link.
+        For a multicast, these are all receivers downstream of the link that the message is crossing.
         """
         if self.branches is None:
             return (self.member,)

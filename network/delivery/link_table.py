@@ -52,9 +52,9 @@ class LinkTable:
         return self._present
 
     def within_ns(self, member: int) -> int:
-        """Return the delay of a message from the endpoint `member` to another endpoint on the same satellite or site.
+        """Return the local delay between two hosts on the same satellite or ground site.
 
-        Returns `UNREACHABLE` while that satellite or site is down.
+        `member` is the index of one of those hosts. Returns `UNREACHABLE` while the satellite or site is down.
         """
         return int(self._mesh.within_ns[member])
 

@@ -41,9 +41,10 @@ class RelayBuffer:
     def try_reserve(self, stay: Stay, now_ns: int) -> bool:
         """Reserve buffer space for one message, and return False if there is not enough.
 
-        `stay` gives the message's size and the time for which it is stored. Later calls must not reserve space before
-        `now_ns`.
+        `stay` gives the message's size and the interval in which it is stored.
         """
+        # Reservations that have ended by `now_ns` are forgotten, so later calls must not reserve space before that
+        # time.
         if self._room_bytes < float("inf"):
             self._open = [each for each in self._open if each.end_ns > now_ns]
             beside = [each for each in self._open if each.begin_ns < stay.end_ns and each.end_ns > stay.begin_ns]

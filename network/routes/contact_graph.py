@@ -171,16 +171,16 @@ class ContactGraph:
     ) -> list[Leg]:
         """Return the hops of the fastest route from node `start` to node `goal`, or an empty list if there is no route.
 
-        `out` lists failed links to avoid. `used_up` lists contacts (periods in which a link is up) that may carry the
-        whole message, but not a fragment.
+        `out` lists failed links to avoid. `used_up` lists contacts (periods in which a link is up) to avoid unless the
+        whole message fits into them.
         """
         return route_to(goal, self.arrivals(start, now_ns, size_bytes, goal, out, used_up=used_up))
 
     def largest_fragment(self, route: Sequence[Leg], now_ns: int, size_bytes: int) -> tuple[int, list[Leg], Contact]:
-        """Find how many bytes of an oversized message can cross every link of `route` before that link goes down.
+        """Find the largest fragment of a message that can travel along `route` before one of its links goes down.
 
-        `size_bytes` is the full size, which must be too large for the route. Returns the number of bytes that fit,
-        their timed hops, and the bottleneck contact (a period in which a link is up).
+        The whole message, of `size_bytes`, must be too large for that. Returns the fragment's size in bytes, its hops
+        with their times, and the contact (a period in which a link is up) that limits the size.
         """
         fits_bytes, too_many_bytes = 1, size_bytes
         while too_many_bytes - fits_bytes > 1:

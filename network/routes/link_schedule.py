@@ -1,7 +1,7 @@
 """The transmission schedule of one directed link in a store-and-forward network.
 
-Messages are booked in the order in which they were first sent, which is not the order in which they reach the link. A
-message therefore uses all idle time from its arrival on, and pauses for transmissions that were booked before it.
+A message reserves time on the link when its source sends it, long before it may get there. A message that is sent later
+can therefore reach the link first. It then uses the link's idle time, and pauses for the earlier reservations.
 """
 
 from __future__ import annotations
@@ -67,9 +67,10 @@ class LinkSchedule:
         return found if found is not None and found[4] else None
 
     def _transmit(self, index: int, ready_ns: int, size_bytes: int) -> Transmission | None:
-        """Plan the transmission of a message in the link's free time, starting with the free interval at `index`.
+        """Work out when a message that is ready at `ready_ns` would cross this link, using only the link's idle time.
 
-        If the link goes down first, the result covers only a fragment. Returns None if not even one byte fits.
+        `index` selects the first idle interval to use. If the link goes down too early, the result covers only a
+        fragment of the message. Returns None if not even one byte fits.
         """
         contact, begins_ns, ends_ns = self._contacts[index], self._begins_ns, self._ends_ns
         leaves_ns = from_ns = max(ready_ns, begins_ns[index])
@@ -85,7 +86,7 @@ class LinkSchedule:
         return from_ns + left_ns + contact.delay_ns, leaves_ns, from_ns + left_ns, contact, True
 
     def book(self, leaves_ns: int, sent_ns: int) -> None:
-        """Mark the link as busy from `leaves_ns` to `sent_ns`.
+        """Reserve the link for a transmission that starts at `leaves_ns` and ends at `sent_ns`.
 
         The link must be free at both times, and must stay up in between.
         """

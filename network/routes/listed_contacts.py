@@ -39,10 +39,10 @@ class ListedContacts(DelayMap):
         outages: Sequence[Outage] = (),
         receivers: int | None = None,
     ) -> None:
-        """Set up routing between `endpoints`, which must be among `node_names`.
+        """Set up routing between `endpoints`, over links that are up only during the periods in `contacts`.
 
-        `contacts` lists the periods in which each link is up; those of one link must not overlap. If `receivers` is
-        given, only that many endpoints, counted from the first, can receive.
+        `node_names` names all nodes, including the endpoints. The periods of one link must not overlap. If `receivers`
+        is given, only the first `receivers` endpoints can receive messages.
         """
         self.endpoints = tuple(endpoints)
         self.node_names = tuple(node_names)

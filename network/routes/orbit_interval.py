@@ -22,10 +22,10 @@ from quorbit.network.space.links import Links
 class OrbitRoutes:
     """The routes between a satellite network's endpoints during one period in which the links do not change.
 
-    The field `find` is a function that fetches the period's links and routes on demand.
+    To save memory, the route data is not stored here. It is fetched when needed, by calling the field `find`.
     """
 
-    # They are not stored here, so that a cached `OrbitRoutes` does not keep large arrays in memory.
+    # A cached `OrbitRoutes` thus keeps no large arrays in memory.
 
     endpoints: tuple[str, ...]
     names: Sequence[str]

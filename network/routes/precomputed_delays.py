@@ -117,7 +117,7 @@ class RollingTimetable(DelayMap):
 
     @property
     def constant(self) -> bool:
-        """False, because the next timetable may have other delays."""
+        """Always False: delays are precomputed one period at a time, so they may change in a later period."""
         return False
 
     def changes_ns(self, until_ns: int) -> list[int]:

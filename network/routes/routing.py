@@ -65,16 +65,22 @@ class Graph:
 
     @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
-        """The incoming edges of each node, as three arrays for searching backwards from a target."""
-        # The format is compressed sparse row: the edge indices sorted by end node, the start node of each of those
-        # edges, and the position of each end node's first edge. An edge is left out if no edge leads to its start node.
+        """An index of each node's incoming edges, for searching backwards from a target.
+
+        It consists of three arrays: the edges sorted by end node, their start nodes, and the offset of each node's
+        edges.
+        """
+        # The format is compressed sparse row. An edge is left out if no edge leads to its start node.
         inner = np.flatnonzero(self._entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
         return edge, self.tail[edge], _csr_offsets(self.head[edge], self.nodes)
 
     @cached_property
     def ranks(self) -> list[IntArray]:
-        """The edge indices, split into groups so that no two edges in a group start at the same node."""
+        """The edge indices, split into groups that each hold at most one outgoing edge per node.
+
+        A whole group can thus be processed in one array operation, without two edges writing to the same node.
+        """
         # Group 0 has every node's last edge, group 1 every node's second-to-last edge, and so on. Each group is sorted
         # by start node.
         from_end = self.first_edge[self.tail + 1] - np.arange(len(self.tail))
@@ -150,11 +156,10 @@ def _csr_offsets(ascending: IntArray, nodes: int) -> IntArray:
 
 @dataclass(frozen=True, eq=False)
 class RouteTrees:
-    """The routes between all replicas and clients, stored as one shortest-path tree per target.
+    """The routes between all replicas and clients, stored as one shortest-path tree per target."""
 
-    The trees consist of numbered *states*, each meaning "at this node, heading for that target". A route is a chain of
-    states.
-    """
+    # The trees consist of numbered states. A state means "at this node, heading for that target", and a route is a
+    # chain of states.
 
     # A state exists only if some route passes through it. To follow a route, start at `state[source, target]` and step
     # through `following`.
@@ -215,11 +220,7 @@ class RouteTrees:
         return loads.astype(np.float64)
 
     def _levels(self) -> list[tuple[int, int]]:
-        """Group the stored route steps by their distance to the target, and return each group's (begin, end) index
-        range.
-
-        The first group is 1 hop from the target, the second 2 hops, and so on.
-        """
+        """Return the (begin, end) index ranges of the tree edges that are 1, 2, 3, ... hops away from their target."""
         # The ranges index the arrays `edge` and `following`.
         bounds: list[int] = self.level.tolist()
         return list(pairwise(bounds))[1:]
@@ -294,9 +295,9 @@ class ShortestPaths:
     def cut_off(self, source: int, senders: Sequence[int], receivers: Sequence[int]) -> list[int]:
         """Return the indices of the replicas and clients that cannot be reached from the graph node `source`.
 
-        Replica or client i sends from the node `senders[i]` and receives at the node `receivers[i]`. It counts as
-        reachable if either node is `source`.
+        `senders` and `receivers` give the graph nodes at which each of them sends and receives.
         """
+        # A replica or client always counts as reachable if either of its two nodes is `source`.
         entered_by = self.tree(source)
         return [
             member
@@ -354,9 +355,9 @@ class _Block:
 
 
 def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> _Block:
-    """Return the shortest-path trees that lead from the nodes `sources` to each of the target nodes `ends`.
+    """Compute the cheapest paths from each of the nodes `sources` to each of the nodes `ends`.
 
-    `cost` has the cost of each edge. Where paths to one target merge, the shared part is stored only once.
+    `cost` has the cost of each edge. The paths are returned as one tree per end node.
     """
     # A code identifies a (node, target) pair by its index in the flattened `best`.
     costs = np.ascontiguousarray(graph.costs_to(ends, cost).T)
@@ -387,10 +388,9 @@ def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArr
 
 
 def _number_new_states(codes: IntArray, state: IntArray, count: int) -> IntArray:
-    """Give consecutive numbers, starting at `count`, to the (node, target) pairs that do not have a number yet.
+    """Assign consecutive ids, from `count` on, to the `codes` that have no id yet, and return those codes once each.
 
-    `codes` has the pairs, each encoded as an integer. `state` maps a code to its number and is updated in place.
-    Returns the newly numbered codes, without duplicates.
+    A code is an integer that stands for a (node, target) pair. `state[code]` holds its id, and is updated in place.
     """
     # A code without a number has `NOWHERE` in `state`.
     new: IntArray = codes[state[codes] == NOWHERE]

@@ -108,8 +108,8 @@ class Propagator:
     def positions_itrs_km(self, at_s: float, axes_s: float | None = None) -> FloatArray:
         """Return the satellites' Earth-fixed positions `at_s` seconds after the start, as read-only (x, y, z) rows.
 
-        A row is NaN where SGP4 fails. To compare positions at different times without the Earth's rotation, pass the
-        same `axes_s` in each call. The axes are then frozen at that time.
+        A row is NaN where SGP4 fails. If `axes_s` is given, the coordinate axes are those of the Earth at that time.
+        This lets callers compare positions at different times without the Earth's rotation.
         """
         times_s = at_s, at_s if axes_s is None else axes_s
         # Cached, because ISLs and GSLs need the same positions in succession.

@@ -74,7 +74,10 @@ def _assign_to_satellites(models: Sequence[Satrec]) -> IntArray:
 
 
 def _orbits(models: Sequence[Satrec]) -> FloatArray:
-    """Return a row for each element set in `models`, with the six numbers needed to extrapolate its orbit."""
+    """Convert the SGP4 `models` to an array of simplified orbits, with one row per model.
+
+    A row has the epoch, three angles that locate the satellite, and the rates at which two of them change.
+    """
     # The columns are: epoch in days, inclination, right ascension of the ascending node (RAAN), argument of latitude,
     # change of RAAN per day, and change of the argument of latitude per day. Angles are in radians.
     return np.array([
@@ -91,9 +94,9 @@ def _orbits(models: Sequence[Satrec]) -> FloatArray:
 
 
 def _prediction_error(before: FloatArray, after: FloatArray) -> FloatArray:
-    """Measure how badly each of the earlier orbits in `before` predicts the later orbit `after`.
+    """Extrapolate each orbit in `before` to the time of the orbit `after`, and return how far off each one is.
 
-    A result above 1 means that the two orbits belong to different satellites.
+    The errors are relative to a tolerance: above 1, the two orbits belong to different satellites.
     """
     # Each orbit is a row as built by `_orbits`.
     days = after[0] - before[:, 0]

@@ -157,10 +157,9 @@ class GroundSegment:
         return found
 
     def least_height_km(self, station: int, radius_km: FloatArray) -> FloatArray:
-        """Return how high each satellite must at least be above the horizon plane of `station` to be visible from
-        there.
+        """Return, for each satellite, the height above the horizon plane of `station` below which it cannot be seen.
 
-        `radius_km` is each satellite's distance from the Earth's centre.
+        `radius_km` has each satellite's distance from the Earth's centre.
         """
         # These are lower bounds: a satellite that is high enough may still be out of view.
         if self._policy.max_range_km is not None:

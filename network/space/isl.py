@@ -201,7 +201,9 @@ def _cross_plane_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
 
 @dataclass(frozen=True)
 class IslRule:
-    """A named pattern of links within a shell, such as `plus_grid` (see `network.key_declarations`)."""
+    """One of the patterns of inter-satellite links that a scenario can choose for a shell, such as `plus_grid`."""
+
+    # `network.key_declarations` explains how such declarations become scenario keys and reference pages.
 
     name: str
     does: str
@@ -295,14 +297,14 @@ def nearest_pairs(position_km: FloatArray, here: IntArray, there: IntArray, coun
 def _candidates(
     tree: cKDTree, position_km: FloatArray, here: IntArray, there: IntArray, asked: int, limits: IslLimits
 ) -> tuple[IntArray, IntArray, BoolArray]:
-    """Find possible link partners for each satellite in `here`, among its `asked` nearest neighbours in `there`.
+    """Find possible link partners for each satellite in `here`, among its nearest neighbours in `there`.
 
-    `tree` is a k-d tree of the satellites in `there`. Partners must be within the range and line-of-sight `limits`.
-    Returns:
+    `asked` is the number of neighbours to examine, and `tree` is a k-d tree of `there`. Partners must be within the
+    range and line-of-sight `limits`. Returns three arrays:
 
-    - for each pair found, the index into `here` of the satellite that searched
+    - the position in `here` of each pair's first satellite
     - the pairs of satellite indices, with each satellite's nearest partner first
-    - a mask of the satellites in `here` that have no further neighbours in range
+    - a mask over `here`, which is True if examining more neighbours would find no further partner
     """
     reach_km = limits.max_range_km * (1 + 1e-9)  # the tree's bound is exclusive
     answer = tree.query(position_km[here], k=np.arange(1, asked + 1), distance_upper_bound=reach_km)

@@ -147,10 +147,10 @@ class Topology:
         return self._isl(at_s, self._positions_km(at_s, without), existing)
 
     def lasers_within_limits(self) -> IntArray | None:
-        """Return all satellite pairs that may be linked, sorted, if only range and line of sight decide when each link
-        is up.
+        """Return the sorted list of all satellite pairs that can ever be linked.
 
-        Returns None for other networks, such as those in which satellites choose new partners over time.
+        This works only for networks in which each pair is linked whenever it is within range and in sight. Otherwise,
+        for example if satellites choose new partners over time, the result is None.
         """
         chosen = self.keeps_lasers or self._strides or self._gateway_links
         if chosen or any(policy.polar_cutoff_deg is not None for policy in self.rules.isl.values()):
@@ -259,10 +259,10 @@ class Topology:
         return permanent_pairs(self.constellation, shell, policy)
 
     def _add_strides(self, own: IntArray, name: str, policy: IslPolicy) -> None:
-        """Prepare the changing links from the shell called `name` to other altitudes and other shells.
+        """Set up a shell's links to other altitudes and other shells, whose partners change over time.
 
-        `policy` must be of the kind `strides`, which links satellites at fixed offsets. `own` has the indices of the
-        shell's satellites.
+        `name` is the shell's name, and `own` has the indices of its satellites. `policy` must be a `strides` policy,
+        which links satellites at fixed offsets.
         """
         shell = self.constellation.shells[self.constellation.number_of(name)]
         if not isinstance(shell, WalkerShell):
@@ -309,10 +309,11 @@ class Topology:
             yield first + links.choose(sight, ours - first)
 
     def _allocate_terminals(self, pairs: IntArray, position_km: FloatArray, existing: IntArray) -> IntArray:
-        """Return the satellite `pairs` that get a link terminal at both ends, when terminals are limited.
+        """Choose which of the satellite `pairs` get a link, when each satellite has a limited number of laser
+        terminals.
 
-        Permanent links are served first, then the `existing` links, then new links. Within each group, shorter links
-        come first.
+        Permanent links have priority, then the `existing` links, then new links. Within each group, shorter links come
+        first.
         """
         if self.rules.isl_terminals is None:
             return pairs

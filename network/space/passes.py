@@ -170,7 +170,7 @@ class _Arcs:
         """Lower bound on each satellite's distance from the Earth's centre."""
 
     def crossings(self, ground: GroundSegment, station: int) -> _Crossings:
-        """Find the rises and sets of these satellites at `station`."""
+        """Find the times at which these satellites come into view of the ground station `station`, or leave it."""
         height_km = self._position_km @ ground.up[station] - ground.up[station] @ ground.position_km[station]
         reach_km = np.fmax(height_km[:, :-1], height_km[:, 1:]) + self._bulge_km
         satellite, step = np.nonzero(reach_km >= ground.least_height_km(station, self._lowest_km)[:, None])

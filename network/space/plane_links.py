@@ -143,9 +143,10 @@ class PlaneLinks:
         return unique_pairs(pairs[grant_terminals(pairs, np.full(len(self._plane), self._lasers))])
 
     def _link_to_shells(self, selection: _Selection) -> IntArray:
-        """Return new links for the orbital planes that have fewer than `LASERS_TO_SHELLS` links to other shells.
+        """Return new inter-satellite links that connect poorly connected orbital planes to other shells.
 
-        `selection` has the links chosen so far. The new links may be short-lived.
+        Each plane should have `LASERS_TO_SHELLS` such links, even if they are short-lived. `selection` has the links
+        chosen so far.
         """
         lasting = selection.lasting
         ends = lasting[(self._shell[lasting[:, 0]] != self._shell[lasting[:, 1]]) & self._flying[lasting].all(axis=1)]
@@ -178,10 +179,9 @@ class PlaneLinks:
         return asked[grant_terminals(asked, free)]
 
     def _reconnect_components(self, selection: _Selection) -> IntArray:
-        """Return new links that join isolated groups of satellites to the largest connected group, at most one link per
-        group.
+        """Return new links that reconnect isolated groups of satellites to the main network, at most one per group.
 
-        A group also counts as isolated if its links to the rest will break within `SOON_S` seconds.
+        `selection` has the links chosen so far. Those that will break within `SOON_S` seconds count as already broken.
         """
         free, sight = selection.free, selection.sight
         if not np.array_equal(self._grouped[0], selection.lasting):  # usually unchanged since the last call
@@ -238,10 +238,10 @@ class PlaneLinks:
         return np.concatenate(found)
 
     def _rank_candidates(self, selection: _Selection, pairs: IntArray, *, lasting: bool = False) -> IntArray:
-        """Return the satellite `pairs` that could get a new link, with those that will stay closest together first.
+        """Filter the satellite `pairs` down to those that could get a new link, and sort them best first.
 
-        `selection` has the links chosen so far, which are left out. If `lasting` is true, only long-lived links are
-        returned.
+        A pair is better if its satellites will stay closer together. Pairs that are already linked in `selection` are
+        dropped. If `lasting` is true, so are pairs whose link would be short-lived.
         """
         # Long-lived means that the satellites stay in sight for `LASTING_S` seconds and never come closer than
         # `CLOSEST_KM`.
@@ -274,7 +274,7 @@ class _Selection:
 
     @cached_property
     def lasting(self) -> IntArray:
-        """The chosen links whose satellites will still be within range and in sight `SOON_S` seconds later."""
+        """The chosen inter-satellite links that will not break soon: they are still possible in `SOON_S` seconds."""
         return self.lasers[self.sight.keeps(self.lasers)]
 
     @cached_property
@@ -284,13 +284,15 @@ class _Selection:
 
     @cached_property
     def free_sides(self) -> IntArray:
-        """Number of free terminals of each satellite that are not reserved for its own plane."""
+        """For each satellite, the number of laser terminals that are still free for links to other orbital planes."""
         return self._links.free_sides(self.lasers)
 
     @cached_property
     def between_shells(self) -> IntArray:
-        """Possible new links between shells, among the satellites that still have a terminal free for another orbital
-        plane."""
+        """The satellite pairs that are candidates for a new link between two shells.
+
+        Only satellites with a free terminal for links outside their own orbital plane are included.
+        """
         return self._links.between_shells(self.sight, self.free_sides > 0)
 
 
@@ -319,7 +321,7 @@ def _connected_components(pairs: IntArray, count: int) -> IntArray:
 def _nearest(asked: FloatArray, here: IntArray, points: FloatArray, there: IntArray, reach: float = inf) -> IntArray:
     """Pair each satellite in `here` with its nearest satellites in `there`, and return rows of two satellite indices.
 
-    Distances are measured from `asked[i]` for a satellite i in `here` to `points[j]` for a satellite j in `there`. Each
+    `asked` has the coordinates to use for `here`, and `points` those for `there`; both are indexed by satellite. Each
     satellite gets at most `CANDIDATES` partners, all within the distance `reach`.
     """
     # Skip unavailable satellites, whose rows are NaN. Usually there are none.

@@ -53,15 +53,13 @@ class Strides:
 
     @cached_property
     def role_count(self) -> int:
-        """The number of different jobs, called roles, that satellites have in linking to other planes, altitudes or
-        shells.
+        """The number of kinds of link (roles) that lead out of an orbital plane. Each satellite serves at most one
+        kind.
 
-        For example, with `cross_plane_strides` = (1, 3), one role links to the adjacent planes and another to those
-        three planes away.
+        For example, links to the adjacent planes are one role, and links to the planes three away are another.
         """
         # There is one role per entry of `cross_plane_strides`, one per entry of `altitude_strides`, and one per two
-        # shells in `links_to`.
-        # Each satellite has one role. Consecutive satellites of a plane take the roles in turn.
+        # shells in `links_to`. Consecutive satellites of a plane take the roles in turn.
         return len(self.cross_plane_strides) + len(self.altitude_strides) + (len(self.links_to) + 1) // 2
 
     @cached_property
@@ -84,10 +82,10 @@ class Strides:
         return np.asarray(np.array([[orbit.nodedot, orbit.argpdot + orbit.mdot] for orbit in orbits]).T / 60)
 
     def _turned_rad(self, at_s: float) -> FloatArray:
-        """Return the angles by which the orbits have advanced between the shell's epoch and `at_s`, with a column per
-        altitude.
+        """Return how far the shell's orbits have rotated from their reference time until `at_s`, as two rows of angles.
 
-        Row 0 is the drift of the ascending node, and row 1 is the satellites' motion along the orbit.
+        Row 0 is the drift of the orbital planes, and row 1 is the satellites' motion within them. There is one column
+        per altitude.
         """
         return self._rates_rad_s * (self.shell.age_s + at_s)
 
@@ -109,7 +107,8 @@ class Strides:
     def between_altitudes(self, at_s: float) -> Iterator[IntArray]:
         """Yield the links at `at_s` between satellites at different altitudes of the shell, as arrays of index pairs.
 
-        Each array joins the altitudes that are a given number of levels apart. `altitude_strides` lists those numbers.
+        There is one array per entry of `altitude_strides`. For example, the entry 2 links each altitude to the second
+        one above it.
         """
         shell, levels = self.shell, len(self.shell.altitudes_km)
         node_rad, phase_rad = self._turned_rad(at_s)
@@ -124,10 +123,10 @@ class Strides:
             yield self._link_planes(role, low * shell.planes + plane, (low + stride) * shell.planes + above, lag)
 
     def _link_planes(self, role: int, one: IntArray, other: IntArray, lag: FloatArray) -> IntArray:
-        """Return the satellite pairs that link the orbital plane `one[i]` to the plane `other[i]`, for every i.
+        """Return the satellite pairs that link each orbital plane in `one` to the corresponding plane in `other`.
 
-        The satellites of a plane take turns at different linking jobs, and only those with the job number `role` are
-        paired. `lag[i]` is the number of positions by which the second plane trails the first.
+        `role` selects which satellites of a plane take part. `lag` says how far each plane in `other` trails its
+        partner, measured in satellite positions.
         """
         # The satellites with that role are at the positions `role`, `role + role_count`, and so on in a plane.
         # Each satellite is paired with the one in the other plane that flies most nearly alongside.
@@ -138,9 +137,9 @@ class Strides:
         return np.column_stack(((one[:, None] * places + index).ravel(), (other[:, None] * places + there).ravel()))
 
     def gateways(self, shell: str, half: int) -> IntArray:
-        """Return the indices of half of the satellites that are reserved for links to the shell named `shell`.
+        """Return the indices of the gateway satellites that link this shell to the shell named `shell`.
 
-        `half` is 0 or 1, and selects which half. The two halves change their link partners at different times.
+        Gateways form two groups, which change partners at different times. Only the group `half` (0 or 1) is returned.
         """
         # A gateway's two out-of-plane terminals serve two consecutive shells of `links_to`.
         before = len(self.cross_plane_strides) + len(self.altitude_strides)
@@ -186,9 +185,9 @@ class GatewayLinks:
         self._known: dict[int, tuple[int, IntArray]] = {}
 
     def pairs(self, at_s: float) -> Sequence[IntArray]:
-        """Return the satellite pairs that link the two shells at `at_s`, as two arrays.
+        """Return the links between the two shells at `at_s`, as two arrays of satellite pairs.
 
-        Each array covers half of the linking satellites. The two halves change partners at different times.
+        The links form two groups, one per array, so that they do not all change partners at the same time.
         """
         found = []
         for half in (0, 1):
@@ -199,10 +198,10 @@ class GatewayLinks:
         return found
 
     def _match_gateways(self, half: int, middle_s: float) -> IntArray:
-        """Pair satellites of the two shells that are each other's nearest at the time `middle_s`, and return the pairs.
+        """Choose links between two shells, by pairing gateway satellites that are each other's nearest at `middle_s`.
 
-        Only satellites reserved for links between shells take part. These are split into two halves, and `half` (0 or
-        1) selects one. Partners must be within `GATEWAY_RANGE_KM`.
+        Gateways are the satellites reserved for such links. They form two groups, and `half` (0 or 1) selects the group
+        to pair. Partners must be within `GATEWAY_RANGE_KM`.
         """
         from scipy.spatial import cKDTree  # imported lazily: it takes 0.3 s, and few policies need it
 

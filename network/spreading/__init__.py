@@ -11,9 +11,10 @@ DISSEMINATIONS: dict[str, type[Dissemination]] = {way.name: way for way in (Unic
 
 
 def delays_needed(dissemination: str, lacking: bool) -> int:
-    """Return how many consecutive one-way delays a broadcast may take with the method named `dissemination`.
+    """Return the worst-case duration of a broadcast, as a multiple of the one-way network delay.
 
-    Set `lacking` if receivers of a block may have to request missing transactions, which adds a round trip.
+    `dissemination` names the broadcast method, such as "gossip". Set `lacking` to add a round trip in which receivers
+    of a block request missing transactions.
     """
     # A protocol's bound Δ on message delay must allow for all of these delays.
     return DISSEMINATIONS[dissemination].delays + (MORE_DELAYS if lacking else 0)

@@ -62,9 +62,9 @@ class Medium:
 
     @property
     def bodies(self) -> Forwarding:
-        """The transport that carries the broadcast messages themselves, rather than announcements or requests for them.
+        """The transport for the full content of broadcasts. It sends blocks in compact form if that is enabled.
 
-        If compact blocks are enabled, this transport sends blocks in compact form.
+        Gossip announcements and requests do not use it.
         """
         return self.transport if self.compact is None else self.compact
 
@@ -95,7 +95,7 @@ class Dissemination(ABC):
     def __init__(self, medium: Medium, *rules_and_rng: object) -> None:
         """Set up the broadcast method on `medium`, which holds the run's clock, transport and receivers.
 
-        `rules_and_rng` is the method's settings and a `random.Random`. It is empty for a method without settings.
+        A method that has settings takes two more arguments: those settings and a random generator.
         """
 
     @classmethod
@@ -115,7 +115,10 @@ class Dissemination(ABC):
 
     @abstractmethod
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """Return the bytes that the source itself sends immediately to broadcast a message of this size."""
+        """Return how many bytes `source` uploads when it starts broadcasting a message of `size_bytes` to `targets`.
+
+        Copies that other nodes relay, or that are requested later, do not count.
+        """
 
 
 class Unicast(Dissemination):

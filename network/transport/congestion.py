@@ -77,9 +77,9 @@ class Reno:
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window to use after the connection has carried only occasional one-packet messages.
+        """The congestion window for resuming bulk data after a period of light traffic, such as occasional votes.
 
-        Such messages do not change Reno's window.
+        Light traffic does not change Reno's window, so this is the current window.
         """
         # The model does not update `window` for such messages. `Bbr` adds the growth that they would have caused.
         return self.window
@@ -102,9 +102,9 @@ class Reno:
             self._limited, self._peak, self._peak_until_ns = False, in_flight, flight.last_ack_ns
 
     def on_window_full(self, until_ns: float) -> None:
-        """Record that a full congestion window keeps the sender from sending.
+        """Record that the sender is blocked because its congestion window is full.
 
-        The sender counts as limited by the window until `until_ns`, when its next data will be acknowledged.
+        `until_ns` is the time at which the data that it sends next will be acknowledged.
         """
         self._limited, self._peak_until_ns = True, until_ns
 
@@ -228,11 +228,11 @@ class Bbr(Reno):
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window to use after the connection has carried only occasional one-packet messages.
+        """The congestion window for resuming bulk data after a period of light traffic, such as occasional votes.
 
-        In BBR's STARTUP state, such messages grow the window to at least twice its initial size.
+        During BBR's STARTUP state, it is at least twice the initial window. Otherwise it is the current window.
         """
-        # The model does not update `window` for such messages, but real BBR grows it during its STARTUP state.
+        # The model does not update `window` for such one-packet messages, but real BBR grows it during STARTUP.
         return max(self.window, 2 * self.rules.initial_window) if self._phase is None else self.window
 
     def pace(self, segments: int, round_trip_ns: float, waited: bool) -> tuple[int, float]:

@@ -16,10 +16,9 @@ class Rates:
         self._unlimited = np.zeros(members)
 
     def of(self, source: int, now_ns: int) -> tuple[float, FloatArray]:
-        """Return how long it takes to transmit one byte from `source`, in ns, as a pair:
+        """Return the time in ns to transmit one byte from `source`, as (own link's time, time per route).
 
-        - The time on the sender's own link.
-        - An array with one time per receiver, for the slowest link on the route to that receiver.
+        The second item is an array with one entry per receiver, for the slowest link on the route to that receiver.
         """
         return 0.0, self._unlimited
 
@@ -46,7 +45,11 @@ class RouteRates(Rates):
 
 
 class RegionRates(Rates):
-    """Transmission times from the upload and download bandwidths of the Internet regions of sender and receiver."""
+    """Link speeds in the Internet model, as transmission times in ns per byte.
+
+    A route is as fast as the sender's upload rate or the receiver's download rate, whichever is lower. Both rates
+    depend on the host's region.
+    """
 
     def __init__(self, rules: InternetRules) -> None:
         down = 8_000 / np.array(rules.regions.down_mbps)[list(rules.places)]

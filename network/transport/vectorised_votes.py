@@ -1,7 +1,7 @@
-"""A vectorised shortcut for sending a one-packet message to many receivers; the array form of `Connection.send_sparse`.
+"""A fast path that sends a one-packet message, such as a vote, over many TCP or QUIC connections at once.
 
 A thousand replicas that all vote to each other have a million connections. Most carry only votes, and need just four
-numbers of state each.
+numbers of state each. This module keeps those numbers in arrays, and mirrors `Connection.send_sparse`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from quorbit.network.transport.rules import TransportRules
 
 
 class SparseRow:
-    """Holds the state of one sender's connections in an array, to send a one-packet message to many targets at once."""
+    """The state of all connections of one sender, kept in an array so that a vote can be sent over all of
+    them at once."""
 
     # Each target has one array row, with four fields of its `Connection`. Each class of messages has its own instance.
 
@@ -29,7 +30,7 @@ class SparseRow:
         to.sent_ns, to.delivered_ns, to.sparse_from_ns, to.idle_timeouts = self._fields[target].tolist()
 
     def store(self, target: int, of: Connection) -> None:
-        """Copy the state of the connection object `of` into this array's row for `target`."""
+        """Save the state of `of`, the connection to `target`, in this object's array."""
         self._fields[target] = of.sent_ns, of.delivered_ns, of.sparse_from_ns, of.idle_timeouts
 
     def ready(self, targets: IntArray, now_ns: int) -> BoolArray:
@@ -47,10 +48,10 @@ class SparseRow:
         round_trip_ns: FloatArray,
         until_ns: float,
     ) -> FloatArray:
-        """Send a one-packet message to the `targets` in the mask `chosen`, and return the arrival times.
+        """Send a one-packet message to some of `targets`, and return an array of arrival times.
 
-        Targets whose packet cannot leave before `until_ns` are removed from `chosen`. Only the arrival times of the
-        targets that remain in `chosen` are valid.
+        The mask `chosen` selects the targets. It is cleared in place for those whose packet cannot leave before
+        `until_ns`. Arrival times are valid only where it remains set.
         """
         rules, fields = self._rules, self._fields.take(targets, axis=0)
         sent_ns, delivered_ns, sparse_from_ns, idle_timeouts = fields.T

@@ -1,4 +1,4 @@
-"""The history of a replica that joins the chain from a snapshot, in virtual time."""
+"""Fills in the blocks that a simulated replica skips when it joins the chain from a state snapshot."""
 
 from __future__ import annotations
 

@@ -51,7 +51,10 @@ class ProgramProcess:
     """A running replica program. It holds any number of replicas, each identified by a seat number."""
 
     def __init__(self, command: Command, record: Recorder | None = None) -> None:
-        """Start the program and greet it. `record` receives every line. Raises `ProgramError`."""
+        """Start an external replica program, and perform the initial handshake. Raises `ProgramError` if that fails.
+
+        The optional callback `record` is passed each line that is exchanged with the program.
+        """
         self.failure: str | None = None
         """The error that ended the program; None while it runs."""
         self.free_seats: list[int] = []
@@ -158,7 +161,7 @@ class ProgramProcess:
             self._fail_at_exit()
 
     def _read_stderr(self) -> None:
-        """Read the available part of the program's stderr, and keep its end."""
+        """Read any pending stderr output of the program without blocking. Only the most recent bytes are kept."""
         if not self.stop.alive:
             return
         with suppress(BlockingIOError, KeyError):

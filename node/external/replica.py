@@ -52,7 +52,9 @@ class StoredJson(msgspec.Struct, frozen=True):
 
 
 class ProgramReplica(Replica):
-    """A replica whose rules are in a program. `protocol_of_command` creates a subclass for each program."""
+    """A replica that delegates all protocol logic to an external program. Each program gets its own subclass."""
+
+    # `protocol_of_command` creates the subclasses.
 
     command: ClassVar[Command]
 

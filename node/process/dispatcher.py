@@ -95,10 +95,10 @@ class Dispatcher:
                 self._counters.refuse(refused.reason.name.lower())
 
     def _open(self, frame: Frame, body: MessageFrame) -> Delivery | None:
-        """Decode a received frame into the message to deliver to a replica.
+        """Decode a frame (a signed MQTT message) from another replica, and return the message to deliver.
 
-        Some frames only update this process's records of gossip or transactions. Those are applied at once, and give
-        None.
+        Returns None if the frame holds only bookkeeping data about gossip or transactions. That data is applied at
+        once.
         """
         try:
             if not body.is_parcel:
@@ -127,9 +127,9 @@ class Dispatcher:
         return envelope
 
     def _open_rumour(self, copy: GossipCopy) -> NamedRumour:
-        """Return the record in which this process tracks a gossiped broadcast, given one received `copy` of it.
+        """Look up the gossiped broadcast to which the received message `copy` belongs, and return its tracking record.
 
-        The record is created when the first copy arrives.
+        If this process has not seen that broadcast before, its content is decoded and a record is created.
         """
         rumours, content = self._shared.rumours, copy.content
         if rumours is None or copy.origin >= self._n:

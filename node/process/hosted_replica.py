@@ -49,7 +49,8 @@ class NodeReport(msgspec.Struct, frozen=True, array_like=True):
 
 
 class HostedReplica:
-    """One replica of a node process, from the opening of its store to the sending of its report."""
+    """The state that a node process keeps for one of its replicas: signing key, database, configuration and
+    counters."""
 
     def __init__(self, run: str, assignment: ReplicaAssignment, publish: Callable[[int, bytes], None]) -> None:
         """Open the replica's store. `publish(to, payload)` sends a signed frame in the replica's name.
@@ -111,7 +112,8 @@ class HostedReplica:
         self.store.save_counters(encode_counters(self.counters))
 
     def report_pieces(self) -> list[Piece]:
-        """Compress the replica's report, and split it into pieces that each fit into a frame."""
+        """Compress the replica's event log and counters, and split them into chunks that each fit into an
+        MQTT message."""
         data = zlib.compress(msgspec.msgpack.encode(report_from(self.store)))
         count = -(-len(data) // PIECE_BYTES)
         return [Piece(index, count, data[index * PIECE_BYTES : (index + 1) * PIECE_BYTES]) for index in range(count)]

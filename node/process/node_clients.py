@@ -1,7 +1,7 @@
-"""Runs the mempools and the transaction sharing of virtual time in a node process.
+"""Mempools and transaction sharing for replicas that run as real processes. The simulator's code is reused.
 
-Clients do not react to replicas, so the launcher computes in advance when each of their transactions reaches a replica.
-Batches of shared transactions pass through the broker, like protocol messages.
+Clients are not processes. The launcher, which coordinates the run, computes in advance when each of their transactions
+reaches a replica. Replicas then share transactions through the MQTT broker, like protocol messages.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class ReplicatedLanes(Lanes):
         self._proposing_ns = 0
 
     def submit(self, now_ns: int) -> None:
-        """Do nothing. In a real-time run, submitted transactions are counted by the launcher, from the trace."""
+        """Do nothing. In a real-time run, the coordinating process counts the submitted transactions afterwards."""
 
     def lose(self, reason: str, now_ns: int) -> None:
         """Do nothing. In a real-time run, lost transactions are counted by the launcher, from the trace."""
@@ -87,7 +87,7 @@ class ReplicatedLanes(Lanes):
                     lane.forget(end - _RETAINED)
 
     def unpublished(self, replica: int) -> Iterator[LaneEntries]:
-        """Yield the transactions that `replica` has taken in since the last call, for the other processes."""
+        """Yield updates that tell the other processes which transactions `replica` has accepted since the last call."""
         for number in self._lanes_at[replica]:
             lane, first = self.lanes[number], self._published[number]
             if self.contents is not None:
@@ -140,7 +140,10 @@ class ReplicatedLanes(Lanes):
         return super()._payload(me, now_ns, max_bytes, parent)
 
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
-        """Select the oldest transactions that fit into `max_bytes`, among those whose sizes this process knows."""
+        """Choose the transactions for a block: the oldest ones in `ready` that together fit into `max_bytes`.
+
+        Transactions from other processes are skipped if their sizes have not arrived here.
+        """
         copied = {}
         for number, (first, end) in ready.items():
             # A message that is delivered late can trigger a proposal that is dated before the newest transactions.
@@ -179,9 +182,10 @@ class NodeIntake(Intake):
         self._arrivals: Iterator[tuple[int, ...]] = ARRIVAL.iter_unpack(config.arrivals)
 
     def resume(self, records: Iterable[TraceRecord], boot_ns: int) -> None:
-        """Rebuild the replica's mempool from `records`, the trace that it wrote before a restart.
+        """Rebuild the replica's mempool after a restart, and resume accepting clients' transactions.
 
-        Then accept the client transactions that arrive from `boot_ns` on, the time at which the replica starts.
+        `records` is the event log that the replica wrote earlier. Transactions that arrive before its start time,
+        `boot_ns`, are not accepted.
         """
         for record in records:
             if isinstance(record, TransactionRecord) and record.refusal is None:

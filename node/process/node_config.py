@@ -99,10 +99,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
         return begin_ns
 
     def simulated_windows(self, boot_ns: int | None) -> list[tuple[int, int | None]]:
-        """Return the (crash, restart) times that this node must simulate after its replica starts at `boot_ns`.
+        """Return the (crash, restart) times of the crashes that this node must simulate, instead of being killed.
 
-        The list is empty if the node does not simulate crashes. It is also empty if `boot_ns` is None, which means that
-        the replica never starts.
+        Only crashes after the replica's start time, `boot_ns`, are included. None means that the replica never starts.
         """
         if not self.simulates_crashes or boot_ns is None:
             return []

@@ -1,4 +1,4 @@
-"""Runs the gossip of virtual time for one replica of a node process."""
+"""Gossip for a replica that runs as a real process. It reuses the simulator's gossip logic."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ Rumours = Cache[Hashable, NamedRumour]
 
 
 class NodeGossip(Gossip):
-    """The gossip of one replica, whose peers may be in other processes."""
+    """Sends and relays gossip for one replica, whose peers may run in other processes."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class NodeGossip(Gossip):
     ) -> None:
         """Set up gossip for one replica. `rumours` is this process's cache of recent broadcasts.
 
-        The callback `notify` tells all other processes, without delay, that this replica has received a broadcast.
+        `notify` is called when the replica receives a broadcast. It must tell all other processes at once.
         """
         super().__init__(medium, rules, rng)
         self.handlers = (self._take_body, self._take_announcement, self._take_request)

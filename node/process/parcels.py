@@ -39,16 +39,20 @@ class GossipCopy(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class GossipReceipt(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """A replica's notice that it has received a gossiped broadcast. It is not part of the modelled traffic."""
+    """A bookkeeping message that tells other processes that a replica has received a gossiped broadcast.
+
+    It bypasses the simulated network, and does not count as traffic.
+    """
 
     origin: Index
     number: int
 
 
 class LaneEntries(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A message that tells other processes the arrival times and sizes of new transactions in one mempool queue.
+    """A bookkeeping message with the arrival times and sizes of new transactions in one replica's mempool queue.
 
-    Those processes need this data to build blocks. The message does not count as modelled traffic.
+    Other processes need this data to build blocks. The message bypasses the simulated network, and does not count as
+    traffic.
     """
 
     # Blocks and batches name transactions by index only. `entries` starts at the index `first` of the queue `lane`.

@@ -93,9 +93,9 @@ class SharedParts:
         self._own_frames.put(payload[:SIGNATURE_BYTES], fingerprint(payload))
 
     def is_own(self, payload: bytes) -> bool:
-        """Return True if the received `payload` is the broker's echo of a frame that this process sent.
+        """Return True if `payload` is one of this process's own messages, echoed back by the MQTT broker.
 
-        Each frame is recognised only once, and only if `expect_own` has recorded it.
+        The message must have been registered with `expect_own`. Only its first echo gives True.
         """
         expected = self._own_frames.pop(payload[:SIGNATURE_BYTES], None)
         return expected is not None and expected == fingerprint(payload)

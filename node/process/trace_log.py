@@ -51,7 +51,8 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
         self.replay_envelope(trace, replica)
 
     def replay_envelope(self, trace: Trace, replica: ReplicaId) -> Envelope:
-        """Report this sent message to the observers of `trace`, and return the message in its rebuilt `Envelope`."""
+        """Replay this record by telling `trace` that `replica` sent the message. Return the message in an
+        `Envelope`."""
         envelope = Envelope(replica, self.message, self.to, self.second_copy)
         if self.size_bytes is not None:
             envelope.size_bytes = self.size_bytes
@@ -138,9 +139,9 @@ class AppliedRecord(TraceRecord, frozen=True, array_like=True, tag=30):
 
 
 class SettledRecord(TraceRecord, frozen=True, array_like=True, tag=11):
-    """The record of a replica committing `block` on the separate chain of a group of replicas (`Observer.settled`).
+    """The record of a subgroup's decision: a replica committed `block` on the group's own chain (`Observer.settled`).
 
-    `members` lists the replicas of that group.
+    The group, such as the satellites of one orbital plane, consists of the replicas in `members`.
     """
 
     members: tuple[ReplicaId, ...]
@@ -229,7 +230,10 @@ class TransactionRecord(TraceRecord, frozen=True, array_like=True, tag=23):
     content: bytes = b""
 
     def append_to(self, lanes: Lanes, replica: int, censored_clients: Collection[int]) -> None:
-        """Add the transaction to the mempool of `replica` in `lanes`."""
+        """Add the recorded transaction to the mempool of `replica`. `lanes` holds the mempools of all replicas.
+
+        Transactions of `censored_clients` go into separate queues.
+        """
         singled_out = self.client if self.client in censored_clients else 0
         lanes.append(
             replica, self.submitted_ns, self.entered_ns, self.size_bytes, singled_out, self.client, self.content
@@ -337,7 +341,10 @@ class TraceLog(BlockLog):
         self.write(RestartedRecord(now_ns))
 
     def delivered(self, now_ns: int, lateness_us: Sequence[int]) -> None:
-        """Record how many µs late each message since the previous call was delivered. Only real-time runs call this."""
+        """Record how far behind schedule recent messages were delivered in a real-time run.
+
+        `lateness_us` has one value for each message since the previous call.
+        """
         self.write(DeliveredRecord(now_ns, tuple(lateness_us)))
 
 

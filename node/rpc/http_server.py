@@ -1,4 +1,5 @@
-"""The HTTP server in front of a node's RPC methods. It listens on loopback only, and limits what clients can use."""
+"""The HTTP server for a node's RPC methods. It listens only on the loopback interface, and limits clients'
+resources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Connects the RPC server to a replica that runs in real time, and delays requests as the clients' location demands."""
+"""Connects the RPC server to a replica that runs in real time.
+
+Requests and replies are delayed as if they crossed the simulated network from the clients' location.
+"""
 
 from __future__ import annotations
 

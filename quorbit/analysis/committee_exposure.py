@@ -1,4 +1,7 @@
-"""Computes how exposed a sequence of committees is to eclipses and to the loss of orbital planes."""
+"""Measures how vulnerable a run's voting satellites are to common failures.
+
+Two failures are considered: many satellites being in the Earth's shadow at once, and the loss of whole orbital planes.
+"""
 
 from __future__ import annotations
 

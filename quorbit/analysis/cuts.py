@@ -93,9 +93,9 @@ class VotingGraph:
         return found
 
     def ends(self) -> tuple[IntArray, IntArray]:
-        """Find the links that attach a non-forwarding node to the graph.
+        """Find the links of the nodes that do not relay other nodes' messages.
 
-        Returns two arrays with one entry per link: the non-forwarding node, and its neighbour.
+        Returns two arrays with one entry per link: the non-relaying node, and the node at the link's other end.
         """
         outer = self.links[~self.relays[self.links].all(axis=1)]
         turned: IntArray = np.where(self.relays[outer[:, :1]], outer[:, ::-1], outer)
@@ -213,10 +213,11 @@ def _connectivity_bound(graph: VotingGraph, domain_of: IntArray) -> int:
 
 
 def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tuple[tuple[int, ...] | None, int]:
-    """Use an integer programme to find a small cut: a set of failure domains whose loss disconnects the quorum.
+    """Use an integer programme to find a small cut: a set of failures that leaves no connected quorum.
 
-    `domain_of` assigns each node to one of `count` domains. Returns the best cut found (or None), and a lower bound on
-    the size of any cut. The programme is approximate, so the caller must verify the cut.
+    Nodes fail in groups, and `domain_of` assigns each node to one of `count` groups. Returns the groups in the best cut
+    found (or None), and a lower bound on the size of any cut. The model is approximate, so the caller must verify the
+    cut.
     """
     from scipy.optimize import Bounds, LinearConstraint, milp
     from scipy.sparse import coo_array
@@ -232,9 +233,9 @@ def _solve_cut_milp(graph: VotingGraph, domain_of: IntArray, count: int) -> tupl
     sides = [count + 1 + side * places + np.arange(places) for side in (0, 1)]
 
     def rule(low: float, high: float, *terms: tuple[IntArray, float]) -> LinearConstraint:
-        """Build a batch of linear constraints of the form `low` <= sum of terms <= `high`.
+        """Build many linear constraints at once, each of the form `low` <= c1*x1 + c2*x2 + ... <= `high`.
 
-        A term (indices, c) adds c times the variable `indices[i]` to constraint i.
+        Each of the `terms` is a pair: an array with one variable index per constraint, and the coefficient.
         """
         rows = np.tile(np.arange(len(terms[0][0])), len(terms))
         columns = np.concatenate([column for column, _ in terms])

@@ -28,10 +28,10 @@ _Step = TypeVar("_Step")
 
 
 class Steps(Protocol):
-    """A wrapper for loops that may report their progress."""
+    """The type of a function that wraps a sequence to show progress while it is iterated, as `tqdm` does."""
 
     def __call__(self, steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
-        """Iterate over `steps`. `doing` labels the activity in the progress display."""
+        """Return an iterable over `steps` that may show progress as it is consumed. `doing` is the label to show."""
 
 
 def unwatched(steps: Sequence[_Step], doing: str) -> Iterable[_Step]:
@@ -162,11 +162,13 @@ def _quantile_ms(ascending_ns: IntArray, share: float) -> float | None:
 
 @dataclass(frozen=True)
 class RouteHistory:
-    """Statistics of the route between two endpoints, from the start until `until_s`.
+    """Statistics of the route between two endpoints, from the start of the run until `until_s`.
 
-    The route is sampled at every network change or, over long spans, at every reconfiguration and every minute. Delays
-    are one-way, and None if there was never a route. The mean is weighted by time.
+    Delays are one-way, and are None if there was never a route. The mean delay is weighted by time.
     """
+
+    # The route is sampled at every network change. Over long spans, it is sampled only at every reconfiguration and
+    # every minute.
 
     source: str
     target: str

@@ -16,9 +16,10 @@ MOVING: Final = 14
 
 
 def watched_s(world: World, at_s: Sequence[float]) -> float:
-    """Return for how many seconds satellite passes are counted: up to the latest time in `at_s`, but at least a day.
+    """Return the length in seconds of the period over which satellite passes are counted. It is at least a day.
 
-    If `at_s` has no time after 0, the whole run is covered, unless that is too much work.
+    The period extends to the latest of the requested times `at_s`. If they are all 0, it covers the whole run, unless
+    that would take too long to compute.
     """
     duration_s = world.scenario.duration_s
     return max(DAY_S, max(at_s) or (duration_s if why_uncounted(world, duration_s) is None else 0))

@@ -242,10 +242,10 @@ def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
 
 
 def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None) -> Proposals:
-    """Collect the proposal time, leaders and participating replicas of some final blocks.
+    """Collect the data needed to compute lower bounds on finality for the blocks in the given `rows` of `ledger`.
 
-    `rows` selects the blocks in the ledger, and `final_ns` says when each became final. A replica participates if it
-    was up at any time while the block was pending.
+    That data is each block's proposal time, its leaders, and the replicas that were up while it was pending. `final_ns`
+    says when each block became final.
     """
     start_ns = ledger.proposed_ns[rows]
     epochs = 1 + int((final_ns - start_ns).max()) // epoch_ns if epoch_ns else 0
@@ -275,10 +275,11 @@ def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
 def _incidents(
     setup: Setup, ledger: Ledger, rows: IntArray, proposals: Proposals, final_ns: IntArray, missed: BoolArray
 ) -> list[str]:
-    """Return, for each block, the name of an event that the lower bound on finality does not model; "" for none.
+    """Return the reason why each block is exempt from the check against its lower bound on finality, or "" if it is
+    not.
 
-    Such an event, for example a view change, exempts the block from the check against its bound. `missed` is True for a
-    DAG block if some replica skipped its round.
+    A reason is an event that the bound does not model, such as "a view change". For DAG protocols, the mask `missed`
+    marks the blocks whose round some replica skipped.
     """
     # Only events between a block's proposal and its finality count.
     start_ns = ledger.proposed_ns[rows]
@@ -302,9 +303,9 @@ def _incidents(
 
 
 def _next_view_change_ns(ledger: Ledger, rows: IntArray) -> IntArray:
-    """Return, for each block, when a view change first led to a view later than the block's own.
+    """Return, for each block, the time of the first view change into a later view than the block's own.
 
-    `rows` selects the blocks in the ledger. The time is `FAR` (never) if there was no such view change.
+    `rows` selects the blocks in `ledger`. The time is `FAR` (never) if there was no such view change.
     """
     views = np.array(sorted(ledger.view_changes_ns), dtype=np.int64)
     changed_ns = np.array([*(ledger.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)

@@ -35,20 +35,20 @@ secret and the public branch."""
 
 
 def _selfish(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Decide whether a selfish miner has won its race against the public chain, and whether it gives up.
+    """Return two boolean arrays, (won, gave up), that say when a selfish miner's race against the public chain ends.
 
-    `own` has lengths of the miner's secret branch, and `public` has those of the public branch. Return the two answers
-    as boolean arrays.
+    Each entry is one state of the race: the miner's secret branch has `own` blocks, and the public one has `public`.
+    `confirmations` is unused.
     """
     # The attacker loses all ties. Source: Eyal and Sirer, FC 2014, algorithm 1.
     return (public >= 1) & (own == public + 1), own < public
 
 
 def _private(own: IntArray, public: IntArray, confirmations: int) -> Ended:
-    """Decide whether a private-chain attacker has won its race against the public chain, and whether it gives up.
+    """Return two boolean arrays, (won, gave up), that say when a double-spending attack with a secret branch ends.
 
-    `own` has lengths of the attacker's secret branch, and `public` has those of the public branch. Return the two
-    answers as boolean arrays.
+    Each entry is one state of the attack: the secret branch has `own` blocks, and the public one has `public`. To win,
+    the attacker must be ahead once the public branch has at least `confirmations` blocks.
     """
     # The attacker gives up when it is more than `confirmations` blocks behind. Source: Nakamoto 2008, section 11.
     return (public >= confirmations) & (own > public), public - own > confirmations
@@ -58,7 +58,8 @@ RULES: Final[Mapping[str, Rule]] = {SelfishMining.name: _selfish, PrivateAttack.
 
 
 class Race(NamedTuple):
-    """The long-run outcome of an attacker's repeated races against the public chain."""
+    """The predicted effect of an attacker that mines secret branches: how many blocks it reverses, and what
+    it earns."""
 
     reversed: FloatArray
     """Share of reversed blocks among those that reached 1, 2, … confirmations."""
@@ -67,14 +68,16 @@ class Race(NamedTuple):
 
 
 def race(rule: Rule, share: float, confirmations: int, deepest: int) -> Race | None:
-    """Compute the expected block reversal rates and the revenue of an attacker that mines secret branches.
+    """Predict how often an attacker that mines secret branches reverses blocks, and what share of blocks it earns.
 
-    The attacker has this `share` of the hash power. `rule` decides when it has won a race against the public branch,
-    and when it gives up. A win reverses all blocks of the public branch. Rates are computed for 1 to `deepest`
-    confirmations.
+    - `rule`: says when the attacker has beaten the public branch, and when it gives up
+    - `share`: the attacker's share of the hash power
+    - `confirmations`: passed on to `rule`
+    - `deepest`: the largest block depth for which to compute a reversal rate
 
-    Return None if a race may still be undecided after `LONGEST_RACE` blocks.
+    Returns None if an attack may still be undecided after `LONGEST_RACE` blocks.
     """
+    # A win reverses all blocks of the public branch.
     wins, earned, final = np.zeros(LONGEST_RACE), 0.0, 0.0
     alive = np.ones(1)
     for found in range(1, LONGEST_RACE):
@@ -132,10 +135,12 @@ def fork_survival_probability(metrics: BlockMetrics, weights: FloatArray, interv
 def _delay_across(first: BoolArray, miners: IntArray, weighted_s: FloatArray, frequency: FloatArray) -> float:
     """Return the mean time that a block needs to reach the miners on the other side of a fork.
 
-    - `first[fork, replica]` says on which side of the fork the replica is.
-    - `miners[block]` is the miner of each sampled block.
-    - `weighted_s[block, replica]` is the block's delay to the replica, times the replica's share of hash power.
-    - `frequency[fork]` is the fork's weight in the mean.
+    The mean is over a sample of blocks and over several forks. A fork splits the replicas into two sides.
+
+    - `first[fork, replica]`: True if the replica is on the first side
+    - `miners[block]`: the replica that mined the block
+    - `weighted_s[block, replica]`: the block's delay to the replica, weighted by the replica's hash power
+    - `frequency[fork]`: the fork's weight in the mean
     """
     if not frequency.any():
         return 0.0
@@ -168,9 +173,9 @@ def _with_predictions(
     rates: Sequence[ReversalRate],
     revenues: Sequence[MinerRevenue],
 ) -> tuple[Sequence[ReversalRate], Sequence[MinerRevenue]]:
-    """Return the measured block reversal `rates` and miner `revenues` with the values that theory predicts added.
+    """Add theoretical predictions to the measured block reversal `rates` and miner `revenues`, and return both.
 
-    Both are returned unchanged if no theory covers the scenario.
+    `stale` is the predicted rate of stale blocks. Nothing is added if no theory covers the scenario.
     """
     parameters = protocol_parameters(setup.scenario, setup.protocol)
     weights = np.array(setup.committee.weights)
@@ -192,9 +197,10 @@ def _with_predictions(
 
 
 def _race_of(setup: Setup, delays: float, revenues: Sequence[MinerRevenue], deepest: int) -> Race | None:
-    """Predict the block reversal rates and the revenue of the scenario's attacking miner.
+    """Predict how often the scenario's attacking miner reverses blocks, and what share of blocks it earns.
 
-    `delays` is the mean message delay divided by the block interval. Return None if theory does not cover the scenario.
+    `delays` is the mean message delay divided by the block interval. `deepest` is the largest block depth to cover.
+    Returns None if theory does not cover the scenario.
     """
     # The theory covers a single Byzantine miner that uses selfish mining or a private-chain attack for the whole run.
     # `delays` determines how much hash power the honest miners lose to forks.

@@ -70,8 +70,8 @@ class Proposals:
 def turns_needed(facts: ProtocolFacts, epochs: int) -> int:
     """Return how many consecutive leaders it can take to make a block final, including the block's proposer.
 
-    `epochs` matters only for protocols such as Streamlet, which change leader at fixed intervals. It is the largest
-    number of intervals that a block may need.
+    For protocols with fixed-length epochs, such as Streamlet, pass the most `epochs` that a block may take. Other
+    protocols ignore that argument.
     """
     if isinstance(facts.shape, Chained):
         return facts.shape.chain + 1
@@ -97,10 +97,10 @@ def first_views(committee: Committee) -> Sequence[int]:
 def block_bounds(
     facts: ProtocolFacts, arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int | None = None
 ) -> IntArray:
-    """Return the earliest time at which each replica can commit each block, indexed [block, replica].
+    """Return the earliest time at which each replica can commit each block, as a matrix indexed by [block, replica].
 
-    `arrive` gives the arrival times of messages. `epoch_ns` is needed only for protocols with epochs of fixed length,
-    such as Streamlet. Raises `TypeError` if the protocol has no known bound.
+    `facts` describes the protocol, and the function `arrive` computes when messages arrive. `epoch_ns` is the epoch
+    length, for protocols such as Streamlet. Raises `TypeError` if the protocol has no known bound.
     """
     blocks, n = proposals.up.shape
     together = max(1, MAX_BATCH_ENTRIES // n**2)
@@ -211,8 +211,8 @@ def lane_cuts(
 ) -> IntArray:
     """Return each block's earliest commit time at each replica in the Autobahn protocol.
 
-    Each block is given the leader that minimises its median commit time. The mask `counted` selects the replicas for
-    that median.
+    Any replica might lead, so the best case is assumed: the leader that gives the lowest median commit time. That
+    median is over the replicas in the mask `counted`.
     """
     # Any replica can create a block, and a leader proposes the block on receiving it. The leader decides after one
     # round of votes from all replicas, or after two rounds of votes from a quorum. It then announces the decision.
@@ -239,9 +239,9 @@ def lane_cuts(
 
 
 def lockstep(arrive: Arrive, proposals: Proposals, committee: Committee, epoch_ns: int) -> IntArray:
-    """Return each block's earliest commit time at each replica in Streamlet, which proposes one block per epoch.
+    """Return each block's earliest commit time at each replica in Streamlet, which proposes a block every `epoch_ns`.
 
-    The bound treats a block as final as soon as any later block has a quorum of votes.
+    As this is a lower bound, a block counts as final as soon as any later block has a quorum of votes.
     """
     # Normally the next epoch's block is the first to get a quorum.
     final_ns = np.full(proposals.up.shape, FAR)
@@ -310,7 +310,7 @@ def _quorum_collected_ns(arrive: Arrive, held_ns: IntArray, collector: IntArray,
 
 
 def _at(times_ns: IntArray, replica: IntArray) -> IntArray:
-    """Pick one replica's time for each block from the matrix `times_ns`. `replica` says which replica, per block."""
+    """Return one entry from each row of the matrix `times_ns`: for row i, the entry in column `replica[i]`."""
     return np.take_along_axis(times_ns, replica[:, None], axis=1)[:, 0]
 
 
@@ -348,14 +348,13 @@ def quorum_received_ns(arrive: Arrive, sent_ns: IntArray, committee: Committee) 
 def _relay_certificates(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, from_ns: IntArray) -> IntArray:
     """Return when each replica has both a block and its certificate, if replicas forward certificates to each other.
 
-    All arrays are indexed [block, replica].
+    Each of these arrays is indexed by [block, replica]:
 
-    - `held_ns`: when the replica receives the block.
-    - `done_ns`: when the replica could assemble the certificate from votes.
-    - `from_ns`: the earliest time at which the replica may forward the certificate.
-
-    Replicas are processed in order of time, as in Dijkstra's algorithm.
+    - `held_ns`: when the replica receives the block
+    - `done_ns`: when the replica could assemble the certificate from votes, without any forwarding
+    - `from_ns`: the earliest time at which the replica may forward the certificate
     """
+    # Replicas are processed in order of time, as in Dijkstra's algorithm.
     waiting = held_ns < FAR  # a replica that never receives the block takes no part
     done_ns = np.where(waiting, np.maximum(done_ns, from_ns), held_ns)
     blocks, everybody = np.arange(len(done_ns)), np.arange(done_ns.shape[1])
@@ -380,12 +379,12 @@ def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
 
 
 def batches(first: IntArray, last: IntArray, at_most: int) -> Iterator[slice]:
-    """Group consecutive blocks into batches that are close together in time, and yield the slice of each batch.
+    """Split a list of blocks into batches that are close together in time, and yield a slice for each batch.
 
-    Time is counted in periods of constant network delay. `first` and `last` give each block's first and last period in
-    flight. A batch of several blocks spans no more than `at_most` periods.
+    Block i is in flight from time step `first[i]` to time step `last[i]`. A batch spans no more than `at_most` steps,
+    unless it has only one block.
     """
-    # A long gap between blocks also starts a new batch.
+    # A time step is a period of constant network delay. A long gap between blocks also starts a new batch.
     begin, lowest, highest = 0, int(first[0]), int(last[0])
     for index, (low, high) in enumerate(zip(first.tolist(), last.tolist(), strict=True)):
         idle, lowest, highest = low - highest > MAX_IDLE_STEPS, min(lowest, low), max(highest, high)

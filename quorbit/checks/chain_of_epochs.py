@@ -1,6 +1,7 @@
-"""Checks that span epochs and followers: all hosts commit one chain, and only an epoch's voters act in it.
+"""Safety checks for runs in which the committee changes between epochs, or some hosts do not vote.
 
-They see the events of all hosts, by host number. The checks of `invariants` run once for each epoch, by seat.
+They verify that all hosts commit one chain, and that only an epoch's committee acts in that epoch. They see all hosts
+and all epochs. In contrast, each check in `invariants` sees only one epoch's committee.
 """
 
 from __future__ import annotations
@@ -24,12 +25,13 @@ _REPLICA_NUMBERS = re.compile(r"(?<=replica )\d+|(?<=replicas )\d+ and \d+")
 
 
 class OneChain(Check):
-    """Checks that all honest hosts commit the same chain, each block once, while the committee changes between epochs.
+    """Checks that all honest hosts commit the same chain, even though the committee changes between epochs.
 
-    - A block is first committed by a replica of its epoch's committee, and not before its timestamp.
-    - An epoch's last block is the first one whose timestamp reaches the epoch's scheduled end.
+    - Each host commits each block only once.
+    - The first host to commit a block is on that epoch's committee, and does not commit before the block's timestamp.
+    - An epoch ends with the first block whose timestamp reaches the epoch's scheduled end.
     - No transaction is skipped or repeated between two epochs, or left behind in a former voter's mempool.
-    - A host may skip blocks only if it was sent a snapshot. Hosts that only follow the chain may never skip any.
+    - A host may skip blocks only if it was sent a snapshot. Non-voting followers may never skip any.
     """
 
     name = "one chain"
@@ -155,7 +157,10 @@ class EpochVoters(Check):
         return seats[epoch].get(host) if 0 <= epoch < len(seats) else None
 
     def _check_start(self, now_ns: int, replica: ReplicaId, epoch: int) -> None:
-        """Record a violation if `replica` starts `epoch` before the previous epoch's last block can be proven final."""
+        """Record a violation if `replica` starts `epoch` too early.
+
+        The previous epoch's last block must first have enough signatures for a proof of finality.
+        """
         if epoch < len(self._chain.anchors):
             last, _ = self._chain.anchors[epoch]
             seats = [seat for seat, position in self._attested[epoch - 1].items() if position >= last]
@@ -181,7 +186,7 @@ class InEachEpoch(Check):
     """
 
     def __init__(self, example: Check, *, numbered: bool) -> None:
-        """Create an empty combined check with the same name as the check `example`.
+        """Prepare to merge the outcomes of a check that runs once per epoch. `example` supplies the check's name.
 
         If `numbered` is true, each violation says in which epoch it happened.
         """
@@ -192,7 +197,10 @@ class InEachEpoch(Check):
         self._first_verdict: Verdict | None = None
 
     def begin(self, epoch: int, check: Check, voters: Sequence[ReplicaId]) -> None:
-        """Register the `check` that observes one epoch. `voters` has the host number of each replica in that epoch."""
+        """Register the instance of the check that observes `epoch`.
+
+        `voters` translates that epoch's replica numbers, which start at 0, to the run's host numbers.
+        """
         self._running[epoch] = check, voters
 
     def finish(self, epoch: int) -> None:

@@ -65,9 +65,9 @@ def client_warnings(setup: Setup, lanes: Lanes, effects: Sequence[FaultEffect], 
 
 
 def _antenna_warning(setup: Setup) -> Iterator[str]:
-    """Yield a warning if a client uses fibre, although its site is also a ground station that links to satellites.
+    """Yield a warning if a fibre client's site also acts as a satellite ground station, which may be unintended.
 
-    This applies only to store-and-forward networks that are joined with fibre.
+    This applies only to networks that combine fibre with store-and-forward satellite links.
     """
     scenario = setup.scenario
     if setup.world.network.contacts is None or not scenario.network.hybrid:

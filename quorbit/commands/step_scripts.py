@@ -21,7 +21,7 @@ SUFFIX: Final = ".steps.toml"
 
 
 def is_script(file: Path) -> bool:
-    """Return True if the name of `file` ends with `.steps.toml`, the suffix of step scripts."""
+    """Return True if `file` is named like a fuzzer's replay script, with the suffix `.steps.toml`."""
     return file.name.endswith(SUFFIX)
 
 
@@ -43,8 +43,8 @@ def run_script(file: Path, out: Path | None, as_json: bool, save_lines: Path | N
 def play_script(file: Path, save_lines: Path | None = None, **unused: object) -> "tuple[Excerpt, Trial]":
     """Replay a script that the fuzzer saved, and return the event log and the outcome of the checks.
 
-    If the protocol is an external program, its input and output can be recorded in the folder `save_lines`. `unused`
-    holds command-line options that scripts do not support, and setting one raises BadParameter.
+    `save_lines` is a folder in which to record an external protocol program's input and output. Raises BadParameter if
+    any of the other command-line options, passed as `unused`, is set.
     """
     from quorbit.fuzz.steps.cluster import check_script
     from quorbit.fuzz.steps.replay import describe

@@ -185,9 +185,9 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
 
 
 def _repetition_counts(study: "Study") -> Iterator[int]:
-    """Yield growing targets for a study's total number of repetitions, starting with `study.repeat`.
+    """Yield the total number of repetitions that a study should reach in each stage, starting with `study.repeat`.
 
-    Larger targets follow only if `--until` asks to repeat the runs until the results are precise enough.
+    There are further stages only with `--until`, which adds repetitions until the results are precise enough.
     """
     yield study.repeat
     if study.until is not None:

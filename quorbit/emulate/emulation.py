@@ -219,9 +219,10 @@ class Emulation:
         self._start_next_when_ready(table, self._forwarder.now_ns)
 
     def _start_next_when_ready(self, table: int, now_ns: int) -> None:
-        """Start the scenario's next program once the program with the index `table` is ready on all of its hosts.
+        """Poll until a program is ready on all of its hosts, and then start the scenario's next program.
 
-        Until then, this method schedules itself again. If all programs exit during the wait, the run ends.
+        `table` is the index of the awaited program in `scenario.program`. If all programs exit during the wait, the run
+        ends.
         """
         programs = self._world.scenario.program
         if self._stopping:

@@ -127,10 +127,10 @@ def event_rows(logged: Iterable[LoggedEvent], until_ns: int) -> list[EventRow]:
 def _expand_up_to_events(
     logged: Sequence[LoggedEvent], first: dict[str | float, tuple[int, int]], happened: Happened
 ) -> None:
-    """Expand each cumulative log event, such as "final up to block 7", into one event per block.
+    """Expand each cumulative log event in `logged`, such as "final up to block 7", into one event per block.
 
-    The events are read from `logged` and added to `happened`. `first` says on which host, and when, each block first
-    appeared in a log.
+    The new events are added to `happened`. `first` maps each block to the (host, time) of its first appearance in a
+    log.
     """
     keys = sorted(key for key in first if not isinstance(key, str))
     left: dict[tuple[str, int], list[float]] = defaultdict(keys.copy)
@@ -152,10 +152,10 @@ def _text(key: str | float) -> str:
 
 
 def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
-    """Select the log events that measure a delay, and group them by event name.
+    """Return the log events that yield a latency measurement, grouped by event name.
 
-    For example, a block's first appearance in any log only starts the clock, so it is left out. Its arrival at another
-    host is kept.
+    For example, "block received" at another host yields one. The block's first appearance in any log does not, because
+    latencies are measured from that moment.
     """
     firsts = {row.key: row for row in reversed(rows)}
     elsewhere = {(row.event, row.key) for row in rows if row.member != row.first_member}
@@ -171,7 +171,10 @@ def later_rows(rows: Sequence[EventRow]) -> dict[str, list[EventRow]]:
 
 
 def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
-    """Summarise how long after a block's first appearance each kind of log event occurred, fastest kind first."""
+    """Return latency statistics for each kind of log event, such as "received" or "committed", fastest kind first.
+
+    An event's latency is measured from the moment at which its block first appeared in any log.
+    """
     # "Block" stands for any event key. The kinds are sorted by median delay.
     things: dict[str, set[str]] = defaultdict(set)
     for row in rows:
@@ -186,9 +189,10 @@ def event_times(rows: Sequence[EventRow]) -> list[EventTimes]:
 
 
 def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) -> Iterator[str]:
-    """Yield a warning for each kind of log event for which no delay could be measured.
+    """Yield a warning for each kind of log event for which no latency could be measured.
 
-    A delay needs a second event, or a second host, with the same key (such as a block hash).
+    A latency is the time between two log entries with the same key, such as a block hash. If no key occurs twice, there
+    is nothing to measure.
     """
     later = later_rows(rows)
     timed_keys = {row.key for own in later.values() for row in own}
@@ -203,10 +207,10 @@ def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) ->
 
 
 def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
-    """Yield the median delay of each kind of log event for each (source, target) pair of emulated hosts.
+    """Yield the median latency of each kind of log event, separately for each pair of emulated hosts.
 
-    For example, host A logs a new block first, and host B logs "received" for it 40 ms later. That is a delay of 40 ms
-    from source A to target B. Each result also gives the pair's network delay, read from `plan`.
+    For example, if host A logs a new block and host B logs "received" 40 ms later, the latency from A to B is 40 ms.
+    For comparison, each result includes the pair's network delay from the delay map `plan`.
     """
 
     def way(row: EventRow) -> tuple[str, int, int]:
@@ -229,9 +233,9 @@ def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
 
 
 def _delays_ns(rows: Sequence[EventRow], plan: DelayMap) -> dict[EventRow, int]:
-    """Return the network delay that applies to each log event, for comparison with its measured delay.
+    """Return the network delay behind each log event in `rows`, for comparison with the event's measured latency.
 
-    If host A logged a block first and host B logged this event for it, that is the delay from A to B.
+    It is the one-way delay from the host that first logged the event's block to the host that logged the event.
     """
     # The delay map `plan` is read at the time when the row's key, such as a block hash, was first logged.
     found = {}

@@ -107,7 +107,8 @@ def open_device(network: dict[str, Any]) -> int:
 
 
 def lengthen_queue(packets: int) -> None:
-    """Set the device's transmit queue length. This uses netlink, because the ioctl requires root on the host."""
+    """Set the transmit queue length of the emulated host's network device to `packets`."""
+    # This uses netlink, because the ioctl requires root on the real host.
     link = struct.pack("BxHiII", socket.AF_UNSPEC, 0, socket.if_nametoindex(INTERFACE.decode()), 0, 0)
     attribute = struct.pack("HHI", 8, IFLA_TXQLEN, packets)
     header = struct.pack("IHHII", 16 + len(link) + len(attribute), RTM_NEWLINK, NLM_F_REQUEST, 1, 0)
@@ -251,7 +252,8 @@ def run_init(orders: socket.socket, network: dict[str, Any], own_id: int) -> Non
 
 
 def main() -> None:
-    """Create the namespaces, fork the member's init process into them, and wait for it to exit."""
+    """Create an emulated host's Linux namespaces, fork its init process into them, and wait for that process
+    to exit."""
     orders = socket.socket(fileno=os.dup(0))
     network = json.loads(orders.recv(LONGEST_MESSAGE))
     told, tell = os.pipe()

@@ -33,7 +33,10 @@ class PacketWindow:
 
 
 class PacketAccount:
-    """Counts the packets between each pair of emulated hosts. A large offloaded segment counts as several packets."""
+    """Counts the packets, bytes and delays between each pair of emulated hosts.
+
+    If the kernel passes several packets as one large segment (segmentation offload), each packet counts.
+    """
 
     def __init__(self, members: int) -> None:
         self.members = members
