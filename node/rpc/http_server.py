@@ -1,5 +1,7 @@
-"""The HTTP server for a node's RPC methods. It listens only on the loopback interface, and limits clients'
-resources."""
+"""The HTTP server for a node's RPC methods.
+
+It listens only on the loopback interface, and limits the number of connections and the size of requests.
+"""
 
 from __future__ import annotations
 

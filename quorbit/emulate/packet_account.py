@@ -68,7 +68,7 @@ class PacketAccount:
         return sum(self._packets)
 
     def end_window(self, now_ns: int) -> None:
-        """Close the current time window by recording the cumulative counts."""
+        """Take a snapshot of the total packet and byte counts at `now_ns`, so that traffic can be shown over time."""
         self.windows.append(PacketWindow(now_ns, self._square(self._packets), self._square(self._bytes)))
 
     def miss(self, packets: int) -> None:
@@ -108,7 +108,11 @@ class PacketAccount:
         return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
 
     def _lateness_of(self, wanted: int) -> float:
-        """Rank all packets from most to least punctual, and return how many ns late the one at rank `wanted` was."""
+        """Return the `wanted`-th smallest packet lateness, that is, how many ns after its due time a packet was
+        delivered.
+
+        The result is infinite if fewer packets than that were delivered.
+        """
         reached = np.cumsum(np.array(self._lateness, dtype=np.int64))
         if wanted <= 0:
             return 0.0

@@ -67,7 +67,7 @@ class InOrder(Channel):
 
 
 class Packet(NamedTuple):
-    """An IP packet in flight, or an offloaded segment that represents several."""
+    """An IP packet in flight. With TCP or UDP segmentation offload, one such object can stand for several packets."""
 
     content: bytes
     source: int
@@ -109,7 +109,7 @@ class PacketForwarder:
         self._clock.at(due_ns, action, parcel)
 
     def restart_time(self, clock: VirtualClock, transport: Forwarding) -> None:
-        """Switch to a new clock and network model (`transport`), and start again at time 0.
+        """Reset the emulation to time 0, with a new `clock` and a new network model, `transport`.
 
         Packets still in flight are delivered at once, and the packet counters are reset.
         """

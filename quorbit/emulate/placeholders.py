@@ -32,7 +32,7 @@ class Place:
 
     @property
     def address(self) -> IPv4Address:
-        """The member's IP address in the emulated network."""
+        """The IP address of this emulated host."""
         return NETWORK + self.number + 1
 
 

@@ -135,10 +135,10 @@ def _station(name: str) -> Tables:
 
 
 def _choose_network(rng: random.Random, network: Tables) -> None:
-    """Draw a delay model for a scenario's `network` table, and often a method of broadcasting too.
+    """Put a random delay model, and often a random broadcast method, into a scenario's `network` table.
 
-    The new model is of the same kind as the old: synthetic delays, or delays from satellite geometry. Models that need
-    a file are never drawn.
+    A synthetic network stays synthetic, and a satellite network keeps using satellite geometry. Models that need a data
+    file are never chosen.
     """
     laboratory = MODELS[network.get("model", "latency")].laboratory
     model = rng.choice([each for each in MODELS.values() if each.laboratory == laboratory and each.file is None])
@@ -342,7 +342,8 @@ def _repair(rng: random.Random, tables: Tables) -> World:
 def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
     """Fix the invalid key at `path` in the scenario `tables`, by removing the key or giving it a random value.
 
-    If `late` is true, the key's default is preferred to a random value.
+    Set `late` after earlier repairs have failed. The key then gets its default, if it has one, instead of a random
+    value.
     """
     # A key that `tables` sets is removed. Otherwise the rejected value is inherited, for example from a preset, and
     # must be overridden.

@@ -20,7 +20,7 @@ GONE = Trial(("error: process",), ("error: the process that ran it has ended, or
 
 
 class HashWorker:
-    """The parent's handle on a worker process with a fixed hash seed, which runs one scenario at a time."""
+    """Runs scenarios, one at a time, in a child process that has a fixed `PYTHONHASHSEED`."""
 
     def __init__(self, hash_seed: str) -> None:
         self._hash_seed = hash_seed

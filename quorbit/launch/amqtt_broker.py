@@ -31,7 +31,7 @@ class Account(TypedDict):
 
 
 class Settings(TypedDict):
-    """The configuration file."""
+    """The content of the broker's configuration file: the address to listen on, and the user accounts."""
 
     bind: str
     users: dict[str, Account]

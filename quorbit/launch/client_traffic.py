@@ -1,6 +1,7 @@
-"""The clients of a run on real nodes: computes their transactions' arrivals, and accounts for them afterwards.
+"""Simulates the clients of a run whose replicas are real processes.
 
-A client does not react to replicas, so its messages are simulated in virtual time, with the code of virtual time.
+Clients do not react to replicas, so they need no processes of their own. The simulator computes before the run when
+each transaction will arrive. After the run, this module reconstructs what became of the transactions.
 """
 
 from __future__ import annotations

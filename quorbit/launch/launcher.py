@@ -63,7 +63,7 @@ PROGRESS_INTERVAL_S = 0.5
 
 @dataclass(frozen=True)
 class NodesProgress:
-    """The progress of a run over processes."""
+    """A progress report of a run on real node processes: the elapsed time and each node's status."""
 
     virtual_s: float
     """Emulated time since the start; negative before it."""
@@ -202,8 +202,11 @@ class _Run:
         cleanup: CleanupProcess,
         interruption: Interruption,
     ) -> None:
-        """Start the MQTT broker unless it is an external one, and prepare the nodes. `gather` starts the
-        nodes later."""
+        """Prepare a run on real node processes, without starting those processes yet.
+
+        The MQTT broker is started here, unless `broker` is the address of an external one. `grouping` says which
+        replicas share a process.
+        """
         self._began_s = time.perf_counter()
         self._config = setup.config
         self._options = options
@@ -327,9 +330,11 @@ class _Run:
             raise LaunchError(sentence) from None
 
     async def _until_reported(self, group: asyncio.TaskGroup, background: list[asyncio.Task[None]]) -> bool:
-        """Start the run once all nodes are ready, and wait for their reports. Returns False if the run was cut short.
+        """Start the run once all nodes are ready, and wait for their final reports. Returns False if the run was cut
+        short.
 
-        Helper tasks, such as scheduled crashes, are created in `group` and appended to `background`.
+        Background tasks, such as scheduled crashes, are started in the task `group` and appended to the list
+        `background`.
         """
         channel = self._channel
         timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self._grouping.groups)

@@ -32,12 +32,12 @@ class NodeSpec:
 
     @property
     def number(self) -> int:
-        """The number that names the process in messages and files: that of its first replica."""
+        """The id of this process in messages and file names. It is the lowest number among the process's replicas."""
         return min(self.keys)
 
 
 class NodeProcess(Protocol):
-    """A node process on some machine, which can be started repeatedly with the same stores."""
+    """The interface to a local or remote process that runs replicas. Their databases survive its restarts."""
 
     @property
     def pid(self) -> int | None:
@@ -60,10 +60,13 @@ class NodeProcess(Protocol):
 
 
 class LocalProcess:
-    """A `NodeProcess` on this machine. Its keys, stores and log are in the folder of the cleanup process."""
+    """A node process that runs on this machine. Its keys, databases and log are kept in a temporary folder."""
 
     def __init__(self, spec: NodeSpec, cleanup: CleanupProcess) -> None:
-        """Write the files with the keys and the password. `run` starts the process later."""
+        """Prepare the node's command line, and write its private keys and broker password to files.
+
+        The process is not started until `run` is called. `cleanup` supplies the temporary folder for the files.
+        """
         self._run = spec.run
         self._process_group = cleanup.process_group
         self._log = cleanup.folder / f"{spec.number}.log"

@@ -1,7 +1,7 @@
-"""Estimates the time scale at which this machine can keep up with a run on real nodes.
+"""Estimates how much a run on real node processes must be slowed down for this machine to keep up.
 
-A short run in virtual time shows when each node process would send, receive and deliver messages. Each of these steps
-costs CPU time, and each core works through its steps in order. The waiting times in that queue predict the lateness.
+A short simulation shows when each process would send, receive and deliver messages. Each of these steps costs CPU time,
+and queues for a core. The waits in those queues predict how late messages would be delivered.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _LARGEST_SCALE: Final = 10_000.0
 
 @dataclass(frozen=True)
 class Machine:
-    """The speed of this machine, as far as it matters to node processes."""
+    """This machine's capacity for running node processes: its speed at verifying signatures, its cores and its load."""
 
     verify_ns: float
     """CPU time of one Ed25519 verification."""

@@ -1,7 +1,10 @@
-"""The part of a run on real nodes that executes inside a Dask worker: it starts, signals and observes node processes.
+"""Starts, signals and observes node processes on a Dask worker, for runs that span several machines.
 
-The launcher calls these functions through the scheduler. They run on the worker's event loop, so they take no task slot
-and must not block. A cleanup process ends the nodes if the worker dies, and a lease ends them if the launcher dies.
+The launcher, which coordinates the run, calls these functions remotely. They run on the worker's event loop, so they
+take no task slot and must not block.
+
+Nodes are never left running. A separate cleanup process ends them if the worker dies. The worker ends them if the
+launcher stops calling.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ class RunBundle:
 
 @dataclass(frozen=True)
 class NodeBundle:
-    """A `NodeSpec` in a form that can be sent to another machine."""
+    """The settings for starting one node process, such as its keys and broker address, packed for another machine."""
 
     run: str
     keys: Mapping[int, bytes]
@@ -77,7 +80,10 @@ class WorkerSession:
     """The node processes of one run on one Dask worker, and their private folder."""
 
     def __init__(self, name: str, bundle: RunBundle) -> None:
-        """Start a cleanup process, and unpack the scenario and its protocol."""
+        """Prepare this worker for a run: unpack the scenario and protocol files in `bundle` into a temporary folder.
+
+        This also starts a cleanup process, which ends the run's nodes if the worker dies.
+        """
         with ExitStack() as stack:
             self._cleanup = stack.enter_context(CleanupProcess.start(stack.enter_context(scratch_folder())))
             self._scenario_folder = bundle.scenario.write(self._cleanup.folder / "scenario").parent

@@ -19,18 +19,19 @@ VIEW_BITS: Final = 64
 
 
 class EpochInChain(Observer):
-    """Appends one epoch's blocks to the ledger of the whole run, so that all epochs form a single chain.
+    """An observer that adds one epoch's blocks to the record of the whole run, so that all epochs form a single chain.
 
-    The epoch's first block becomes the child of the previous epoch's last block, and heights continue from there.
-    Blocks proposed beyond the epoch's end get height 0, so that they count as neither final nor stale.
+    Each epoch numbers its blocks from genesis. Here they are renumbered to follow the previous epoch's last block.
     """
+
+    # Blocks proposed beyond the epoch's end get height 0, so that they count as neither final nor stale.
 
     def __init__(
         self, ledger: Ledger, membership: Membership, epoch: int, anchors: Sequence[tuple[int, Block]]
     ) -> None:
-        """Prepare to forward the events of `epoch` to `ledger`.
+        """Prepare to add the blocks of `epoch` to `ledger`, the record of the whole run.
 
-        `anchors[e]` is the (height, block) on which epoch e builds: the last block of the epoch before it.
+        `anchors` has one (height, block) pair per epoch: the last block before that epoch, on which it builds.
         """
         self._ledger, self._membership, self._epoch, self._anchors = ledger, membership, epoch, anchors
         self._ending: set[BlockId] = set()

@@ -111,9 +111,10 @@ def plane_share(proposers: IntArray, weights: FloatArray, endpoints: Sequence[st
 
 
 def _ratios(blocks: IntArray, weights: FloatArray, of: BoolArray | None = None) -> FloatArray:
-    """Compare each proposer's share of `blocks` with its share of `weights` (stake or hash power); 1 is fair.
+    """Return each proposer's share of all blocks divided by its share of all stake or hash power. A ratio of 1 is fair.
 
-    Entries with zero weight are omitted. The optional mask `of` selects the entries to return.
+    `blocks` and `weights` have each proposer's number of blocks and its weight. Proposers with zero weight, or outside
+    the optional mask `of`, are omitted.
     """
     chosen = weights > 0 if of is None else of & (weights > 0)
     ratios: FloatArray = blocks[chosen] / max(1, blocks.sum()) / (weights[chosen] / weights.sum())

@@ -1,4 +1,4 @@
-"""Measures how soon followers, the hosts that do not vote, have each committed block with its proof of finality."""
+"""Measures how long it takes non-voting hosts (followers) to receive each block and a proof that it is final."""
 
 from __future__ import annotations
 

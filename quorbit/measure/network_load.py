@@ -231,13 +231,13 @@ def network_metrics(
     receiver_down: int = 0,
     lasers: int | None = None,
 ) -> NetworkMetrics:
-    """Compute the `network` part of a result: traffic, losses, link loads and delays.
+    """Compute a run's network metrics: traffic, losses, link loads and delays.
 
-    - `carried`: the run's traffic counters.
-    - `seconds`: the run's duration.
-    - `turns`: the numbers of ground-link handovers and new inter-satellite links, by time.
-    - `receiver_down`: the number of messages whose receiver was down.
-    - `lasers`: the number of inter-satellite links.
+    - `carried`: the run's traffic counters
+    - `seconds`: the run's duration
+    - `turns`: for each time at which links changed, the numbers of ground-link handovers and new inter-satellite links
+    - `receiver_down`: the number of messages whose receiver was down
+    - `lasers`: the number of inter-satellite links
     """
     links = carried.links
     busiest = sorted(links.items(), key=lambda entry: (-entry[1].bytes, entry[0]))[:_BUSIEST]

@@ -24,9 +24,10 @@ class Source(NamedTuple):
 
 
 class Beside(NamedTuple):
-    """A type annotation that writes an optional field to JSON as null, instead of omitting it.
+    """An annotation that ties an optional result field to another field, named by `attribute`.
 
-    This happens only while another field, named by `attribute`, has a value.
+    Optional fields that are None are normally left out of the JSON. If the other field has a value, this one is written
+    as null instead.
     """
 
     attribute: str
@@ -45,7 +46,8 @@ NEITHER: Final = Better("")
 
 
 class AtMost(NamedTuple):
-    """Annotation for an attribute's upper limit: a number, or the key of another attribute of the same run."""
+    """An annotation that gives a metric's largest possible value, either as a number or as the name of
+    another metric."""
 
     limit: float | str
     unit: str = ""
@@ -53,9 +55,9 @@ class AtMost(NamedTuple):
 
 
 class OutOf(NamedTuple):
-    """A type annotation for a statistic that omits unfinished items, such as transactions that never became final.
+    """An annotation for a statistic that covers only finished items, such as the latency of committed transactions.
 
-    `key` names the result entry that counts all items, finished or not. `things` is a word for the items, such as
+    `key` names the metric that counts all items, finished or not. `things` is the items' name in reports, such as
     "transactions".
     """
 
@@ -96,10 +98,10 @@ class ReportPart(msgspec.Struct, frozen=True):
 
 @cache
 def _keys(part: type[ReportPart]) -> tuple[tuple[str, str, bool, str], ...]:
-    """Describe how each attribute of the result struct `part` is written to JSON.
+    """Return a (name, JSON key, is optional, partner) tuple for each field of the result class `part`.
 
-    Return one tuple per attribute: (name, JSON key, is optional, partner). The partner names another attribute, or is
-    "". If the partner has a value, this attribute is written even when it is None.
+    An optional field that is None is left out of the JSON, unless its partner field has a value. The partner is "" if
+    the field has none.
     """
     return tuple(
         (

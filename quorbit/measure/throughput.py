@@ -182,10 +182,10 @@ def _split_latencies_ms(metrics: BlockMetrics, pool: Pool) -> FloatArray:
 def _steady_state(
     metrics: BlockMetrics, reached_ns: int, parts_ms: Sequence[FloatArray]
 ) -> tuple[float | None, float | None]:
-    """Return the transactions per second and their mean latency in ms, excluding the first third of the run as warm-up.
+    """Return (transactions per second, mean latency in ms) after the warm-up, which is the first third of the run.
 
-    `parts_ms` has each final transaction's latency, split into stages that add up. Return (None, None) if there are
-    fewer than two commits after the warm-up.
+    `reached_ns` is the run's length. `parts_ms` has one array per stage of latency, with an entry per final
+    transaction. Returns (None, None) if fewer than two commits follow the warm-up.
     """
     # The measurement begins at a commit, to avoid a partial block interval.
     final_ns, counts = metrics.final_ns[1], metrics.final_counts

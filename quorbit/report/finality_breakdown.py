@@ -82,8 +82,8 @@ def split_finality(result: Result) -> FinalityParts | None:
 def _blocks_with_valid_bounds(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
     """Return two arrays in ns: the finality time of each block, and the theoretical lower bound on that time.
 
-    Blocks that are not final or have no valid bound are skipped. `apart_from_faults` also skips blocks that overlap a
-    fault that drops or delays messages, unless no block would remain.
+    Only final blocks with a valid bound are included. Set `apart_from_faults` to also leave out the blocks that were
+    pending during a network fault, unless that would leave none.
     """
     # Lower bounds take no account of faults that drop or delay messages.
     blocks = result.blocks

@@ -126,9 +126,9 @@ def same_run(stored: Result, repeated: Result) -> bool:
 
 
 def _rows_before(table: Table, time: str, end_ns: int) -> Table:
-    """Return the rows of `table` whose column `time` is before `end_ns`, for comparing runs of different lengths.
+    """Cut `table` off at `end_ns`, so that two runs of different lengths can be compared.
 
-    The result has only the time column and the columns that identify a row.
+    `time` names the column to compare with `end_ns`. Only that column and the columns that identify a row are kept.
     """
     # The other columns are dropped because events after `end_ns` may change them.
     from pyarrow import compute

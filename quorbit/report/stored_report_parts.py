@@ -1,7 +1,7 @@
-"""Stores "protocol notes": the parts of a run's report that can only be computed by running its protocol.
+"""Precomputes and stores the parts of a run's report that can only be obtained by running its protocol.
 
-Rendering a stored run never imports a user's protocol or application. With such code, the notes are therefore computed
-when the run is saved, and are stored beside the run's copy of the code.
+Rendering a stored run must not execute a user's protocol or application. If a run uses such code, these parts
+("protocol notes") are computed when the run is saved. They are stored next to the run's copy of that code.
 """
 
 from __future__ import annotations
@@ -102,10 +102,10 @@ def failure_excerpt(result: Result, progress: Callable[[Progress], None] | None 
 
 
 def voting_of(world: World, notes: ProtocolNotes | None = None) -> Voting:
-    """Return a protocol's quorum size, and a function that turns a view number into a display name.
+    """Return the pair (quorum size, function that formats a view number) for the protocol of `world`.
 
-    Pass the `notes` saved with a run to get both without loading the protocol. The quorum size is None for a
-    longest-chain protocol, or if the protocol is unavailable.
+    If the `notes` that were saved with a run are given, both come from there and the protocol is not loaded. The quorum
+    size is None for longest-chain protocols, or if the protocol is unavailable.
     """
     if notes is not None:
         names = notes.view_names

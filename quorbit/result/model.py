@@ -274,12 +274,16 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
 
     @cached_property
     def voters(self) -> IntArray:
-        """The replicas that vote on each block, indexed [row in `blocks`, seat]. `arrivals` has the same order."""
+        """A matrix of the replicas that vote on each block, with one row per block and one column per committee member.
+
+        Read row by row, it has the same order as the table `arrivals`.
+        """
         return self.arrivals["replica"].to_numpy().astype("int64").reshape(len(self.blocks), self.committee_size)  # type: ignore[no-any-return]
 
     @property
     def committee_size(self) -> int:
-        """The number of replicas that vote at one time. With epochs or followers, `replicas` has more rows."""
+        """The number of replicas that vote at one time. It is less than the number of hosts if some hosts do
+        not vote."""
         if self.epochs is not None:
             return len(self.epochs.schedule[0].voters)
         return len(self.replicas) - (0 if self.followers is None else self.followers.count)

@@ -41,8 +41,7 @@ class LazyTable:
     def __init__(self, file: Path, damaged: Callable[[str], Exception]) -> None:
         """Open the Parquet file and read its metadata. Raises OSError or a pyarrow error if that fails.
 
-        `damaged` is a function that builds the exception to raise, from a message, if the table later proves to be
-        corrupt.
+        If the table later proves to be corrupt, `damaged(message)` is called to build the exception to raise.
         """
         import pyarrow
         from pyarrow import parquet
@@ -88,10 +87,10 @@ class TabledReport(ReportPart, frozen=True):
 
 
 class RunFiles(msgspec.Struct, frozen=True):
-    """Reads and writes the folder of one kind of run.
+    """Reads and writes the files of a stored run. There is one instance for simulations and one for emulations.
 
-    `numbers` is the name of the folder's JSON file, `format` is its versioned format, and `tables` names its Parquet
-    tables.
+    `numbers` is the name of the run's JSON file, and `format` is that file's versioned format. `tables` names the run's
+    Parquet tables.
     """
 
     numbers: str
@@ -184,10 +183,9 @@ class RunFiles(msgspec.Struct, frozen=True):
                 raise self.damage_error(folder, damage)
 
     def _scenario(self, folder: Path, copy: object) -> Scenario:
-        """Read and return the scenario in a run's scenario.toml.
+        """Load the scenario.toml in a run's `folder`, and check it against `copy`, the scenario in the run's JSON file.
 
-        `copy` is the same scenario as stored in the run's JSON file. Raises `UnreadableRunError` if scenario.toml is
-        broken or lacks a key of that copy.
+        Raises `UnreadableRunError` if scenario.toml is broken, or lacks a key that `copy` has.
         """
         file = folder / SCENARIO_FILE
         try:
@@ -220,11 +218,11 @@ class RunFiles(msgspec.Struct, frozen=True):
 
 
 def _find_lost_key(copy: object, written: object, key: str = "") -> str | None:
-    """Find a key that is missing from a run's scenario.toml, or has the wrong type there. Return its path, or None.
+    """Compare two parsed versions of a scenario, and return a key of `copy` that `written` lacks, or None.
 
-    `written` is the parsed scenario.toml. `copy` is the reference: the scenario as stored in the run's JSON file.
+    A key whose value has the wrong type counts as lacking. `key` is the path so far, for recursion.
     """
-    # `key` is the path so far, for recursion.
+    # `written` is a run's scenario.toml, and `copy` is the scenario as stored in the run's JSON file.
     if isinstance(copy, dict) and isinstance(written, dict):
         inner = [(value, written.get(name), f"{key}.{name}") for name, value in copy.items()]
     elif isinstance(copy, list) and isinstance(written, list) and len(copy) <= len(written):

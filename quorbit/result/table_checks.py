@@ -63,9 +63,9 @@ def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int], voter
 
 
 def stored_committee_size(numbers: Mapping[str, Any], hosts: int) -> int | None:
-    """Read the committee size from `numbers`, the content of a stored result.json. `hosts` is the number of all hosts.
+    """Return how many of a stored run's `hosts` hosts vote at one time. `numbers` is the content of its result.json.
 
-    Return None if the data is damaged, or if the run had neither epochs nor non-voting hosts.
+    Returns None for an ordinary run, in which all hosts always vote, or if the data is damaged.
     """
     with suppress(KeyError, IndexError, TypeError):
         return len(numbers["epochs"]["schedule"][0]["voters"])

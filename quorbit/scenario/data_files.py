@@ -439,10 +439,10 @@ def _read_matrix(path: Path, round_trips: bool) -> DelayMatrix:
 
 
 def _change_rows(found: TabledDelays, row: Mapping[str, int], *, mirrored: bool) -> Iterator[tuple[int, IntArray]]:
-    """Yield (time in ns, changes) for each time at which the parsed delays `found` change.
+    """Yield (time in ns, array of changes) for each time at which the delays in the parsed table `found` change.
 
-    A change is (source, target, delay, jitter), and `row` maps location names to those indices. With `mirrored`, a
-    delay that is given in only one direction applies to both.
+    Each change is a row (source index, target index, delay, jitter). `row` gives the index of each location name. With
+    `mirrored`, a delay that is given in only one direction applies to both.
     """
     listed = set(found.pairs).union(*found.changes.values()) if mirrored else set()
     for at_ns, pairs in found.changes.items():

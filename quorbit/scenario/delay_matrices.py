@@ -57,10 +57,11 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
 
 
 def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
-    """Decide how to read a delay matrix. Return (whether its numbers are round-trip times, their unit).
+    """Decide whether a matrix holds round-trip times or one-way delays, and in which unit. Return (is round trip,
+    unit).
 
-    `corner` is the line number and text of the top left cell, such as "RTT (ms)". Where that cell is silent,
-    `round_trips` and ms apply.
+    The top left cell decides if it has a text such as "RTT (ms)". `corner` is that cell's (line number, text).
+    Otherwise `round_trips` decides, and the unit is ms.
     """
     # If the file's titles or layout contradict the result, a warning is added to `table`.
     line, label = corner
@@ -121,7 +122,8 @@ def _parse_cells(
 def _strip_titles_and_remarks(table: TableFile, rows: list[Row]) -> tuple[list[Row], list[Row]]:
     """Separate a delay matrix from the titles above it, and return (title rows, matrix rows).
 
-    Remarks and totals are dropped. If the labels are in the last column, the columns are reversed.
+    Rows and columns of remarks or totals are dropped. A matrix that is written from right to left is mirrored, so that
+    its row labels come first.
     """
     width, top = max((len(cells) for _, cells in rows), default=0), 0
     while len(rows) - top > 2 and _is_title(table, rows[top][1], rows[top + 1][1], width):

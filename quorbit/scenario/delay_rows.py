@@ -64,8 +64,10 @@ Pairs: TypeAlias = dict[tuple[str, str], tuple[int, int]]
 
 @dataclass(frozen=True)
 class TabledDelays:
-    """The delays parsed from a table, and its location names in file order. Without labels, the names are numbers from
-    0."""
+    """The delays parsed from a table, together with the names of its locations in file order.
+
+    If the table does not name its locations, they are called "0", "1", and so on.
+    """
 
     places: list[str]
     pairs: Pairs
@@ -93,7 +95,8 @@ class _Measured:
     jitter_ns: int = 0
 
     def add(self, count: int, least_ns: int, jitter_ns: int) -> None:
-        """Add `count` delay measurements, whose minimum delays sum to `least_ns` and jitters to `jitter_ns`."""
+        """Add `count` measurements to the running totals. `least_ns` and `jitter_ns` are their summed delays and
+        jitters."""
         self.count += count
         self.least_ns += least_ns
         self.jitter_ns += jitter_ns
@@ -166,9 +169,10 @@ def _merge_spellings(table: TableFile, found: dict[tuple[str, str, str], _Measur
 
 
 def _typo_warnings(table: TableFile, places: list[str], united: Mapping[tuple[str, str], _Measured]) -> Iterator[str]:
-    """Warn about likely typos in the location names `places`: names that occur only once and resemble another name.
+    """Yield a warning for each likely typo among the location names `places`.
 
-    `united` holds the table's measurements by (source, target).
+    A name is suspect if it occurs only once and resembles another name. `united` has the table's measurements, keyed by
+    (source, target).
     """
     times = Counter(chain.from_iterable(united))
     alone = [place for place in places if times[place] == 1 and len(place) >= _TYPO_MIN_LENGTH]
@@ -270,9 +274,9 @@ def _parse_times_ns(table: TableFile, first_lines: Mapping[str, int]) -> dict[st
 
 
 def parse_delay_ns(table: TableFile, line: int, cell: str, scale: float) -> int:
-    """Parse a table cell with a delay in ms, and return it in ns. Raises TableError.
+    """Parse a table cell that holds a delay, and return the delay in ns. Raises TableError if the cell is invalid.
 
-    `scale` is the conversion factor from the cell's value to ns.
+    The cell is read in ms and multiplied by `scale`, which is 1,000,000 for a plain one-way delay.
     """
     try:
         milliseconds = table.quantity(cell, MILLISECONDS)

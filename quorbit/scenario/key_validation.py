@@ -52,11 +52,15 @@ class Reader:
     mistakes: list[Mistake] = field(default_factory=list)
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
-        """Validate all tables, and return a scenario that lacks the invalid keys."""
+        """Validate the parsed TOML `tables` and return a `Scenario`. Invalid keys are recorded as mistakes and left
+        unset."""
         return self.table(Scenario, tables, ())
 
     def table(self, model: type[AnyTable], keys: Mapping[str, object], path: KeyPath) -> AnyTable:
-        """Validate one table, and return an instance of `model` that lacks the invalid keys."""
+        """Validate the `keys` of one TOML table, and return them as an instance of `model`.
+
+        Invalid keys are recorded as mistakes and left unset. `path` is the table's location in the scenario.
+        """
         self._unknown_keys(model, keys, path)
         values: dict[str, object] = {}
         unreadable: list[str] = []
@@ -115,7 +119,11 @@ class Reader:
         return self.table(SHELL_KINDS[pattern], keys, path)
 
     def _shell_of_no_pattern(self, keys: Mapping[str, object], path: KeyPath) -> Table:
-        """Report that a `[[shell]]` has an unknown `pattern`. Validate its other keys against the likeliest pattern."""
+        """Record the mistake that a satellite shell has an unknown `pattern`, and validate the shell's other keys
+        anyway.
+
+        Which keys are valid depends on the pattern, so the intended pattern is guessed.
+        """
         menu = ", ".join(f'"{name}"' for name in PATTERNS)
         hint = did_you_mean(str(keys["pattern"]), PATTERNS)
         self._fail((*path, "pattern"), f"must be one of {menu}{hint}", keys["pattern"])
@@ -186,7 +194,8 @@ def _parameter_hint(key: str, model: type[Table], keys: Mapping[str, object]) ->
 
 
 def _misplaced_key_hint(key: str, model: type[Table]) -> str:
-    """Return a hint that names the table or shell pattern to which a misplaced key belongs, or ""."""
+    """Return a hint such as "; it belongs in [network]" for a `key` that is in the wrong table, or "" if
+    there is none."""
     patterns = [f'"{name}"' for name, kind in SHELL_KINDS.items() if key in kind.model_fields]
     if patterns and model in SHELL_KINDS.values():
         return f"; it belongs to pattern = {' or '.join(patterns)}"

@@ -150,7 +150,7 @@ def declared_labels(table: type[BaseModel], prefix: str = "") -> Iterator[tuple[
 
 
 def tables_in(annotation: object) -> Iterator[type[BaseModel]]:
-    """Yield the classes of tables that a key's type refers to."""
+    """Yield each pydantic model class that occurs in a type `annotation`, such as `X` in `tuple[X, ...]`."""
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         yield annotation
     for each in get_args(annotation):

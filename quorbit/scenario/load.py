@@ -197,10 +197,10 @@ def station_warnings(scenario: Scenario) -> tuple[str, ...]:
 
 
 def _fill_in_rates(tables: dict[str, object]) -> None:
-    """Adjust the `[workload]` defaults in the parsed scenario `tables` to the source of transactions.
+    """Set the `[workload]` defaults that depend on other parts of the parsed scenario `tables`.
 
-    With clients, an application or a fixed block size, there is no default transaction rate. With an application,
-    mempools get a size limit.
+    The default transaction rate is switched off if the scenario has clients, an application or a fixed block size. If
+    it has an application, mempools get a default size limit.
     """
     fill_in_block_size(tables)
     if tables.get("client") or "application" in tables:

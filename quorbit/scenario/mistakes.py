@@ -44,7 +44,10 @@ class Mistake:
 
 
 def until_unreadable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
-    """Yield the `mistakes` that a check finds. Stop silently if the check reads a key that is known to be invalid."""
+    """Yield the items of `mistakes`, but stop silently if that iterator raises `UnreadableError`.
+
+    That error means that a check has read an invalid scenario key, which has already been reported.
+    """
     try:
         yield from mistakes
     except UnreadableError:
@@ -53,9 +56,10 @@ def until_unreadable(mistakes: Iterable[Mistake]) -> Iterator[Mistake]:
 
 @dataclass(frozen=True)
 class Sources:
-    """Records where each scenario key came from: a line of the file, an override, or a row of the station file.
+    """Records where each scenario key was set, so that error messages can point there.
 
-    `warnings` are those from reading the station file.
+    A key comes from a line of the scenario file, from an override, or from a row of the ground station file. `warnings`
+    holds any warnings from reading that station file.
     """
 
     name: str
@@ -65,7 +69,8 @@ class Sources:
     warnings: tuple[str, ...] = ()
 
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
-        """Build a ScenarioError from the mistakes in file order, followed by the ready-made messages in `sentences`."""
+        """Build a ScenarioError that lists the `mistakes` in file order, and then any further messages in
+        `sentences`."""
         ordered = sorted(mistakes, key=self.order)
         return ScenarioError([*map(self.sentence, ordered), *sentences], [mistake.path for mistake in ordered])
 

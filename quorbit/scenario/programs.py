@@ -103,7 +103,7 @@ class Program(Table):
 
     @property
     def targets(self) -> tuple[str, ...]:
-        """The value of `at` as a tuple, even if the file gives a single name."""
+        """The places at which the program runs (the key `at`), as a tuple even if there is only one."""
         return (self.at,) if isinstance(self.at, str) else self.at
 
 

@@ -22,9 +22,9 @@ _VARIANT: Final = ("In orbit", "Tuned TCP")
 
 
 def compare_on_nodes(plan: Plan) -> str:
-    """Run the first seconds of the demo's orbital variant on real nodes, and return a sentence about the outcome.
+    """Run a short version of the demo on real node processes, and return a sentence that compares it with a simulation.
 
-    A missing broker or a busy machine is described in that sentence, and raises no error.
+    If that is not possible, for example without an MQTT broker, the sentence says why.
     """
     try:
         broker = choose_broker()

@@ -69,7 +69,8 @@ class Design(msgspec.Struct, frozen=True):
 
     @classmethod
     def of_names(cls, names: Iterable[str], heading: str = VARIANT) -> Design:
-        """Create a design with a single factor, in which each of `names` is one variant."""
+        """Create the design of a study that simply compares named variants. `heading` titles the column of their
+        `names`."""
         factor = Factor.of_names(heading, names)
         return cls([factor], {level.text: [index] for index, level in enumerate(factor.levels)})
 
@@ -158,17 +159,18 @@ class Design(msgspec.Struct, frozen=True):
         return text[:1].upper() + text[1:]
 
     def qualify(self, subject: str, clause: str) -> str:
-        """Return the sentence "Subject: clause.", such as "No ISLs: the network is partitioned.".
+        """Join `subject` and `clause` into a sentence, such as "Over fibre: no block became final."
 
-        `subject` names the variants that the clause is about, and may be empty.
+        `subject` names the study variants that the sentence is about, and may be empty.
         """
         return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
         """Return a copy of this study design with one more varied setting, called `heading`.
 
-        `variants` maps each new variant's name to (original variant, value of the new setting). An example is {"pbft in
-        orbit": ("pbft", "orbit")}.
+        `variants` maps each new variant's name to its original variant and its value of the new setting:
+
+            {"pbft in orbit": ("pbft", "orbit")}
         """
         factor = Factor.of_names(heading, (level for _, level in variants.values()))
         texts = [level.text for level in factor.levels]

@@ -1,4 +1,7 @@
-"""The three networks that `--worlds` compares for a committee of cities: fibre, satellite relay, replicas in orbit."""
+"""Builds the three versions of a scenario that the option `--worlds` compares.
+
+The replicas are in cities connected by fibre, in cities connected through satellites, or on the satellites themselves.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,8 @@ def over_fibre(scenario: Scenario) -> Scenario:
 
 
 def relayed(scenario: Scenario) -> Scenario:
-    """Return the scenario with its stations connected through satellites."""
+    """Return a copy of the scenario in which the replicas stay at their ground stations, but communicate via
+    satellites."""
     return _reattach_stations(scenario, GROUND)
 
 

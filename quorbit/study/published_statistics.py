@@ -68,13 +68,12 @@ class Probe(msgspec.Struct, frozen=True):
     window_s: tuple[float, float]
 
     def run(self, scenario: Scenario, world: World) -> tuple[Result, float]:
-        """Simulate a scenario, and return its result and this probe's latency statistic in ms.
+        """Simulate a scenario, and return its result and the latency statistic that this probe measures, in ms.
 
-        The statistic is NaN if any measured block was never committed. Statistics named `pair_*` need a scenario
-        without clients or batches, in which every replica commits.
+        The statistic is NaN if any measured block was never committed.
         """
-        # Omitting uncommitted blocks would bias the statistic. The `pair_*` statistics cover all (transaction, replica)
-        # pairs.
+        # Omitting uncommitted blocks would bias the statistic. Statistics named `pair_*` cover all (transaction,
+        # replica) pairs. They need a scenario without clients or batches, in which every replica commits.
         setup = Setup(world, load_protocol(scenario.consensus.protocol))
         commits = _Commits(isinstance(setup.facts.shape, Dag))
         result = simulate(scenario, sky=world, observers=[commits])

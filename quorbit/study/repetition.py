@@ -34,10 +34,10 @@ def check_over(names: Iterable[str]) -> None:
 
 
 def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
-    """Return a copy of the scenario whose Walker constellations use `start` as the reference time of their orbits.
+    """Return a copy of the scenario with the satellites' initial positions pinned to the time `start`.
 
-    A repetition that starts later then finds the satellites further along their orbits. A reference time (`epoch`) that
-    is already set is kept.
+    If a repetition then starts later, the satellites have moved on. Only Walker shells that do not set their own
+    reference time (`epoch`) are changed.
     """
     shells = tuple(
         shell.model_copy(update={"epoch": start}) if isinstance(shell, Walker) and shell.epoch is None else shell

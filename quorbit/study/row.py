@@ -58,9 +58,9 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade the stored run summary `found` from release 0.1.0, by adding the missing field `outside`.
+    """Upgrade a run summary from release 0.1.0, `found`, by adding the field `outside`.
 
-    That field is True if the error text shows that the machine caused the failure, as with lack of memory.
+    That field marks failures that the machine caused, such as lack of memory. It is inferred from the error text.
     """
     error = found.get("error", "")
     causes = (PROCESS_DIED, "MemoryError", "Unable to allocate ", " of memory, and ")
@@ -138,7 +138,10 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
 
 
 def error_row(job: Job, why: str, *, outside: bool) -> Row:
-    """Return the row of a job that produced no result."""
+    """Return the summary of a study run that failed without a result, with the error message `why`.
+
+    Set `outside` if the machine caused the failure, for example by running out of memory.
+    """
     return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=False, error=why, outside=outside)
 
 
@@ -169,7 +172,7 @@ def _run(job: Job, world: World) -> Row:
 
 
 def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
-    """Summarise a run's result as a study row."""
+    """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key."""
     return Row(
         key=key,
         variant=variant,

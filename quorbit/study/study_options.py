@@ -95,8 +95,8 @@ class MergedStudy:
     def unused(self, given: Mapping[str, Any], over: Sequence[str]) -> Iterator[str]:
         """Yield a warning for each command-line option or study setting that has no effect.
 
-        `given` holds the command-line options. `over` names the inputs that are randomised in each repetition, so that
-        setting them is pointless.
+        `given` holds the command-line options. `over` names the inputs that each repetition draws at random; a fixed
+        value for one of them has no effect.
         """
         variants, varied = self.variants(), _flatten(self.study.vary)
         for each in given.get("settings", ()):
@@ -131,9 +131,10 @@ def _has(value: object, key: Key) -> bool:
 
 
 def _drawn_as(key: Key, *, varied: bool) -> str | None:
-    """Return the `--over` choice that would randomise the scenario key `key`, or None if there is none.
+    """Return the name under which a study can randomise the scenario key `key`, or None if it cannot.
 
-    For example, `consensus.first_leader` gives "leader". `varied` says whether the study itself varies `key`.
+    For example, `consensus.first_leader` is randomised by `--over leader`. The key `seed` has such a name only if the
+    study compares several seeds (`varied`).
     """
     # A seed that is not varied is not overwritten: it is used to draw the repetitions.
     match key:

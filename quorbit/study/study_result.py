@@ -48,7 +48,8 @@ class StudyResult:
 
     @property
     def warnings(self) -> list[str]:
-        """The warnings of all runs, grouped, and those about varied keys without effect."""
+        """The study's warnings: those of its runs, with similar ones grouped, and any about varied keys that had no
+        effect."""
         return self._findings.describe_warnings()
 
     @property
@@ -82,7 +83,7 @@ class StudyResult:
         y_scale: AxisScale | None = None,
         width_in: float = 7.16,
     ) -> Figure:
-        """Draw a panel for each metric. `x` is a varied key or a metric."""
+        """Plot the study's results, with one panel per metric. `x` names the varied key or metric for the x-axis."""
         from quorbit.study.chart import chart
 
         return chart(
@@ -131,11 +132,13 @@ def run_study(
     out: str | Path | None = None,
     workers: int = 1,
 ) -> StudyResult:
-    """Run a study file, or the variants of a scenario, as `quorbit sweep` does, and store it in `out`.
+    """Run a study as `quorbit sweep` does, store it in the folder `out`, and return its results.
 
-    Runs already stored in the folder are reused. The study runs `repeat` repetitions and ignores `until`.
-    With several `workers`, a script must call this under `if __name__ == "__main__":`. Raises ValueError and
-    ScenarioError for mistakes.
+    `source` is a study file, or a scenario whose keys take the values in `vary`. Runs already stored in the folder are
+    reused. Each variant runs `repeat` times; a study file's precision target, `until`, is ignored.
+
+    With several `workers`, a script must call this under `if __name__ == "__main__":`. Raises ValueError or
+    ScenarioError for invalid input.
     """
     if repeat is not None and repeat < 1:
         raise ValueError(f"repeat={repeat}: must be at least 1")

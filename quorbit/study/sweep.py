@@ -47,9 +47,10 @@ class Sweep:
         over: Sequence[str] = (),
         finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None,
     ) -> Sweep:
-        """Create a sweep whose repetitions draw the random inputs named in `over`, such as "start" or "leader".
+        """Create a sweep that runs each scenario in `variants` repeatedly, with new random inputs each time.
 
-        An empty `over` selects the default inputs. Inputs that affect none of the scenarios are dropped.
+        `over` names the inputs to randomise, such as "start" or "leader". If it is empty, the default inputs are used.
+        Inputs that affect none of the scenarios are dropped.
         """
         varied = [what for what in over or OVER if any(_is_variable(what, one) for one in variants.values())]
         if "start" in varied or "season" in varied:

@@ -95,7 +95,7 @@ def _stream(client: Submission, seed: int, number: int, size_bytes: int) -> Stre
 
 
 def replay(read: Transactions) -> Stream:
-    """Yield (submission time in ns, size in bytes) for each transaction that was `read` from a file."""
+    """Yield (submission time in ns, size in bytes) for each transaction in `read`, a parsed transaction file."""
     for begin in range(0, len(read.at_ns), _CHUNK):
         some = slice(begin, begin + _CHUNK)
         yield from zip(read.at_ns[some].tolist(), read.size_bytes[some].tolist(), strict=True)

@@ -1,4 +1,4 @@
-"""Builds the message path of a virtual-time run: point-to-point delivery and the dissemination of broadcasts."""
+"""Builds the components that deliver direct messages and broadcasts in a simulated run."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ class Messaging:
 
 
 class ProposalMeter:
-    """Wraps the message bus to measure how many bytes a leader sends when it proposes a block.
+    """Wraps the message bus to measure how many bytes a leader uploads when it proposes a block.
 
-    Only the bytes that are sent immediately count.
+    Copies that peers request later do not count.
     """
 
     def __init__(self, bus: VirtualBus, dissemination: Dissemination, compact: Compact | None) -> None:

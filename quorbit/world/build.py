@@ -57,14 +57,14 @@ _NON_NETWORK_KEYS: Final = frozenset(
 
 @dataclass(frozen=True, eq=False)
 class World:
-    """The network of a scenario: satellites, links, replica placement, delays and fault episodes.
+    """The network of a scenario: its satellites, links, replica locations, delays and faults.
 
-    - `topology` includes all ground stations. Without satellites, it and `constellation` are None.
-    - `plan` is the delay map between the voters of the first committee. `whole_plan` has all hosts (these voters,
-      those of later epochs, and followers), and then the clients.
-    - `committee_tables` has the `[[committee]]` table of each of the first voters, in replica order.
-    - `membership` says which hosts vote in which epoch and which follow; None if all hosts always vote.
-    - `episodes` has the episodes of each fault, in the scenario's order.
+    - `constellation`, `topology`: the satellites, and their links with all ground stations. None without satellites.
+    - `plan`: the delays between the replicas of the first committee.
+    - `whole_plan`: the delays between all hosts, including later voters and non-voters, followed by the clients.
+    - `committee_tables`: the `[[committee]]` table of each replica of the first committee.
+    - `membership`: which hosts vote in which epoch. None if all hosts always vote.
+    - `episodes`: the periods in which each of the scenario's faults is active.
     """
 
     scenario: Scenario
@@ -89,7 +89,8 @@ class World:
         return network_model_of(self.scenario, self.whole_plan)
 
     def over(self, plan: DelayMap) -> "World":
-        """Return a copy of this world that uses the delay map `plan`. Every endpoint of `plan` becomes a replica."""
+        """Return a copy of this network that takes its delays from `plan`, with one replica at each endpoint
+        of `plan`."""
         return replace(self, plan=plan, whole_plan=plan, membership=None)
 
     @property
@@ -186,10 +187,10 @@ class World:
         return self.plan.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
 
     def outage_effect(self, number: int) -> int | None:
-        """Count the routes to replicas that the outage `scenario.fault[number]` cuts or changes.
+        """Measure the effect of the outage `scenario.fault[number]`, as the number of routes that it cuts or changes.
 
-        In a store-and-forward network, count the interrupted link periods instead. Return None if the outage targets
-        only inter-satellite links that are absent anyway.
+        In a store-and-forward network, the result counts interrupted contacts (periods in which a link is up) instead.
+        It is None if the outage targets only inter-satellite links that do not exist at the time.
         """
         if not self.episodes[number]:  # the fault's condition never held
             return 0
@@ -217,9 +218,9 @@ class World:
         return plan
 
     def _changes_ns(self, episodes: Episodes) -> list[int]:
-        """Return the times in ns at which to measure a fault's effect, given the fault's active periods `episodes`.
+        """Return the times at which to measure a fault's effect: its start, and a sample of later network changes.
 
-        These are the fault's start, and some of the times at which the network changes while the fault is active.
+        `episodes` are the periods in which the fault is active. Only changes within those periods are sampled.
         """
         duration_ns = round(self.scenario.duration_s * SECOND_NS)
         begins_ns = sorted({max(0, each.window.begin_ns) for each in episodes})
@@ -307,10 +308,10 @@ def build_world(
 def _checked_placement(
     scenario: Scenario, constellation: Constellation | None, link_mistakes: list[Mistake]
 ) -> tuple[Placement, list[Mistake]]:
-    """Choose the endpoints of all hosts, and return (placement, scenario mistakes).
+    """Choose the location of every host. Return that placement, and a list of the scenario mistakes found on the way.
 
-    `link_mistakes` are errors already found in the inter-satellite links. Raises ScenarioError if a mistake makes it
-    impossible to go on building the network.
+    If a mistake makes it impossible to continue, ScenarioError is raised instead. That error also reports
+    `link_mistakes`, the mistakes found earlier in the inter-satellite links.
     """
     if link_mistakes and (scenario.consensus.epochs or any(table.near for table in scenario.committee)):
         raise scenario.error(link_mistakes)  # the selection of voters may need the links
@@ -328,7 +329,10 @@ def _route_warnings(
     members: Sequence[str],
     outages: Sequence[Outage],
 ) -> Iterator[str]:
-    """Yield warnings about routes that are missing at the start, or slower than the delay bound Δ allows."""
+    """Yield warnings about routes that are missing at the start, or too slow for the protocol's assumed delay bound Δ.
+
+    `plan` has the delays between the replicas, and `whole_plan` also includes the clients.
+    """
     # Flooding needs no routes, and computing all of them can take longer than the run.
     detour_ns = plan.detour_ns()
     if detour_ns is None:
@@ -513,7 +517,7 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
 
 
 def _unused_mask_warning(scenario: Scenario) -> Iterator[str]:
-    """Warn if `gsl_max_range_km` overrides an elevation mask that a station sets."""
+    """Yield a warning if a ground station's minimum elevation is ignored because `gsl_max_range_km` is set."""
     usual_deg = GroundStationTable.model_fields["elevation_mask_deg"].default
     masked = next((each for each in scenario.ground_station if each.elevation_mask_deg != usual_deg), None)
     range_km = scenario.network.gsl_max_range_km

@@ -63,10 +63,11 @@ def longest_wait_s(world: World) -> int | None:
 
 
 def _search_waits(world: World) -> tuple[ContactPlan, int | None]:
-    """Find the longest delivery time between replicas, by looking ever further ahead in the schedule of links.
+    """Find the longest time that a message between replicas can take, including waits for links to come up.
 
-    Returns (that schedule, the time in ns). The time is None if some message is never delivered.
+    Returns (the link schedule that was searched, that time in ns). The time is None if some message is never delivered.
     """
+    # Look ever further ahead in the schedule, until every message has a route.
     over_ns, days = wait_horizon_ns(world), 1
     while True:
         plan = contacts_until(world, over_ns + days * DAY_NS)
@@ -131,9 +132,9 @@ def median_pass_s(world: World) -> float:
 
 
 def snapshot_option_warning(world: World, option: str) -> Iterator[str]:
-    """Yield a warning that the command-line `option` considers only the links of one moment.
+    """In a store-and-forward network, yield a warning that the command-line `option` ignores future links.
 
-    The warning applies only to a store-and-forward network, where messages can also wait for later links.
+    Such an option looks only at the links that exist at one moment, although messages could wait for later ones.
     """
     if world.network.contacts is not None:
         yield f"{option} uses the links of one moment, and no later contacts; --between gives the longest wait"

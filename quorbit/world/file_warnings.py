@@ -54,7 +54,10 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
 
 
 def _placement_warning(scenario: Scenario, file: Path) -> Iterator[str]:
-    """Warn if replicas are placed on the first nodes of a contact plan because `network.nodes` names too few nodes."""
+    """Yield a warning if replicas were placed on the first nodes of a contact plan file by default.
+
+    This happens if `network.nodes` does not name a node for every replica.
+    """
     places = Places(scenario)
     nodes, count = places.contact_nodes, places.laboratory_members
     if len(scenario.network.nodes) < count < len(nodes):

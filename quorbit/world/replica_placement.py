@@ -52,9 +52,10 @@ def choose_members(
 def choose_followers(
     scenario: Scenario, constellation: Constellation | None, replicas: int
 ) -> tuple[dict[str, None], list[Mistake]]:
-    """Choose the endpoints of the non-voting hosts (`[[follower]]`). Return (ordered set of endpoints, mistakes).
+    """Choose the locations of the non-voting hosts (`[[follower]]`), and return them with any scenario mistakes.
 
-    `replicas` is the number of replicas. Synthetic endpoints (lab/N) are numbered from there.
+    The locations are the keys of the returned dict, in order. In a synthetic network, they are numbered after the
+    `replicas` voting hosts.
     """
     endpoints: dict[str, None] = {}
     mistakes: list[Mistake] = []

@@ -91,7 +91,7 @@ _DELAY_IN_ORBIT_S, _DELAY_WAITING_S, _SHORTEST_PACE_S = 0.01, 60.0, 0.001
 
 @dataclass(frozen=True)
 class Need:
-    """The estimated memory and CPU time that one scenario key causes."""
+    """An estimate of the memory and CPU time that a run needs because of one scenario setting."""
 
     path: KeyPath
     value: object
@@ -168,8 +168,10 @@ def exceeded_limits(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
 
 
 def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
-    """Yield resource estimates for all parts of a scenario that can grow without bound. With `on_nodes`, the run
-    takes real time."""
+    """Yield memory and CPU estimates for each part of a scenario that could become too large for this machine.
+
+    Set `on_nodes` if the run uses real processes, and therefore runs in real time.
+    """
     places = Places(scenario)
     yield from _network_needs(scenario, places)
     yield from change_needs(scenario, scenario.duration_s)
@@ -217,7 +219,10 @@ def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
 
 
 def change_needs(scenario: Scenario, until_s: float, *, delays: bool = True) -> Iterator[Need]:
-    """Estimate the cost of link reconfigurations until `until_s`, and of delay updates if `delays` is true."""
+    """Estimate the memory and CPU time for recomputing the satellite links periodically until `until_s`.
+
+    If `delays` is true, the periodic updates of link delays are estimated too.
+    """
     if scenario.network.laboratory:
         return
     changes = [("reconfiguration_interval_s", "link reconfigurations", _CHOICE_S)]
@@ -230,14 +235,20 @@ def change_needs(scenario: Scenario, until_s: float, *, delays: bool = True) -> 
 
 
 def sampling_need(scenario: Scenario, number: int, satellites: int, samples: float) -> Need:
-    """Estimate the cost of sampling satellite positions to find when a fault's condition holds."""
+    """Estimate the memory and CPU time for finding when a fault's orbital condition, such as an eclipse, holds.
+
+    `number` is the fault's index. The positions of `satellites` satellites are computed at `samples` times.
+    """
     what = f"{_format_count(samples)} positions of {satellites:,} satellites in duration_s = {scenario.duration_s:g}"
     memory_bytes = samples * (_SAMPLE_BYTES + satellites * _SAMPLED_SATELLITE_BYTES)
     return Need(("fault", number, "during"), scenario.fault[number].during, what, memory_bytes, samples * _SAMPLE_S)
 
 
 def crash_need(scenario: Scenario, number: int, crashes: float, exposed_s: float, to_run: bool) -> Need:
-    """Estimate the cost of a fault's random crashes. `exposed_s` is the fault's duration summed over its replicas."""
+    """Estimate the memory and CPU time for simulating the `crashes` random crashes of the fault with index `number`.
+
+    `exposed_s` is the fault's duration summed over its replicas. It is used to detect an implausibly high crash rate.
+    """
     path, per_day = ("fault", number, "crashes_per_day"), scenario.fault[number].crashes_per_day
     extreme = to_run and exposed_s < crashes * _EXTREME_CRASH_PERIOD_S
     return Need(path, per_day, f"{_format_count(crashes)} crashes", crashes * _CRASH_BYTES, crashes * _CRASH_S, extreme)
@@ -262,7 +273,7 @@ def _committee_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
 
 
 def _follower_count(places: Places) -> int:
-    """Return a lower limit for the number of followers that do not vote."""
+    """Return a lower bound on the number of hosts that only follow the chain and do not vote."""
     if places.draft.network.laboratory:
         return places.followers
     # Tables may select the same satellites or stations, and also those of the voters.
@@ -334,7 +345,7 @@ def _message_needs(scenario: Scenario, parameters: object, replicas: int, follow
 
 
 def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -> Iterator[Need]:
-    """Estimate the memory of the connections that a transport opens for the first block."""
+    """Estimate the memory for the TCP or QUIC connections that replicas open to agree on the first block."""
     network = scenario.network
     if network.transport.kind == "none":
         return

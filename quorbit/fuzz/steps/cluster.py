@@ -201,9 +201,9 @@ class Node:
         return self._cluster.now_ns
 
     def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
-        """Store a timer that is due at `due_ns`, so that the fuzzer can fire it later by calling `action`.
+        """Stand in for the clock: store the timer `parcel`, so that the fuzzer can choose when to fire it.
 
-        `parcel` is the timer. Without one, `action` runs at once.
+        Firing the timer calls `action`. If `parcel` is None, there is no timer, and `action` is called at once.
         """
         # The host passes no timer when it starts its replica.
         if parcel is None:
@@ -220,9 +220,9 @@ class Node:
             self.store.put(write.key, write.value)
 
     def spawn(self) -> StateMachine:
-        """Create a fresh replica inside this node, with any Byzantine behaviours that the script gives it.
+        """Create a fresh replica inside this wrapper, with any Byzantine behaviours that the fuzzer's script specifies.
 
-        Returns the node itself, which forwards the host's events to the replica.
+        Returns the wrapper itself, which passes all events on to the new replica.
         """
         cluster, script = self._cluster, self._cluster.script
         self.timers.clear()

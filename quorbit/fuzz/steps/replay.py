@@ -122,10 +122,9 @@ class Narrator(Observer):
         self._events.append((self.run.now_ns, me, event, self.run.progress.fair, []))
 
     def lines(self, *, whole: bool) -> list[Line]:
-        """Return the log of the run as lines of text.
+        """Return a readable log of the fuzzer run: its scripted steps, followed by a fault-free recovery phase.
 
-        The log covers the script's steps, and then the replicas' recovery. Unless `whole` is true, the recovery is cut
-        off after `FAIR_LINES` lines.
+        Unless `whole` is true, only the first `FAIR_LINES` lines of the recovery phase are included.
         """
         # Every scripted event has a line. During the recovery, only events with an effect have one.
         steps: list[Line] = []

@@ -128,9 +128,9 @@ def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> S
 
 
 class Scheduler:
-    """Chooses the steps of a run one by one, from the messages that are in transit at that moment.
+    """Chooses the steps of a fuzzer run, such as delivering a message or firing a timer, at random and one at a time.
 
-    A run has several periods. In each, some replicas are cut off and some classes of messages are held back.
+    The run is divided into periods. In each period, some replicas are cut off and some messages are held back.
     """
 
     def __init__(self, run: Run, rng: random.Random) -> None:
@@ -205,14 +205,13 @@ class Scheduler:
     ) -> Generator[Step, None, int | None]:
         """Yield the fuzzer's steps for one period in which some messages are held back.
 
-        - `apart` has the replicas that are cut off from the rest.
-        - `share` is the probability that a group of similar messages is held back.
-        - `rounds` is the period's approximate length, in all-to-all exchanges of messages.
-        - `strikes` is the probability that a commit at a new height ends the period early.
+        - `apart`: the replicas that are cut off from the rest
+        - `share`: the probability of holding back each class of messages, such as all votes of one sender
+        - `rounds`: the period's approximate length, in all-to-all exchanges of messages
+        - `strikes`: the probability of ending the period early whenever a new block is committed
 
-        Returns the replica whose commit ended the period, or None.
+        If a commit ended the period, returns the replica that committed. Otherwise returns None.
         """
-        # A group of similar messages is, for example, all those of one kind from one sender.
         run, rng, progress = self._run, self._rng, self._run.progress
         classify, favoured, fired = rng.choice(CLASSES), rng.randrange(run.n), 0
         is_held: defaultdict[Hashable, bool] = defaultdict(lambda: rng.random() < share)
@@ -247,7 +246,7 @@ class Scheduler:
         return None
 
     def _release(self) -> None:
-        """Let the fuzzer schedule all queued and held-back messages afresh, as if they had just been sent.
+        """Put all queued and held-back messages back into the list of newly sent ones, to be scheduled again.
 
         Some or all of the held-back messages may be dropped instead.
         """
@@ -279,9 +278,9 @@ class Scheduler:
         return step
 
     def _find_first_of_kind(self) -> Link | None:
-        """Find a newly sent message that is the first of its kind in its view.
+        """Find a newly sent message whose type has not been seen in its view before, such as the view's first vote.
 
-        Returns the message's (sender, receiver, kind), or None if there is no such message.
+        Returns the message's (sender, receiver, type), or None if there is no such message.
         """
         for link, envelope in self._run.fresh:
             key = link[2], str(getattr(envelope.message, "view", len(self._run.progress.views)))
@@ -325,8 +324,8 @@ class Queue:
     def __init__(self, rng: random.Random, classify: Callable[[Link], Hashable] = len, hurry: float = 0.3) -> None:
         """Create an empty message queue, in which each class of messages gets a random priority.
 
-        - `classify` maps a message's (sender, receiver, kind) to its class. By default there is only one class.
-        - `hurry` is the probability of firing a timer when the queue holds only repeats of earlier messages.
+        `classify` maps a message's (sender, receiver, kind) to its class. By default there is only one class. `hurry`
+        is the probability that the fuzzer fires a timer when only repeated messages are left to deliver.
         """
         self.ranks: defaultdict[Hashable, float] = defaultdict(rng.random)
         self._rng, self._classify, self._hurry = rng, classify, hurry
@@ -337,10 +336,10 @@ class Queue:
     def add(self, link: Link, envelope: Envelope, limited: bool) -> None:
         """Queue the message `envelope`. `link` is the message's (sender, receiver, kind).
 
-        If `limited` is true, only the first two messages with the same `link` get their normal priority. Later ones go
-        to the back.
+        Set `limited` to keep repeated messages from starving others. From the third message with the same `link` on,
+        they then go to the back of the queue.
         """
-        # The limit keeps an endless exchange of requests and replies from starving other messages.
+        # Without the limit, an exchange of requests and replies could go on for ever.
         self._added[link] += limited
         entry = self._added[link] > 2, self.ranks[self._classify(link)], link, envelope
         insort(self._waiting, entry, key=itemgetter(0, 1))
@@ -348,7 +347,8 @@ class Queue:
     def timer_probability(self, usual: float) -> float:
         """Return the probability that the fuzzer fires a timer next instead of delivering a message.
 
-        The probability is `usual`, unless the queue is empty or holds only repeats of earlier messages.
+        Normally that is `usual`. It is 1 if the queue is empty. A separate setting applies if only repeated messages
+        are left.
         """
         return 1 if not self._waiting else self._hurry if self._waiting[0][0] else usual
 
@@ -357,8 +357,10 @@ class Queue:
         return self._waiting.pop(self._rng.randrange(len(self._waiting)) if at_random else 0)[2:]
 
     def drain(self) -> list[tuple[Link, Envelope]]:
-        """Remove and return all queued messages, and reset the message counts. Sometimes new priorities are
-        drawn too."""
+        """Empty the queue and return its messages.
+
+        The counts of repeated messages are reset, and the random priorities are sometimes drawn again.
+        """
         waiting, self._waiting, self._added = self._waiting, [], Counter()
         if self._rng.random() < self._shuffles:
             self.ranks.clear()
@@ -414,10 +416,10 @@ class Ambush(Scheduler):
                 return
 
     def _steer(self, absent: int | None, weight: int) -> None:
-        """Start the next stage of the attack, in which the timers of replica `absent` do not fire.
+        """Start the next stage of the attack, with new random priorities for messages.
 
-        Messages get new random priorities. If the fuzzer picks the leaders, it picks the Byzantine replica `weight`
-        times as often as an honest one.
+        The timers of the replica `absent` do not fire in this stage. In runs where the fuzzer chooses the leaders, the
+        Byzantine replica is `weight` times as likely to lead as an honest one.
         """
         run, byzantine = self._run, self._run.script.byzantine
         self._frozen = absent
@@ -428,11 +430,10 @@ class Ambush(Scheduler):
                 self._leaders += [absent] * self._rng.choice([0, 0, 3])
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Drop all queued and newly sent messages, and sometimes yield steps that restart replicas.
+        """Drop all messages in transit, so that the other replicas do not learn what the senders know.
 
-        The argument `link` is unused.
+        Sometimes this also yields steps that restart replicas. `link` is unused.
         """
-        # Dropping the messages keeps what their senders know from the other replicas.
         self._run.fresh.clear()
         self._free.drain()
         yield from self._restart_several(0.15)
@@ -487,9 +488,9 @@ class Liar:
             yield from (lie._replace(verb="corrupt" if lasting else "forge", replica=to) for to in receivers)
 
     def lie_last(self, victim: int | None) -> Iterator[Step]:
-        """Yield steps that send a few last forged messages, just before the fuzzer tests that the replicas recover.
+        """Yield a final burst of forged messages, just before the fuzzer checks that the replicas can recover.
 
-        The main target is the honest replica that lags furthest behind. If none lags, it is `victim`.
+        They mostly go to the honest replica that lags furthest behind, or to `victim` if no replica lags.
         """
         heights = self._run.progress.heights
         behind = min(self._rng.sample(self._others, len(self._others)), key=heights.__getitem__)

@@ -88,7 +88,8 @@ class Arena:
         return make(seat)
 
     def schedule(self, choices: Choices) -> Schedule:
-        """Convert the Twins schedule `choices` from a tuple of rounds to the `Schedule` object that scenarios use."""
+        """Convert a test case, given as one leader and network partition per round, to the `Schedule` that scenarios
+        use."""
         return Schedule(
             tuple(each.leader for each in choices),
             tuple(each.groups for each in choices),
@@ -107,7 +108,10 @@ class Arena:
         return hearing
 
     def hearing_votes(self, choice: Round) -> Hearing:
-        """Return a table of which nodes receive each node's votes in `choice`, one round of a Twins schedule."""
+        """Return a lookup table of which nodes receive each node's votes during the test round `choice`.
+
+        A round may partition the network differently for votes than for other messages.
+        """
         groups = choice.votes_reach
         return self.hearing(groups, groups[0]) if groups else self.hearing(choice.groups)
 
@@ -128,9 +132,9 @@ def _corrupted(
 
 
 def _payload(now_ns: int, max_bytes: int, parent: Block) -> Payload:
-    """Return a block payload of one transaction, or an empty one at time 0.
+    """Return a dummy block payload with one transaction, or with none at time 0.
 
-    This matches the workload of the scenario that reproduces a schedule in the full simulator.
+    The full simulator gives blocks the same payloads when it reproduces a failing test case.
     """
     count = 1 if now_ns else 0
     return Payload(parent.payload.end, count, count)

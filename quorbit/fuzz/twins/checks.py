@@ -153,7 +153,10 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _certified(self, certificate: QuorumCertificate, honest: bool) -> None:
-        """Check that a certificate has enough signers, and does not conflict with a quorum for another block."""
+        """Record a violation if `certificate` has too few signers, or conflicts with a certificate for another block.
+
+        Too few signers count as a violation only if the sender is `honest`.
+        """
         self._certificates[id(certificate), honest] = certificate
         place = (certificate.phase, certificate.view, certificate.height if self._by_height else 0)
         if (signers := len(set(certificate.signers))) < self._certificate_size:
@@ -183,10 +186,9 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:
-        """Record that the Byzantine replica proposed or voted for `block`, and detect equivocation.
+        """Record that the Byzantine replica proposed or voted for `block` at `place`, a (phase, view, height) tuple.
 
-        `place` is the message's (phase, view, height). The replica equivocates if it backs two blocks in the same
-        place.
+        If it has already backed a different block there, note that this run contains an equivocation.
         """
         if self._of_copies.setdefault(place, block) != block:
             self.outcome.features.add(EQUIVOCATIONS)

@@ -1,13 +1,16 @@
-"""A fast simulator for one Twins schedule: only the state machines, without hosts, signatures or a network model.
+"""A fast simulator for one Twins test case, in which a faulty replica (the twin) runs as two copies.
+
+A test case, or schedule, fixes a leader and a network partition for each round. Only the replicas' state machines are
+simulated, without hosts, signatures or a network model.
 
 Rules of this file:
 
-- A play must match a full run of the same schedule. The rules are in `consensus.byzantine.twins_schedule`. A test
-  checks that honest replicas commit the same blocks here as on a laboratory network.
+- The outcome must match a full simulation of the same schedule, as `consensus.byzantine.twins_schedule` defines it. A
+  test checks that honest replicas commit the same blocks in both.
 - All messages have the same delay, so they arrive in the order of sending and the network is a single queue.
-- Messages are not signed, because the twin's copies never forge the signatures of other replicas.
-- A play can be copied between any two events, and the copy can follow another schedule. The two share all events before
-  the schedules differ. So code that reads a round of the schedule must first call `_use`, which records the event.
+- Messages are not signed, because the twin never forges the signatures of other replicas.
+- A simulation can be copied between any two events, to continue with another schedule that has the same beginning. Code
+  must therefore call `_use` before it reads a round, to record from which event on that round matters.
 
 Nodes 0 to n-1 are the replicas, and node n is the second copy of the twin. Rounds are numbered from 1. Round 0 is for
 messages that belong to no round, and has no partition.
@@ -139,7 +142,10 @@ class Play:
         return branch
 
     def follow(self, choices: Choices) -> None:
-        """Continue with the schedule `choices`, which must match the previous schedule in all rounds used so far."""
+        """Switch this simulation to the test schedule `choices`, which has a leader and a partition for each round.
+
+        The rounds that have already been used must be the same in the old and the new schedule.
+        """
         arena = self.arena
         self.choices = choices
         self.rounds = arena.rounds(choices)
@@ -168,9 +174,9 @@ class Play:
         return leader
 
     def _use(self, number: int) -> None:
-        """Record that the simulation depends on round `number` of the Twins schedule from the current event on.
+        """Record the event at which the simulation first reads round `number` of its test schedule.
 
-        Earlier events can be shared with schedules that first differ in that round.
+        A schedule that differs only from that round on can reuse the simulation up to that event.
         """
         if number <= self.length:
             while len(self.untouched) < number:
@@ -202,7 +208,7 @@ class Play:
         return self.watch.ended(self.now_ns, recover or not self.over)
 
     def run_to(self, events: int) -> None:
-        """Play until `events` events have been handled."""
+        """Advance the simulation until it has handled a total of `events` events."""
         self.arena.leads = self.leader
         while self.events < events:
             self._step()
@@ -263,10 +269,12 @@ class Play:
         self._execute(node, replica.start(dict(self.stores[node]), self.now_ns))
 
     def _deliver(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
-        """Deliver `message` from `sender` to its receivers. `machines` lists them, grouped by the machine that they run
-        on."""
-        # Each machine holds one node, except that the two copies of the duplicated replica share one. A machine handles
-        # any messages that it sends to itself before the next machine gets `message`.
+        """Deliver `message` from `sender` to each node in `machines`.
+
+        `machines` groups the receiving nodes. The two copies of the Byzantine replica form one group, and any other
+        node is a group of its own.
+        """
+        # A group handles any messages that it sends to itself before the next group gets `message`.
         receives, now_ns, own = self.receives, self.now_ns, self.own
         for machine in machines:
             for node in machine:
@@ -312,9 +320,9 @@ class Play:
                 self.timers[node].pop(effect.timer, None)
 
     def _hold_back_late(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Hold back the messages in `effects` if the schedule delays them, and return the effects to execute now.
+        """Delay the Byzantine replica's outgoing messages if the test schedule says so.
 
-        `node` is the sender, one of the two copies of the Byzantine replica.
+        `node` is the copy of that replica that produced `effects`. Returns the effects that are not delayed.
         """
         # The schedule marks one round as late. Once a message of that round is held back, later messages are held back
         # too, which keeps their order.
@@ -327,7 +335,7 @@ class Play:
         return [effect for effect in effects if not isinstance(effect, Broadcast | Send)]
 
     def _send_held_back(self) -> None:
-        """Send the messages that the two copies of the duplicated replica have been delaying."""
+        """Send the messages that the Byzantine replica has been delaying."""
         held_back, self.held_back = self.held_back, []
         self.spoken, self.late = self.late, 0
         self.watch.outcome.held_back = dict.fromkeys(self.watch.outcome.held_back, self.now_ns)
@@ -347,9 +355,9 @@ class Play:
                 self.over = self.events
 
     def _begin_round(self, number: int) -> None:
-        """Set timers for the restarts and delayed messages in round `number` of the Twins schedule.
+        """Start round `number` of the test schedule, by setting timers for its replica restarts and delayed messages.
 
-        Call this when the first honest replica reaches that round. Any skipped rounds get their timers too.
+        Call this when the first honest replica reaches that round. Rounds that were skipped are started too.
         """
         honest = [final for node, final in enumerate(self.finals) if self.identity[node] != self.twin]
         if min(honest) < self._highest:
@@ -407,9 +415,10 @@ class Play:
         self.queue.append((due_ns, self.serial, node, message, machines if number != _RECEIVERS else None, to))
 
     def _round_of(self, node: int, message: Message) -> int:
-        """Return the round of the Twins schedule whose network partition applies to a `message` from `node`.
+        """Return the number of the test round whose network partition decides who receives `message` from `node`.
 
-        Returns `_OUTSIDE` if no partition applies. Returns `_RECEIVERS` if it depends on each receiver's current round.
+        There are two special values. `_OUTSIDE` means that no partition applies. `_RECEIVERS` means that each receiver
+        applies the partition of its own current round.
         """
         kind = type(message)
         if kind is Fetch or kind is Ancestors:
@@ -420,11 +429,11 @@ class Play:
         return number
 
     def _receivers(self, sending_node: int, to: int) -> Machines:
-        """Return the nodes that receive a message from `sending_node` to the replica `to`, grouped by machine.
+        """Return the nodes that get a message from `sending_node` to the replica `to`, given their current partitions.
 
-        Use this only for messages without a view number.
+        This is for messages without a view number, which belong to no particular round. The nodes are returned in
+        groups; the two copies of the Byzantine replica share a group.
         """
-        # For such messages, each receiver's current network partition decides whether the message arrives.
         everybody = self.hearing[0]
         meant = everybody.all[sending_node] if to == _TO_ALL else everybody.one[sending_node][to]
         heard = (tuple(node for node in machine if self._is_near(node, sending_node)) for machine in meant)

@@ -45,10 +45,10 @@ def _copy_rng(rng: random.Random) -> random.Random:
 
 
 def _play_with_continuations(arena: Arena, aim: Aim, choices: Choices) -> Iterator[Outcome]:
-    """Simulate the Twins schedule `choices` and yield its outcome, followed by the outcomes of any variants.
+    """Simulate the test schedule `choices` and yield its outcome. If it looks promising, also try variants of it.
 
-    Variants are tried if one honest replica committed a block ahead of another. They keep the schedule up to that
-    point, and continue with random rounds from `aim`.
+    It is promising if one honest replica committed a block that another had not. Each variant repeats the schedule up
+    to that point, and continues with random rounds from the generator `aim`.
     """
     outcome = Play(arena, choices).run(recover=False)
     yield outcome
@@ -75,8 +75,10 @@ class Aim:
         )
 
     def schedule(self, begun: Choices) -> Choices:
-        """Draw a schedule that starts with the rounds `begun`, continues with a few adversarial rounds, and ends with
-        fault-free ones."""
+        """Extend the test schedule `begun`, which may be empty, with a few random rounds that attack safety.
+
+        The returned schedule ends with fault-free rounds.
+        """
         rng = self._rng
         rounds = list(begun) or [self._draw_fault_free_round() for _ in range(rng.randint(0, 3))]
         last = begun[-1] if begun else None
@@ -122,7 +124,11 @@ class Aim:
         return Round(leader, groups, votes_reach, restarts, bool(restarts) and rng.random() < 0.5)
 
     def attack_on_lock(self) -> Choices:
-        """Draw a Twins schedule that tempts replicas to abandon their locked block for an older certified one."""
+        """Generate a random test schedule that attacks the protocol's locking rule.
+
+        After replicas have locked on a block, a Byzantine leader asks them to build on an older certified block
+        instead.
+        """
         # The Byzantine replica runs as two copies. First, block A is certified, but only one copy sees the certificate.
         # Next, the other nodes certify block B, and only one of them learns that B is final. Last, the copy that knows
         # A's certificate proposes to the remaining replicas. Sometimes one round is replaced with a random adversarial
@@ -146,10 +152,11 @@ class Aim:
         return self._pad([self._draw_fault_free_round() for _ in range(rng.randint(0, 3))] + rounds)
 
     def attack_by_reign(self) -> Choices:
-        """Draw a schedule in which the Byzantine replica leads long enough to build two competing chains.
+        """Generate a random test schedule in which the Byzantine replica leads long enough to build two competing
+        chains.
 
-        One honest replica commits the first chain alone. The Byzantine replica then leads again, and can propose a
-        block on the second chain.
+        Only one honest replica gets to commit the first chain. The Byzantine replica then leads again, and can try to
+        get the second chain committed.
         """
         rng, twin = self._rng, self._space.twin
         late = rng.choice(self._honest)
@@ -237,8 +244,10 @@ class Aim:
         )
 
     def attack_with_few(self) -> Choices:
-        """Draw a Twins schedule that tests whether a leader can replace a committed block without a quorum's
-        support."""
+        """Generate a random test schedule in which a Byzantine leader tries to replace a committed block.
+
+        Only one honest replica, which missed that block, backs the leader. That is too few, so the attempt should fail.
+        """
         # The Byzantine replica runs as two copies. One copy and one honest replica miss a block. Another honest replica
         # alone learns that the block is final, and is cut off. The uninformed copy then leads, backed only by the
         # uninformed honest replica.

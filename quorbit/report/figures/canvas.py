@@ -299,11 +299,10 @@ def _steps(line: Line2D) -> FloatArray:
 def _best_place(
     text: Text, track: FloatArray, boxes: Sequence[Bbox], tracks: Sequence[FloatArray]
 ) -> tuple[float, Bbox]:
-    """Find the best position for the label `text` next to the plotted line whose points are `track`.
+    """Find the best position for the label `text` next to a plotted line, and return (cost, bounding box).
 
-    The label should avoid all lines (`tracks`). `boxes` holds the frame of the axes, followed by other labels to avoid.
-
-    Returns a cost and the label's bounding box. A cost below 1 means that the position is free.
+    `track` has the points of that line, and `tracks` those of all lines. `boxes` holds the frame of the axes, followed
+    by the other labels. A cost below 1 means that the label fits in the frame and overlaps nothing.
     """
     figure = text.get_figure()
     assert figure is not None

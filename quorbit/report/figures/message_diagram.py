@@ -109,12 +109,11 @@ def _find_recorded_block(result: Result, log: MessageLog, row: int) -> int:
 
 
 def lane_order(log: MessageLog, chosen: int) -> IntArray:
-    """Return the vertical position of each replica in the message diagram, where 0 is the top.
+    """Return the row of the message diagram in which to draw each replica of `log.replicas`. Row 0 is the top.
 
-    Replicas are ordered by when they received the block with index `chosen`. The array follows the order of
-    `log.replicas`, and ends with one spare entry.
+    Replicas are sorted by when they received the block with the index `chosen`.
     """
-    # The extra entry is for a proposer that is not in `log.replicas`. It stays 0.
+    # The result ends with an extra entry, for a proposer that is not in `log.replicas`. It stays 0.
     place = np.zeros(len(log.replicas) + 1, dtype=np.int64)
     place[np.argsort(log.held_ms[chosen, :-1], kind="stable")] = np.arange(len(log.replicas))
     return place

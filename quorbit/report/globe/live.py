@@ -99,9 +99,9 @@ class SceneServer(ThreadingHTTPServer):
             super().handle_error(request, client_address)
 
     def count(self, what: str) -> None:
-        """Count a finished request from a browser.
+        """Increment a counter of finished browser requests, and wake the threads that wait for it.
 
-        `what` is "pages" if the globe's page was served, or "told" if a stream of updates ended.
+        `what` names the counter: "pages" for page loads, or "told" for update streams that have ended.
         """
         with self._changed:
             self._served[what] += 1

@@ -70,7 +70,8 @@ class PackedColumns:
         self.add(name, _coded(values / scale, kind), scale=scale, none=NO_VALUE[kind])
 
     def add_coded_rows(self, name: str, values: FloatArray) -> None:
-        """Store a 2-D array of non-negative floats compactly, by scaling each row and rounding it to 16-bit integers.
+        """Store a matrix of non-negative floats as the column `name`, quantised to 16 bits with one scale factor per
+        row.
 
         NaN is stored as a missing value.
         """

@@ -33,10 +33,10 @@ class Line(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """A grouping key: events with equal keys may be merged into one line of the event log.
+    """The key by which similar events are grouped into one line of the event log.
 
-    `phrase` is the event's wording, and `to` holds its recipients. `hearer` is the receiving replica if the log shows
-    messages as they arrive.
+    Events match if they have the same text (`phrase`) and recipients (`to`). In a log of message arrivals, they must
+    also have arrived at the same replica (`hearer`).
     """
 
     phrase: Phrase
@@ -49,8 +49,8 @@ def format_events(
 ) -> list[Line]:
     """Format the replicas' events (`happenings`) as the lines of a readable log.
 
-    Set `votes_known` if the events include every vote, so that the log can say who received a quorum. List replicas in
-    `hearers` to show only what those replicas did and received.
+    - `votes_known`: True if the events include every vote. The log then says which replicas received a quorum.
+    - `hearers`: if not empty, the log shows only what these replicas did and received.
     """
     # If several replicas do the same thing at about the same time (within the delay bound Δ), they share one line.
     # Messages to `hearers` are shown at the time of their arrival.
@@ -120,10 +120,10 @@ def _format_replicas(happenings: Sequence[ReplicaEvent]) -> str:
 
 
 def _describe_delivery(group: _Group, happenings: Sequence[ReplicaEvent], setup: Setup, votes_known: bool) -> str:
-    """Return a clause that says which replicas missed a message, such as ", without reaching replica 3", or "".
+    """Return a suffix for a log line that says who missed a message, such as ", without reaching replica 3", or "".
 
-    `happenings` are the send events. If they are broadcast votes and all votes were recorded (`votes_known`), the
-    clause says who received a quorum instead.
+    `happenings` are the send events on that line. For broadcast votes, the suffix says who received a quorum instead,
+    provided that all votes were recorded (`votes_known`).
     """
     if group.hearer is not None:
         return ""

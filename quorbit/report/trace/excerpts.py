@@ -61,7 +61,10 @@ def around_failure(result: Result, progress: Callable[[Progress], None] | None =
 
 
 def excerpt(witness: RunReplayer, choice: Selection, about: str) -> Excerpt:
-    """Replay a run and return the events that match `choice`, under the title `about`."""
+    """Replay a stored run, and return the part of its event log that matches the filter `choice`.
+
+    `witness` is the object that replays the run. `about` becomes the excerpt's title.
+    """
     begin_s, end_s = choice.window_s or (0.0, witness.result.engine.virtual_s)
     begin_ns, end_ns = seconds(begin_s), seconds(min(end_s, MAX_TIME_S))
     if choice.blocks:

@@ -93,12 +93,13 @@ class TwinTracker:
         return 1 + envelope.second_copy if envelope.sender in self._twins else None
 
     def is_blocked(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
-        """Return True if a network partition of a Twins attack stops a message from reaching the replica `listener`.
+        """Return True if a scheduled network partition keeps the message `envelope` from reaching the replica
+        `listener`.
 
-        `due_ns` is the time at which the message would arrive. Messages to or from the attacking twins always give
-        False.
+        `due_ns` is the time at which the message would arrive.
         """
-        # The partitions come from `consensus.byzantine.twins_schedule`.
+        # The partitions come from `consensus.byzantine.twins_schedule`. Messages to or from the attacking twins always
+        # give False.
         message = envelope.message
         if self._rounds is None or isinstance(message, Fetch | Ancestors) or {envelope.sender, listener} & self._twins:
             return False

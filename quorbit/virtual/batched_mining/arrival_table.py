@@ -44,9 +44,10 @@ class ArrivalTable:
         """Add a newly mined block to the table. `parent` is the row of its parent block.
 
         `came_ns` has the block's arrival time at each miner, and `turns` breaks ties between equal times. Raises
-        `NeedsEventsError` if a miner would have to request the parent, which this table cannot simulate.
+        `NeedsEventsError` if a miner gets the block so long before its parent that it would request the parent.
         """
-        # A miner requests the parent once it has waited for it for Δ (the delay bound).
+        # A miner requests the parent once it has waited for it for Δ (the delay bound). This table cannot simulate
+        # that.
         row = len(self.blocks)
         joined_ns, by = came_ns, np.full(len(came_ns), row)
         if parent >= 0:
@@ -90,10 +91,8 @@ class ArrivalTable:
         return best
 
     def order(self, row: int, miner: int) -> tuple[int, ...]:
-        """Return a sort key for the moment at which `miner` accepts the block in table row `row`.
-
-        Among blocks of equal height, the one with the lowest key is accepted first.
-        """
+        """Return a sort key for the block in `row`. Of two blocks at one height, `miner` accepts the lower
+        key first."""
         # The key is (arrival time, tie-breaker). If the block had to wait for an ancestor, the parent's key is
         # prepended.
         came = int(self.came_ns[row][miner]), int(self.turns[row][miner])

@@ -46,7 +46,8 @@ class FixedPoint:
     ) -> None:
         """Prepare to compute the parent and the arrival times of every block in a run.
 
-        `timers` lists the blocks to mine, each as (due time, miner, the miner's count of random draws).
+        `timers` has one tuple per block to mine: (time at which it is found, miner, number of random draws that the
+        miner has made).
         """
         # The due times assume that the miners' CPUs are idle.
         self._machine = machine
@@ -164,9 +165,9 @@ class FixedPoint:
         self._left, self._group = self._left[:count], self._group[:count]
 
     def _check_timers(self) -> None:
-        """Raise `NeedsEventsError` if a busy CPU delayed a miner's block until after the miner's next block was due.
+        """Raise `NeedsEventsError` if a miner's CPU is still busy with one block when the miner finds its next block.
 
-        The mining times were drawn in advance for idle CPUs, and would then be wrong.
+        This fast simulation draws all mining times in advance and assumes idle CPUs, so it cannot handle that case.
         """
         sign_ns, reached_ns = self._machine.setup.config.cpu.sign_ns, dict[int, int]()
         for (at_ns, me, _), mined_block in zip(self._timers, self.mined_blocks, strict=True):

@@ -63,7 +63,10 @@ class BatchedGossip:
         self._sent = [some for some in kept if len(some.block)]
 
     def account(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock], end_ns: int) -> None:
-        """Add all gossip messages sent by `end_ns` to the run's counters of messages, bytes and deliveries."""
+        """Add the gossip traffic of `mined_blocks` to the run's counters. Messages sent after `end_ns` do not count.
+
+        `known` is the table of the blocks' arrival times.
+        """
         messaging, clock, account = self._machine.messaging, self._machine.clock, self._gossip.account
         transport, n = messaging.delivery.forwarding, len(self._waves.degree)
         assert isinstance(transport, Direct), "gossip between members needs no links"
@@ -101,7 +104,8 @@ class BatchedGossip:
         transport.copies += copies
 
     def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Raise `NeedsEventsError` if a miner would announce two blocks in the same instant.
+        """Raise `NeedsEventsError`, to request an event-by-event simulation, if a miner would announce two blocks at
+        once.
 
         The array-based simulation cannot order such announcements. Call this only if signing a block takes no time.
         """

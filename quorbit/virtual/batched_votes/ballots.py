@@ -118,8 +118,7 @@ class Ballots:
         return self._tallies[-1]
 
     def ballots(self, me: int) -> MakeBallots:
-        """Return the factory with which replica `me` creates a `Ballot`, which holds the votes of one phase
-        and view."""
+        """Return the factory with which replica `me` creates a vote counter (`Ballot`) for each phase of each view."""
         # The ballots also count batched votes, unless the replica crashes or is Byzantine. Such replicas receive every
         # vote as an event.
         return brought_one_by_one if self._unbatched[me] else partial(self._make_ballots, me)
@@ -165,9 +164,11 @@ class Ballots:
     # Sending votes
 
     def take(self, envelope: object, targets: IntArray, due_ns: IntArray, actions: Sequence[KeptAction]) -> bool:
-        """Try to store a broadcast vote's arrival times in a table, instead of scheduling one event per target.
+        """Try to handle a broadcast vote in bulk: store its arrival times in a table, instead of scheduling each
+        delivery.
 
-        Return False if the message cannot be batched in this way. The caller must then deliver it.
+        `due_ns` has the arrival time at each of `targets`. Returns False if the message `envelope` is not a vote that
+        can be handled this way. The caller must then deliver it normally.
         """
         if type(envelope) is not Envelope or envelope.to is not None:
             return False
@@ -270,9 +271,10 @@ class Ballots:
             self.clock.before(now_ns + STEP_NS, self._tick)
 
     def _wake(self, poll: Poll, receivers: Iterable[int]) -> None:
-        """Schedule the delivery of the vote that completes each receiver's quorum.
+        """For each of `receivers`, schedule the delivery of the one vote that completes its quorum.
 
-        The vote is looked up in the table `poll`. A receiver is skipped if its quorum is not in sight yet.
+        `poll` is the table of the votes' arrival times. A receiver is skipped if it will not reach a quorum in the
+        current millisecond.
         """
         for receiver in map(int, () if poll.over else receivers):
             number = poll.find_completing_vote(receiver)
@@ -293,9 +295,9 @@ class Ballots:
         self.bringing = False
 
     def _advance_quorum(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Make `receiver` wait for the next larger quorum in the vote table `poll`.
+        """Schedule the next notification of `receiver` for when its vote total reaches the protocol's next threshold.
 
-        `votes` is the receiver's current vote total.
+        `votes` is its current total. `poll` is the table of the votes' arrival times.
         """
         # A protocol can have several quorum sizes. The receiver gets a delivery event only for a vote that completes
         # one.
@@ -311,9 +313,10 @@ class Ballots:
             self._wake(poll, (receiver,))
 
     def go_on(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Deliver the next vote in the table `poll` to `receiver` as an event, even if the vote completes no quorum.
+        """Arrange for `receiver` to be delivered its next vote, although normally only quorum-completing votes are
+        delivered.
 
-        `votes` is the receiver's current vote total.
+        `votes` is its current vote total. `poll` is the table of the votes' arrival times.
         """
         self._wait_for(poll, receiver, votes + 1)
 
@@ -458,7 +461,10 @@ class CountedBallot(Ballot):
 
 
 class CountingDirect(Direct):
-    """Delivers messages to their receivers, except that broadcast votes are counted in bulk where possible."""
+    """Delivers messages, with a shortcut for broadcast votes: they are counted in a table instead of being delivered.
+
+    Votes that do not qualify for the shortcut are delivered normally.
+    """
 
     def __init__(
         self, ballots: Ballots, clock: VirtualClock, channel: Channel, count: Count | None, meter: Meter

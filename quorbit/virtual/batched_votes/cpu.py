@@ -27,12 +27,12 @@ class CountedVotes(Protocol):
 
     @property
     def now(self) -> Moment:
-        """The current event's time, and its position among the events of that instant."""
+        """The current point in the simulation, as (time, tie-breaker). The tie-breaker orders simultaneous events."""
 
     def counted_in(self, envelope: Envelope) -> Sequence[tuple[Poll, IntArray]]:
-        """Find the votes whose signatures appear in the message `envelope`, for example in a certificate.
+        """Find the bulk-counted votes whose signatures the message `envelope` contains, for example in a certificate.
 
-        Only votes that are stored in vote tables are found. Returns (table, indices of the votes) pairs.
+        Returns pairs of a vote table and the indices of those votes in that table.
         """
 
 
@@ -109,9 +109,9 @@ class BatchedCpu(Processor):
         return (self._since_before if self._verifies else self._until)[0] <= poll.last_ns
 
     def copy_signatures_from(self, poll: Poll) -> None:
-        """Copy recently verified signatures from the vote table `poll` into this CPU's signature cache.
+        """Add the signatures of the votes that this replica has recently received to its cache of verified signatures.
 
-        Call this before the table is freed.
+        `poll` is the table that holds those votes. Call this before the table is freed.
         """
         # Only signatures that still count as cached are copied.
         self._catch_up()
@@ -120,9 +120,9 @@ class BatchedCpu(Processor):
             self._early.pop(poll, None)
 
     def _load_into_cache(self, poll: Poll, numbers: IntArray) -> None:
-        """Add the signatures of some votes in the table `poll` to this CPU's cache of verified signatures.
+        """Mark the signatures of some votes as already verified by this CPU.
 
-        The argument `numbers` selects the votes by index.
+        `numbers` has the indices of those votes in the vote table `poll`.
         """
         # Votes that have not arrived, or are too old for the cache, are skipped.
         come = poll.come(self._me, self._until)
@@ -187,9 +187,9 @@ class BatchedCpu(Processor):
             begin = end
 
     def _place(self, polls: Sequence[Poll], serial: int) -> int:
-        """Return a vote's position among the events that happen at the same time as its arrival at this replica.
+        """Return the tie-breaker that orders a vote's arrival at this replica among simultaneous events.
 
-        `serial` identifies the vote, which must be in one of the vote tables `polls`.
+        `serial` is the vote's id. The vote must be in one of the vote tables `polls`.
         """
         for poll in polls:
             number = int(np.searchsorted(poll.serials[: len(poll.places)], serial))

@@ -3,10 +3,11 @@
 Invariants:
 
 - A vote is added once, when it is sent. All its arrival times are known then.
-- The table advances in steps of one millisecond (`Poll.go_on`). `Poll.ahead` counts, for each receiver, the votes that
-  are due by the end of the current step.
-- A vote that is due at the current instant has arrived unless its tie-breaker is later than the current event's.
-- After `Poll.end`, the table keeps only one bit per vote and receiver: whether the vote arrived.
+- The table advances one millisecond at a time (`Poll.go_on`). `Poll.ahead` counts the votes that each receiver will
+  have by the end of the current millisecond.
+- Simultaneous events are ordered by a tie-breaker. A vote that is due right now has arrived, unless it is ordered after
+  the current event.
+- Once the table is closed (`Poll.end`), it remembers only whether each vote reached each receiver.
 """
 
 from __future__ import annotations
@@ -89,11 +90,13 @@ class Poll:
         return 1 if self._stakes is None else int(self._stakes[sender])
 
     def enter(self, envelope: Envelope, receivers: IntArray, after_ns: IntArray, place: int, serial: int) -> IntArray:
-        """Add the vote `envelope` to the table. Return the receivers that may now reach a quorum in this millisecond.
+        """Add the vote `envelope` to this table of arrival times.
 
-        - `after_ns` has the vote's arrival time at each of the `receivers`, relative to the table's start time.
-        - `place` breaks ties with other events at the same time.
-        - `serial` numbers the vote among all votes of the run.
+        - `after_ns`: the vote's arrival time at each of the `receivers`, relative to the table's start time
+        - `place`: a tie-breaker that orders the vote among simultaneous events
+        - `serial`: an id that is unique among all votes of the run
+
+        Returns the receivers for which this vote may complete a quorum within the current millisecond.
         """
         number, last_ns = len(self.places), int(after_ns.max())
         column = np.full(len(self.quorum), LOST, np.uint32)
@@ -192,9 +195,10 @@ class Poll:
         return self.votes if self.over else [cast(Vote, envelope.message) for envelope in self.envelopes]
 
     def end(self, keep: bool) -> None:
-        """Close this table and free its arrival times. It still records whether each vote reached each receiver.
+        """Close this vote table, and free the memory of its arrival times.
 
-        If `keep` is true, the vote messages are kept too.
+        The table still remembers whether each vote reached each receiver. It keeps the vote messages only if `keep` is
+        true.
         """
         votes = self.all_votes() if keep else []
         self._arrived = np.packbits(self.due_ns[:, : len(self.places)] < LOST, axis=1)
