@@ -24,7 +24,7 @@ class BoundedDict(OrderedDict[Key, Value]):
             self.popitem(last=False)  # finding the first key of a plain `dict` scans all its deleted slots
 
     def keep(self, key: Key, value: Value) -> Value:
-        """Return the value of `key`, first storing `value` if the key is absent: `setdefault` with eviction."""
+        """Like `dict.setdefault`, but evict the oldest entry if storing `value` exceeds the size limit."""
         if key not in self:
             self.put(key, value)
         return self[key]

@@ -87,7 +87,10 @@ class ChainedReplica(ChainReplica):
 
     @abstractmethod
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Return True if the safety rule allows a vote for `block`, a well-formed proposal of the current view."""
+        """Return True if the protocol's safety rule lets this replica vote for `block`, the current view's proposal.
+
+        `justify` is the certificate of the block's parent. The proposal is already known to be well formed.
+        """
 
     @abstractmethod
     def _on_certified(self, newest: Block) -> None:

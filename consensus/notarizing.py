@@ -321,9 +321,9 @@ class NotarizingReplica(ChainReplica):
     # Next view
 
     def _enter_with(self, chain: Chain) -> None:
-        """Enter the first view after the notarized `chain`, and relay the chain to all replicas.
+        """Move on to the view after the last one that the proof `chain` covers, and relay the proof to all replicas.
 
-        If the protocol requires it, also vote for the chain's newest block.
+        If the protocol requires it, also vote for the newest notarized block in the proof.
         """
         if chain.length < self.view:
             return

@@ -75,7 +75,7 @@ class Batch(NamedTuple):
 
 
 class Request(NamedTuple):
-    """A request of replica `asker` for a batch that it lacks."""
+    """A message in which the replica `asker` requests a batch of transactions that it lacks."""
 
     batch: Batch
     asker: int

@@ -213,9 +213,9 @@ def source_of(name: str, folder: Path | None) -> Source | None:
 
 
 def entry_point_of(name: str) -> str | None:
-    """Return the `"package.module:Class"` to which the entry point `name` refers.
+    """Look up a protocol that an installed package registers as the entry point `name`, as `"package.module:Class"`.
 
-    Returns None if `name` is a built-in protocol or a replica program, or already has that form.
+    Returns None if `name` is a built-in protocol, an external program, or already such a path.
     """
     return None if ":" in name or name in PROTOCOLS or isinstance(name, CommandName) else _path(name)
 

@@ -99,7 +99,10 @@ class SignaturePool:
         """The view that the latest message was about."""
 
     def learn(self, sender: ReplicaId, message: Message) -> bool:
-        """Index the contents and signatures of `message`. Returns True if a new certificate can now be built."""
+        """Store the fields and signatures of a received `message` for later forgeries.
+
+        Returns True if the adversary now has enough signatures for a new certificate.
+        """
         self._index_value(message, "")
         block = message.proposes()
         self.view = getattr(message, "view", self.view if block is None else block.view)

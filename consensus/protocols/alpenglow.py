@@ -95,7 +95,7 @@ class AlpenglowParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=Tru
 
 
 class SlotBlock(Message, frozen=True, array_like=True, tag=True):
-    """A leader's block for one of its slots."""
+    """A message in which a leader proposes the block for one of its slots."""
 
     block: Block
 
@@ -165,7 +165,8 @@ class _MixedCertificate(Certificate, frozen=True, array_like=True):
 
 
 class SkipCertificate(_MixedCertificate, frozen=True, array_like=True):
-    """Proof that 60 % of the stake cast a skip or skip-fallback vote for a slot."""
+    """A certificate that replicas with 60 % of the stake voted to skip a slot, in their first vote or in a
+    later one."""
 
     def evidence(self) -> Iterator[Evidence]:
         return self._evidence(Skip(self.view), Skip(self.view, fallback=True))
@@ -224,7 +225,8 @@ class Said(msgspec.Struct, frozen=True):
 
     @property
     def bad(self) -> bool:
-        """True if the replica has cast a skip or fallback vote in this slot, so that it may not vote to finalize."""
+        """True if the replica may no longer vote to finalize this slot, because it has cast a skip vote or a fallback
+        vote."""
         return self.skip or self.skip_fallback or bool(self.fallbacks)
 
     def votes(self) -> Iterator[Message]:
@@ -714,8 +716,10 @@ class Alpenglow(ChainReplica):
         return proof.view > self.tree.final.view and (slot is None or getattr(slot, kind) is None)
 
     def _proves(self, sender: ReplicaId, certificate: Certificate, enough: int | None) -> bool:
-        """Return True if the signers of `certificate` have at least `enough` stake; otherwise reject the sender's
-        message."""
+        """Return True if the signers of `certificate` hold at least `enough` stake.
+
+        Otherwise report the message from `sender` as rejected, and return False.
+        """
         if enough is not None and certificate.proves(enough, self.committee.stakes):
             return True
         self.reject(sender, Reason.WEAK_CERTIFICATE)

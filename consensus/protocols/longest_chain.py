@@ -35,7 +35,7 @@ PRUNE_EVERY = 64
 
 
 class Mined(Message, frozen=True, array_like=True, tag=True):
-    """A freshly mined block."""
+    """A message that announces a newly mined block."""
 
     block: Block
 

@@ -55,10 +55,9 @@ Rank = tuple[View, bool, View]
 
 
 class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
-    """The proposal of a new block, with the certificates that justify its view.
+    """A leader's proposal of a new block, with the certificates that entitle the leader to propose in this view."""
 
-    A replica keeps the last proposal that it voted for, called its tip, and reports it when it times out.
-    """
+    # A replica keeps the last proposal that it voted for, called its tip, and reports it when it times out.
 
     timeout_certificate: TipCertificate | None = None
     refusal: QuorumCertificate | None = None

@@ -82,7 +82,7 @@ class InPlane(
 
 @dataclass(slots=True)
 class PlaneAgreement:
-    """One replica's state in the PBFT instance in which its orbital plane agrees on one block."""
+    """This replica's part in the PBFT instance that its orbital plane runs to agree on one block."""
 
     block: Block
     group: Group | None
@@ -91,7 +91,7 @@ class PlaneAgreement:
 
 @dataclass(slots=True)
 class OwnPlane:
-    """A replica's own orbital plane, and the state of the agreements within it."""
+    """The replicas in this replica's orbital plane, and the state of their agreements on blocks."""
 
     members: tuple[ReplicaId, ...]
     """The replicas of the plane. The first is its representative."""

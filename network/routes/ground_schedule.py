@@ -42,10 +42,10 @@ class GroundSchedule(NamedTuple):
 def keep_booked(
     in_view: Iterable[GroundWindow], bookings: Iterable[GroundWindow], step_ns: int
 ) -> Iterator[GroundWindow]:
-    """Yield the parts of the booked time windows `bookings` during which the satellite is in view of the station.
+    """Yield the parts of the booked time windows (`bookings`) in which the station can really see the satellite.
 
-    `in_view` lists the satellites' passes, in time order for each station-satellite pair. `step_ns` is the sampling
-    interval with which the passes were found.
+    `in_view` has the visible periods, in time order for each station and satellite. They were found by sampling every
+    `step_ns`.
     """
     passes: dict[tuple[int, int], list[GroundWindow]] = {}
     for each in in_view:

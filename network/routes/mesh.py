@@ -18,7 +18,7 @@ from quorbit.network.routes.routing import Graph, ShortestPaths
 
 
 class LinkClass(IntEnum):
-    """Kinds of link."""
+    """The kind of a link: between satellites (ISL), between ground and satellite (GSL), or terrestrial."""
 
     ISL_IN_PLANE = 0
     ISL_CROSS_PLANE = 1

@@ -31,8 +31,8 @@ class WalkerNames:
             yield from (f"{before}{index:02d}" for index in range(self.satellites_per_plane))
 
     def find(self, plane: str, index: str) -> int | None:
-        """Return the index within the shell of the satellite named sat/SHELL/`plane`/`index`, or None if
-        there is none."""
+        """Return the position in this shell of the satellite named "sat/SHELL/{plane}/{index}"; None if there
+        is none."""
         if not (plane.isdecimal() and index.isdecimal()) or int(index) >= self.satellites_per_plane:
             return None
         place = int(plane) * self.satellites_per_plane + int(index)
@@ -40,10 +40,10 @@ class WalkerNames:
 
 
 class Endpoints(Sequence[str]):
-    """A concatenation of sequences of endpoint names. Names in Walker shells are generated on demand.
+    """A read-only list of endpoint names, made of several parts. Names of satellites in Walker shells are not
+    stored."""
 
-    Looking up a duplicate name returns its first index.
-    """
+    # Those names are generated on demand. Looking up a duplicate name returns its first index.
 
     def __init__(self, *parts: WalkerNames | Sequence[str]) -> None:
         self.parts: tuple[WalkerNames | Sequence[str], ...] = tuple(

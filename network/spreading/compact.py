@@ -160,7 +160,7 @@ class Compact(Forwarding):
 
     @cached_property
     def _misses(self) -> FloatArray:
-        """Each replica's probability of lacking transactions of a compact block."""
+        """For each replica, the probability that it lacks some of the transactions that a compact block refers to."""
         return np.array([0.0 if rules is None else rules.misses for rules in self.rules])
 
     @cached_property

@@ -51,7 +51,8 @@ class Paths:
         self._phase = Phase(0, 0, ())
 
     def phase(self, at_ns: float) -> Phase:
-        """Return the period that contains `at_ns` and in which the active faults and the set of links do not change."""
+        """Return the phase that contains `at_ns`. A phase is a period in which links and active faults stay
+        the same."""
         phase = self._phase
         if not phase.begin_ns <= at_ns < phase.until_ns:
             index = max(1, bisect_right(self._edges_ns, at_ns))

@@ -97,7 +97,10 @@ class AbciConnection:
         self._socket: socket.socket | None = None
 
     def call(self, request: Request, *fields: tuple[int, int | bytes | str]) -> bytes:
-        """Send a request with the given fields, and return the encoded response. Raises `AbciError`."""
+        """Send an ABCI request, and return the encoded response. Raises `AbciError` on failure.
+
+        Each of `fields` is a Protocol Buffers (field number, value) pair.
+        """
         # A server may hold its responses back until it receives a Flush.
         messages = encode_message((request, encode_message(*fields))), encode_message((Request.FLUSH, b""))
         try:

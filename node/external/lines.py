@@ -38,7 +38,8 @@ class Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class BlockHeader(Part, frozen=True, kw_only=True):
-    """A block. Only Quorbit creates blocks: a program passes them on unchanged."""
+    """A block as an external replica program sees it. Quorbit creates all blocks; the program passes them on
+    unchanged."""
 
     id: BlockName
     parent: BlockName
@@ -81,7 +82,7 @@ class DeclaredVote(Part, frozen=True, kw_only=True):
 
 
 class PeerMessage(Part, frozen=True, kw_only=True, tag_field="type"):
-    """The base of all messages between replicas."""
+    """The base class of the messages that external replica programs send to each other."""
 
 
 class ProposalMessage(PeerMessage, frozen=True, kw_only=True, tag="proposal"):
@@ -123,7 +124,7 @@ class FetchMessage(PeerMessage, frozen=True, kw_only=True, tag="fetch"):
 
 
 class AncestorsMessage(PeerMessage, frozen=True, kw_only=True, tag="ancestors"):
-    """The answer to a fetch: a part of one chain, highest block first."""
+    """The answer to a request for missing blocks: consecutive blocks of one chain, highest first."""
 
     blocks: tuple[BlockHeader, ...]
 
@@ -154,7 +155,10 @@ class Event(Struct, frozen=True, kw_only=True, tag_field="event"):
 
 
 class HelloEvent(Event, frozen=True, kw_only=True, tag="hello"):
-    """The first line, with the version of the format. The program answers with a description of its protocol."""
+    """The first event that an external replica program receives. It gives the version of the JSON format.
+
+    The program answers with a description of its protocol.
+    """
 
     format: int
 
@@ -192,7 +196,7 @@ class MessageEvent(Event, frozen=True, kw_only=True, tag="message"):
 
 
 class TimerEvent(Event, frozen=True, kw_only=True, tag="timer"):
-    """The expiry of a timer."""
+    """An event that tells an external replica program that its timer `name` has expired."""
 
     seat: int
     now_ns: int
@@ -233,7 +237,10 @@ class Facts(Part, frozen=True, kw_only=True):
 
 
 class Description(Part, frozen=True, kw_only=True):
-    """The answer to `hello`: the protocol's facts, the types of message that it sends, and its parameters' defaults."""
+    """An external replica program's description of its protocol: properties, message types and default parameters.
+
+    The program sends it in answer to the `hello` event.
+    """
 
     format: int
     facts: Facts
@@ -245,20 +252,21 @@ class Description(Part, frozen=True, kw_only=True):
 
 
 class LeaderQuestion(Part, frozen=True, kw_only=True, tag_field="ask", tag="leader"):
-    """A request for the leader of a view."""
+    """An external replica program's question to Quorbit: which replica leads a given view?"""
 
     view: Integer
 
 
 class BuildQuestion(Part, frozen=True, kw_only=True, tag_field="ask", tag="build"):
-    """A request for a new child of the block `parent`, filled with pending transactions."""
+    """An external replica program's request that Quorbit build a block on `parent`, filled with pending
+    transactions."""
 
     parent: BlockName
     view: Natural
 
 
 class LeaderReply(Struct, frozen=True):
-    """The reply to the question `leader`."""
+    """Quorbit's reply to an external replica program that has asked which replica leads a view."""
 
     leader: int
 
@@ -321,7 +329,7 @@ class RejectedAction(Action, frozen=True, kw_only=True, tag="rejected"):
 
 
 class BlockAction(Action, frozen=True, kw_only=True):
-    """The base of the effects that report on a block."""
+    """The base class of the actions with which an external replica program reports on a block, such as its commit."""
 
     block_id: BlockName
 

@@ -76,7 +76,7 @@ def carried_blocks(message: Message) -> tuple[Block, ...]:
 
 
 def header_of(block: Block) -> lines.BlockHeader:
-    """Return a block in the form in which a program sees it."""
+    """Convert a block to the JSON header that is passed to an external replica program."""
     return lines.BlockHeader(
         id=block.id.hex(),
         parent=block.parent.hex(),

@@ -18,10 +18,9 @@ LINK_COLUMNS: Final = ("start", "end", "status")
 
 
 def pass_table(topology: Topology, until_s: float, schedule: GroundSchedule | None) -> list[Sequence[object]]:
-    """Return a table of the satellite passes over the ground stations until `until_s`: a header, then rows by rise
-    time.
+    """Return a table of the satellite passes over ground stations until `until_s`, sorted by the time of rising.
 
-    If a `schedule` of ground links is given, the rows also say which passes carry a link.
+    The first row is the header. If a `schedule` of ground links is given, the rows also say which passes carry a link.
     """
     constellation, start_ns = topology.constellation, unix_ns(topology.constellation.start)
     passes = find_passes(constellation, topology.ground, until_s)

@@ -210,9 +210,9 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
 
 
 def timing_span_ns(world: World) -> int:
-    """Return how far ahead the link schedule must be known to derive a store-and-forward run's default timeouts.
+    """Return for how long, in ns, a store-and-forward network's links must be computed to derive its default timeouts.
 
-    Return 0 for other kinds of network.
+    Returns 0 for other kinds of network.
     """
     if world.network.contacts is None:
         return 0

@@ -93,7 +93,9 @@ class ScenarioBound(ReportPart, frozen=True, kw_only=True):
 
 
 class MonteCarlo(NamedTuple):
-    """A Monte-Carlo estimate of the median replica's zero-load finality, for networks with random message delays."""
+    """A Monte Carlo estimate of the mean time to finality on an idle network with random message delays."""
+
+    # Finality is the time at which the median replica commits.
 
     mean_ns: float
     se_ns: float

@@ -152,9 +152,9 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
 
 
 def _first_epoch_with(warn: Callable[[Setup, Sequence[int], int], Iterator[str]], setup: Setup) -> Iterator[str]:
-    """Call `warn` for each epoch's committee in turn, and yield only the first warning that it gives.
+    """Run the check `warn` on each epoch's committee in turn, and yield the first warning found, if any.
 
-    `warn` receives the setup, the committee's hosts, and the epoch's end time in ns.
+    It is called as `warn(setup, hosts in the committee, end of the epoch in ns)`.
     """
     membership = setup.config.membership
     for epoch, voters in enumerate([range(setup.committee.n)] if membership is None else membership.committees):

@@ -1,4 +1,4 @@
-"""Checks for the features of Quorbit that cannot run on Windows."""
+"""Tells users which features of Quorbit are unavailable on Windows."""
 
 import os
 

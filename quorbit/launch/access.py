@@ -23,7 +23,8 @@ from quorbit.node.signing import SigningKey
 
 @dataclass(frozen=True)
 class Access:
-    """A run's MQTT broker: its name, and one address with credentials for the launcher and for each node."""
+    """The connection details of a run's MQTT broker. The launcher and each node have their own address and
+    credentials."""
 
     name: str
     """The name of an embedded broker, or the URL of an external one."""

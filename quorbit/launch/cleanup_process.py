@@ -80,7 +80,7 @@ class RestartedCommand:
 
 
 class Instructions:
-    """The launcher's instructions, from standard input."""
+    """What the launcher has told this process over standard input: commands to keep running, and a folder to remove."""
 
     def __init__(self) -> None:
         self.folder: str | None = None

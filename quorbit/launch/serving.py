@@ -69,7 +69,7 @@ def claim_ports(wanted: Sequence[int]) -> tuple[int, ...]:
 
 
 class ServedRun:
-    """The launcher's state for a run that serves RPC until the user ends it."""
+    """The launcher's part of `quorbit serve`: a chain that answers RPC requests until the user stops it."""
 
     def __init__(
         self,
@@ -162,8 +162,10 @@ class ServedRun:
                 self._cleanup.restart(log)
 
     def application_log(self, message: str) -> str:
-        """Return the last log lines of the ABCI application whose address appears in the error `message`; "" if none
-        does."""
+        """Return the end of an ABCI application's log, to add to the error `message`.
+
+        The application is the one whose address appears in the message. Returns "" if there is none.
+        """
         logs = [log for address, log in self._logs.items() if f"{address} " in message]
         return f"\nthe application's log ends:\n{tail(logs[0])}" if logs else ""
 

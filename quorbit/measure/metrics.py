@@ -177,7 +177,7 @@ class FinalChain:
 
 @dataclass(frozen=True, eq=False)
 class Seating:
-    """Records which host held each committee position for each block, in a run whose committee changes."""
+    """The members of the committee at each block, in a run whose committee changes, and which of them are honest."""
 
     hosts: IntArray
     """The host of each seat in each block's epoch, indexed [block, seat]."""
@@ -505,9 +505,10 @@ def summarise_reached_ms(at_ns: IntArray) -> Summary | None:
 
 
 def _by_place(times: IntArray, base: BoolArray, places: npt.NDArray[np.str_]) -> dict[str, PlaceCoverage]:
-    """Compute block propagation times separately for replicas in orbit, at ground stations and on terrestrial networks.
+    """Compute block propagation times separately for each kind of location, such as orbit or ground.
 
-    `places` says to which of these classes each replica belongs.
+    `times[block, replica]` has the arrival times, of which the mask `base` selects those that count. `places` has each
+    replica's kind of location.
     """
     found = {}
     for place in sorted(set(places.tolist())):

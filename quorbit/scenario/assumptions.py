@@ -107,7 +107,7 @@ def _describe_transport(scenario: Scenario) -> str:
 
 
 def _format_range(key: str, values: Iterable[float]) -> str:
-    """Format the smallest and the largest of some values with the unit of a scenario key."""
+    """Format the range of `values` as "smallest to largest", in the unit of the scenario `key`."""
     label, ordered = label_of(key), sorted(values)
     if ordered[0] == ordered[-1] or math.isinf(ordered[0]):
         return label.value(ordered[0])

@@ -248,7 +248,7 @@ class Fault(_WithDeclared):
 
     @property
     def values(self) -> dict[str, float]:
-        """The values of the keys specific to this kind of fault, without those that are not set."""
+        """This fault's kind-specific settings, such as `delay_ms`, by key. Keys that are not set are left out."""
         given = {key.name: getattr(self, key.name) for key in FAULTS[self.kind].keys}
         return {name: value for name, value in given.items() if value is not None}
 

@@ -330,8 +330,10 @@ class NetworkChoices(Table):
         return tuple(getattr(self, key.name) for key in MODELS[self.model].keys)
 
     def rules(self, kind: type[_Rules]) -> _Rules:
-        """Return the settings of a broadcast method as an instance of `kind`: `rules(GossipRules)` reads
-        `[network.gossip]`."""
+        """Return the scenario's settings for one broadcast method, which is selected by its settings class `kind`.
+
+        For example, `rules(GossipRules)` reads `[network.gossip]`.
+        """
         (name,) = (name for name, method in DISSEMINATIONS.items() if method.rules is kind)
         table = getattr(self, name)
         return rules_from(kind, lambda key: getattr(table, key))

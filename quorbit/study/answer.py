@@ -114,7 +114,10 @@ class _Writer:
             yield f"Of the other {len(shapes)} series, it {join_words(counts)}."
 
     def _describe_trend(self, curve: Sequence[str]) -> tuple[str, str]:
-        """Return a curve's shape in a few words, such as "rises", and a longer description with its values."""
+        """Describe how the study's metric changes along one curve, given as the names of its variants in order.
+
+        Returns a short phrase such as "rises", and a longer one that includes the values.
+        """
         design, first, last = self.design, curve[0], curve[-1]
         if first == last:
             return "has one value", f"is {self._value(first)} at {design.level(first).phrase}"

@@ -160,7 +160,7 @@ def _has_stopped(row: Row, furthest: float) -> bool:
 
 
 def _last_final_share(row: Row) -> float:
-    """Return the time at which the last block became final, as a share of the run."""
+    """Return when the run summarised in `row` finalised its last block, as a fraction of the run's duration."""
     return row.last_final_s / row.numbers["engine.virtual_s"]
 
 

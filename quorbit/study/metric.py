@@ -1,4 +1,4 @@
-"""The metrics by which studies compare variants, with the properties that the result schema declares for them."""
+"""The metrics by which a study can compare its variants, each with its unit, its limits and whether more is better."""
 
 from __future__ import annotations
 
@@ -109,7 +109,8 @@ class Metric:
 
 
 def is_metric(key: str) -> bool:
-    """Tell whether a key names a number of a result."""
+    """Return True if the dotted `key`, such as "consensus.finality_ms.p50", names a numeric metric in a run's
+    result."""
     return any(fnmatchcase(key, each) for each in _metric_definitions())
 
 

@@ -35,7 +35,7 @@ _MOST_REPEATED: Final = 4
 
 @dataclass(frozen=True)
 class Plan:
-    """A study that is ready to run."""
+    """A study that has been prepared for running, with all its variants worked out."""
 
     name: str
     study: Study

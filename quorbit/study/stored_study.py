@@ -33,9 +33,9 @@ PAGE_FILE: Final = "report.html"
 
 
 def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade the parsed `study.json` in `found` from an old format, which stored intervals as mean and half-width.
+    """Upgrade an old `study.json`, parsed as `found`, by adding the lower and upper end of each confidence interval.
 
-    Each confidence interval gains its lower and upper end.
+    The old format stored only the mean and the half-width.
     """
     # The old format is that of 18 December 2026.
     variants = []
@@ -172,10 +172,10 @@ def _layout_keys(findings: Findings) -> dict[str, Any]:
 
 
 def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
-    """Back up the study in `folder` if it is a different one from `study`, which is about to replace it.
+    """Back up the study that is stored in `folder`, if a different `study` is about to replace it.
 
-    The backup goes into the staging folder `unfinished`. Returns the backup's final path, or None if no backup was
-    needed. An outdated HTML report is deleted.
+    The backup is written to the staging folder `unfinished`. Returns the path that it will have in the end, or None
+    without a backup. An outdated HTML report is deleted.
     """
     try:
         stored = read_stored_study(folder)

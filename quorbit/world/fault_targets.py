@@ -97,7 +97,7 @@ class Directory:
         return parts[0] if len(parts) == 1 else reduce(or_, parts, Target())
 
     def places_of(self, members: Iterable[int]) -> frozenset[str]:
-        """Return the endpoints of the given replicas and clients."""
+        """Return the network locations (endpoints) of the replicas and clients with the numbers `members`."""
         return frozenset(self._sites[member] for member in members)
 
     def _resolve(self, target: str) -> Target:

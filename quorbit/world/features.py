@@ -190,7 +190,7 @@ ALL_ENGINES: Final = (
 
 @dataclass(frozen=True)
 class FeatureUse:
-    """A key of a scenario that turns a feature on, with its value."""
+    """One use of an optional simulation feature: the scenario key that turns the feature on, and that key's value."""
 
     feature: Feature
     key: KeyPath

@@ -179,10 +179,10 @@ def build_delay_map(
     outages: Sequence[Outage],
     receivers: int | None = None,
 ) -> DelayMap:
-    """Build the map of network delays between the endpoints in `members`.
+    """Build the object that gives the network delay between any two of the locations in `members` at any time.
 
-    Satellite routes are computed over `topology`, which must include all ground stations. If `receivers` is a number n,
-    only the first n endpoints receive messages.
+    `topology` has the satellites and all ground stations. If `receivers` is given, only that many locations, counted
+    from the first, receive messages.
     """
     receivers = len(members) if receivers is None else receivers
     if scenario.network.contact_file is not None:

@@ -178,7 +178,10 @@ class Run(Cluster):
         self.start(me)
 
     def first_timer(self, absent: int | None = None) -> tuple[int, int] | None:
-        """Return the due time and the replica of the earliest timer, ignoring replica `absent`; None if none is set."""
+        """Return (due time, replica) for the earliest pending timer, or None if there is none.
+
+        The timers of the replica `absent` are ignored.
+        """
         timers = [(timer[0], node.me) for node in self.nodes if node.me != absent for timer in node.timers.values()]
         return min(timers, default=None)
 

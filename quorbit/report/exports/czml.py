@@ -142,9 +142,9 @@ def _mark_committee(places: Mapping[str, Packet], result: Result, start: datetim
 
 
 def _newest_blocks(result: Result) -> list[list[tuple[int, int]]]:
-    """Return, for each replica, a list of the moments at which it received a block higher than all earlier ones.
+    """Return, for each replica, the history of its highest received block as a list of (time in ns, block).
 
-    Each entry is (time in ns, the block's row number in `result.blocks`).
+    A block is given by its row in `result.blocks`.
     """
     height = result.blocks["height"].to_numpy()
     held = result.arrivals.filter(result.arrivals["held_ns"].is_valid())

@@ -114,7 +114,7 @@ class SceneRun(NamedTuple):
 
     @classmethod
     def of(cls, result: Result) -> SceneRun:
-        """Collect the data of a finished run from its result."""
+        """Extract the blocks, link loads and events that the globe shows from a finished run's `result`."""
         honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
         tables = result.blocks, result.arrivals, result.links, result.loads, result.events
         return cls(result.engine.virtual_s, honest, *tables, result.safety.violations, epoch_starts_s(result))
@@ -287,7 +287,7 @@ def _add_links(columns: PackedColumns, links: LinkLifetimes) -> None:
 
 
 def load_window_ns(loads: Table) -> int:
-    """Return the length in ns of the time windows in a `loads` table, or one second if the table is empty."""
+    """Return the length in ns of the time windows in `loads`, a table of link traffic; one second if it is empty."""
     return loads["end_ns"][0].as_py() - loads["begin_ns"][0].as_py() if len(loads) else SECOND_NS
 
 
@@ -335,9 +335,9 @@ def _link_endpoints(links: Table, names: Sequence[str]) -> IntArray:
 
 
 def _add_committees(columns: PackedColumns, run: SceneRun, world: World) -> int:
-    """Add each epoch's start time and voting replicas to the globe's data, along with the non-voting followers.
+    """Add each epoch's start time and committee, and the non-voting followers, to the globe's data (`columns`).
 
-    Returns the number of voters per epoch.
+    Returns the size of the committee.
     """
     membership = world.membership if len(run.honest) else None
     committees = [range(len(run.honest))] if membership is None else membership.committees[: len(run.epochs_s)]

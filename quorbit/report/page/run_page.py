@@ -106,9 +106,10 @@ def _build_if_possible(make: Callable[[], Part], lacking: dict[str, None]) -> Pa
 
 
 def page_template(file: Path) -> Template:
-    """Load a page's Jinja template with two filters.
+    """Load the Jinja template of an HTML page from `file`.
 
-    `prose` turns text in backticks into code elements. `whole` prevents line breaks between numbers and their units.
+    The template can use two extra filters. `prose` turns text in backticks into code, and `whole` keeps numbers on one
+    line with their units.
     """
     folder = FileSystemLoader(file.parent)
     pages = Environment(loader=folder, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)

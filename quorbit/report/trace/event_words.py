@@ -21,7 +21,8 @@ _HASH_BYTES: Final = 32
 
 
 class Phrase(NamedTuple):
-    """An action without its subject: a verb in the plural form, such as "vote", and the rest of the sentence."""
+    """The description of what a replica did, without the subject: a verb such as "vote", and the words that
+    follow it."""
 
     verb: str
     rest: str = ""

@@ -55,7 +55,7 @@ class GossipMessages(NamedTuple):
         return self if some.all() else GossipMessages(*[column[some] for column in self])
 
     def narrow(self) -> GossipMessages:
-        """Return these messages with each column in its smallest sufficient dtype."""
+        """Return this table of messages with smaller integer types in its columns, to save memory."""
         kinds = (np.int32, np.int32, np.int32, np.int64, np.int64, np.int64, np.int8, np.int8)
         return GossipMessages(*[column.astype(kind, copy=False) for column, kind in zip(self, kinds, strict=True)])
 
