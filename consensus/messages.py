@@ -48,8 +48,7 @@ class Payload(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def lanes(self) -> tuple[Span, ...]:
-        """An empty tuple. This exists only to match `LanePayload`, which takes transactions from several queues
-        (lanes)."""
+        """Always empty. It exists only to match `LanePayload`, which takes transactions from several queues."""
         return ()
 
     def emptied(self) -> Payload:

@@ -321,8 +321,7 @@ class Replica(ABC):
 
     @classmethod
     def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
-        """Return the replicas that are allowed to propose a block in `view`. By default, that is only the view's
-        leader.
+        """Return the replicas that may propose a block in `view`. By default, that is only the view's leader.
 
         `lead(committee, view)` gives the leader of a view in this run.
         """

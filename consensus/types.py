@@ -47,8 +47,7 @@ class Committee:
         two_rounds: bool = False,
         planes: Planes = (),
     ) -> Committee:
-        """Build a committee of `n` replicas, and compute its quorum size and the number of Byzantine faults it
-        tolerates.
+        """Build a committee of `n` replicas, and compute its quorum size and its fault tolerance f.
 
         - `resilience`: 3 for a protocol that needs n > 3f, 5 for n > 5f, or 2 if it tolerates only crashes (f is then
           0).
@@ -71,8 +70,7 @@ class Committee:
 
     @property
     def total(self) -> int:
-        """The committee's total voting weight: the sum of the stakes, or the number of replicas if there are
-        no stakes."""
+        """The committee's total voting weight. Without stakes, this is the number of replicas."""
         return self.n if self.stakes is None else sum(self.stakes)
 
     @property

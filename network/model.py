@@ -390,8 +390,7 @@ class WaitForContacts(NetworkModel):
         return self.source
 
     def connectivity(self, at_ns: int) -> IntArray:
-        """Return the links that a message sent at `at_ns` could use: all that are up at some time in the next
-        24 hours."""
+        """Return the links that are up at any time in the 24 hours after `at_ns`. A message can wait for these."""
         # The order in which the links appear does not matter: links are assumed to recur, and a stored message can wait
         # for the next occurrence.
         return links_in_contact(self.source(at_ns + DAY_NS), self.outages, at_ns)

@@ -38,8 +38,7 @@ class _RecentValues(array):  # type: ignore[type-arg]  # array cannot be subscri
 
     @classmethod
     def of(cls, values: array[int], first: int) -> _RecentValues:
-        """Return a copy of `values` that drops the items before index `first`, but keeps the others' original
-        indices."""
+        """Copy `values` without the items before index `first`. The other items keep their original indices."""
         recent = cls(values.typecode, (values[index] for index in range(first, len(values))))
         recent.deleted = first
         return recent
@@ -71,8 +70,7 @@ class Lane:
         return len(self.entered_ns)
 
     def append(self, submitted_ns: int, entered_ns: int, size_bytes: int, client: int = 0) -> None:
-        """Add a transaction that `client` sent at `submitted_ns`, and that entered this mempool queue at
-        `entered_ns`."""
+        """Add a transaction that `client` sent at `submitted_ns`, and that entered the mempool at `entered_ns`."""
         self.clients.append(client)
         self.submitted_ns.append(submitted_ns)
         self.entered_ns.append(entered_ns)
@@ -357,8 +355,7 @@ class Lanes(Observer):
         return LanePayload(parent.payload.end, count, self._size(spans), tuple(spans))
 
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
-        """Choose the transactions for a block: the oldest ones in all mempool queues that together fit into
-        `max_bytes`.
+        """Choose the transactions for a block: the oldest ones that together fit into `max_bytes`.
 
         `ready` maps each queue to the (first, end) range of its available transactions. The result maps each queue to
         the end of its chosen range.

@@ -424,8 +424,7 @@ class Host:
             self._trace.sent(self._now_ns, envelope, due_ns, taken_ns)
 
     def _send_each(self, targets: Sequence[ReplicaId], envelope: Envelope, taken_ns: int) -> None:
-        """Send a copy of the signed message `envelope` to each of `targets`, except this replica, and trace
-        each send."""
+        """Send the signed message `envelope` to each of `targets` except this replica, and trace each send."""
         assert self._bus is not None, "attach() comes first"
         for to in targets:
             if to != self.me:

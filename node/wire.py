@@ -145,8 +145,7 @@ class Envelope:
 
     @property
     def aggregates(self) -> tuple[Aggregate, ...]:
-        """The (signers, signatures) of each certificate in the message, which could be aggregated into one
-        signature."""
+        """The (signers, signatures) of each certificate in the message, for modelling signature aggregation."""
         if self._aggregates is None:
             self._aggregates = tuple(aggregates_in(self.message)) if len(self.signatures) > 1 else ()
         return self._aggregates

@@ -309,8 +309,7 @@ class Topology:
             yield first + links.choose(sight, ours - first)
 
     def _allocate_terminals(self, pairs: IntArray, position_km: FloatArray, existing: IntArray) -> IntArray:
-        """Choose which of the satellite `pairs` get a link, when each satellite has a limited number of laser
-        terminals.
+        """Choose which of the satellite `pairs` get a link, given each satellite's limited number of lasers.
 
         Permanent links have priority, then the `existing` links, then new links. Within each group, shorter links come
         first.

@@ -53,8 +53,7 @@ class Strides:
 
     @cached_property
     def role_count(self) -> int:
-        """The number of kinds of link (roles) that lead out of an orbital plane. Each satellite serves at most one
-        kind.
+        """The number of kinds of link (roles) that lead out of an orbital plane. A satellite has at most one role.
 
         For example, links to the adjacent planes are one role, and links to the planes three away are another.
         """

@@ -15,8 +15,7 @@ from quorbit.network.transport.rules import TransportRules
 
 
 class SparseRow:
-    """The state of all connections of one sender, kept in an array so that a vote can be sent over all of
-    them at once."""
+    """The state of one sender's connections, kept in an array so that a vote can be sent over all at once."""
 
     # Each target has one array row, with four fields of its `Connection`. Each class of messages has its own instance.
 

@@ -49,8 +49,7 @@ class NodeReport(msgspec.Struct, frozen=True, array_like=True):
 
 
 class HostedReplica:
-    """The state that a node process keeps for one of its replicas: signing key, database, configuration and
-    counters."""
+    """The state that a node process keeps for one replica: signing key, database, configuration and counters."""
 
     def __init__(self, run: str, assignment: ReplicaAssignment, publish: Callable[[int, bytes], None]) -> None:
         """Open the replica's store. `publish(to, payload)` sends a signed frame in the replica's name.
@@ -112,8 +111,7 @@ class HostedReplica:
         self.store.save_counters(encode_counters(self.counters))
 
     def report_pieces(self) -> list[Piece]:
-        """Compress the replica's event log and counters, and split them into chunks that each fit into an
-        MQTT message."""
+        """Compress the replica's event log and counters, and split them into chunks for sending over MQTT."""
         data = zlib.compress(msgspec.msgpack.encode(report_from(self.store)))
         count = -(-len(data) // PIECE_BYTES)
         return [Piece(index, count, data[index * PIECE_BYTES : (index + 1) * PIECE_BYTES]) for index in range(count)]

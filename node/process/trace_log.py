@@ -51,8 +51,7 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
         self.replay_envelope(trace, replica)
 
     def replay_envelope(self, trace: Trace, replica: ReplicaId) -> Envelope:
-        """Replay this record by telling `trace` that `replica` sent the message. Return the message in an
-        `Envelope`."""
+        """Tell `trace` that `replica` sent the recorded message, and return that message in an `Envelope`."""
         envelope = Envelope(replica, self.message, self.to, self.second_copy)
         if self.size_bytes is not None:
             envelope.size_bytes = self.size_bytes

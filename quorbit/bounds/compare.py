@@ -275,8 +275,7 @@ def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
 def _incidents(
     setup: Setup, ledger: Ledger, rows: IntArray, proposals: Proposals, final_ns: IntArray, missed: BoolArray
 ) -> list[str]:
-    """Return the reason why each block is exempt from the check against its lower bound on finality, or "" if it is
-    not.
+    """Return the reason why each block is exempt from the check against its lower bound on finality, or "".
 
     A reason is an event that the bound does not model, such as "a view change". For DAG protocols, the mask `missed`
     marks the blocks whose round some replica skipped.

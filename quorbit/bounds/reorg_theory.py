@@ -58,8 +58,7 @@ RULES: Final[Mapping[str, Rule]] = {SelfishMining.name: _selfish, PrivateAttack.
 
 
 class Race(NamedTuple):
-    """The predicted effect of an attacker that mines secret branches: how many blocks it reverses, and what
-    it earns."""
+    """The predicted effect of an attacker that mines secret branches: reversed blocks and the attacker's revenue."""
 
     reversed: FloatArray
     """Share of reversed blocks among those that reached 1, 2, … confirmations."""

@@ -252,8 +252,7 @@ def run_init(orders: socket.socket, network: dict[str, Any], own_id: int) -> Non
 
 
 def main() -> None:
-    """Create an emulated host's Linux namespaces, fork its init process into them, and wait for that process
-    to exit."""
+    """Create an emulated host's Linux namespaces, fork its init process into them, and wait for its exit."""
     orders = socket.socket(fileno=os.dup(0))
     network = json.loads(orders.recv(LONGEST_MESSAGE))
     told, tell = os.pipe()

@@ -108,8 +108,7 @@ class PacketAccount:
         return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
 
     def _lateness_of(self, wanted: int) -> float:
-        """Return the `wanted`-th smallest packet lateness, that is, how many ns after its due time a packet was
-        delivered.
+        """Sort the packets by how late they were delivered, and return the `wanted`-th smallest lateness in ns.
 
         The result is infinite if fewer packets than that were delivered.
         """

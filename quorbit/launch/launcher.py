@@ -330,8 +330,7 @@ class _Run:
             raise LaunchError(sentence) from None
 
     async def _until_reported(self, group: asyncio.TaskGroup, background: list[asyncio.Task[None]]) -> bool:
-        """Start the run once all nodes are ready, and wait for their final reports. Returns False if the run was cut
-        short.
+        """Start the run once all nodes are ready, and wait for their reports. Returns False if it was cut short.
 
         Background tasks, such as scheduled crashes, are started in the task `group` and appended to the list
         `background`.

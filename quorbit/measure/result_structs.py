@@ -46,8 +46,7 @@ NEITHER: Final = Better("")
 
 
 class AtMost(NamedTuple):
-    """An annotation that gives a metric's largest possible value, either as a number or as the name of
-    another metric."""
+    """An annotation that gives a metric's largest possible value, as a number or as the name of another metric."""
 
     limit: float | str
     unit: str = ""

@@ -282,8 +282,7 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
 
     @property
     def committee_size(self) -> int:
-        """The number of replicas that vote at one time. It is less than the number of hosts if some hosts do
-        not vote."""
+        """The number of replicas that vote at one time. Hosts that are not voting do not count."""
         if self.epochs is not None:
             return len(self.epochs.schedule[0].voters)
         return len(self.replicas) - (0 if self.followers is None else self.followers.count)

@@ -57,8 +57,7 @@ def parse_delay_matrix(table: TableFile, round_trips: bool) -> TabledDelays:
 
 
 def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row], round_trips: bool) -> tuple[bool, str]:
-    """Decide whether a matrix holds round-trip times or one-way delays, and in which unit. Return (is round trip,
-    unit).
+    """Decide how to read a delay matrix. Return (True if it holds round-trip times, its time unit).
 
     The top left cell decides if it has a text such as "RTT (ms)". `corner` is that cell's (line number, text).
     Otherwise `round_trips` decides, and the unit is ms.

@@ -95,8 +95,7 @@ class _Measured:
     jitter_ns: int = 0
 
     def add(self, count: int, least_ns: int, jitter_ns: int) -> None:
-        """Add `count` measurements to the running totals. `least_ns` and `jitter_ns` are their summed delays and
-        jitters."""
+        """Add `count` measurements to the totals. `least_ns` sums their minimum delays, `jitter_ns` their jitters."""
         self.count += count
         self.least_ns += least_ns
         self.jitter_ns += jitter_ns

@@ -52,8 +52,7 @@ class Reader:
     mistakes: list[Mistake] = field(default_factory=list)
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
-        """Validate the parsed TOML `tables` and return a `Scenario`. Invalid keys are recorded as mistakes and left
-        unset."""
+        """Validate the parsed TOML `tables` and return a `Scenario`. Invalid keys are reported and left unset."""
         return self.table(Scenario, tables, ())
 
     def table(self, model: type[AnyTable], keys: Mapping[str, object], path: KeyPath) -> AnyTable:
@@ -119,8 +118,7 @@ class Reader:
         return self.table(SHELL_KINDS[pattern], keys, path)
 
     def _shell_of_no_pattern(self, keys: Mapping[str, object], path: KeyPath) -> Table:
-        """Record the mistake that a satellite shell has an unknown `pattern`, and validate the shell's other keys
-        anyway.
+        """Report that a satellite shell has an unknown `pattern`, and validate the shell's other keys anyway.
 
         Which keys are valid depends on the pattern, so the intended pattern is guessed.
         """
@@ -194,8 +192,7 @@ def _parameter_hint(key: str, model: type[Table], keys: Mapping[str, object]) ->
 
 
 def _misplaced_key_hint(key: str, model: type[Table]) -> str:
-    """Return a hint such as "; it belongs in [network]" for a `key` that is in the wrong table, or "" if
-    there is none."""
+    """Return a hint such as "; it belongs in [network]" if `key` is in the wrong table, and otherwise ""."""
     patterns = [f'"{name}"' for name, kind in SHELL_KINDS.items() if key in kind.model_fields]
     if patterns and model in SHELL_KINDS.values():
         return f"; it belongs to pattern = {' or '.join(patterns)}"

@@ -69,8 +69,7 @@ class Sources:
     warnings: tuple[str, ...] = ()
 
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
-        """Build a ScenarioError that lists the `mistakes` in file order, and then any further messages in
-        `sentences`."""
+        """Build a ScenarioError that lists the `mistakes` in file order, and then the extra messages `sentences`."""
         ordered = sorted(mistakes, key=self.order)
         return ScenarioError([*map(self.sentence, ordered), *sentences], [mistake.path for mistake in ordered])
 

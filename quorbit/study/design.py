@@ -69,8 +69,7 @@ class Design(msgspec.Struct, frozen=True):
 
     @classmethod
     def of_names(cls, names: Iterable[str], heading: str = VARIANT) -> Design:
-        """Create the design of a study that simply compares named variants. `heading` titles the column of their
-        `names`."""
+        """Create the design of a study that simply compares the variants `names`, listed under `heading`."""
         factor = Factor.of_names(heading, names)
         return cls([factor], {level.text: [index] for index, level in enumerate(factor.levels)})
 

@@ -45,8 +45,7 @@ def over_fibre(scenario: Scenario) -> Scenario:
 
 
 def relayed(scenario: Scenario) -> Scenario:
-    """Return a copy of the scenario in which the replicas stay at their ground stations, but communicate via
-    satellites."""
+    """Return a copy of the scenario whose replicas stay at their ground stations, but talk through satellites."""
     return _reattach_stations(scenario, GROUND)
 
 

@@ -48,8 +48,7 @@ class StudyResult:
 
     @property
     def warnings(self) -> list[str]:
-        """The study's warnings: those of its runs, with similar ones grouped, and any about varied keys that had no
-        effect."""
+        """The study's warnings as sentences. They cover individual runs, and varied keys that had no effect."""
         return self._findings.describe_warnings()
 
     @property

@@ -89,8 +89,7 @@ class World:
         return network_model_of(self.scenario, self.whole_plan)
 
     def over(self, plan: DelayMap) -> "World":
-        """Return a copy of this network that takes its delays from `plan`, with one replica at each endpoint
-        of `plan`."""
+        """Return a copy of this network with the delays in `plan`, and a replica at each endpoint of `plan`."""
         return replace(self, plan=plan, whole_plan=plan, membership=None)
 
     @property

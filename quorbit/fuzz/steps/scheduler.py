@@ -339,7 +339,7 @@ class Queue:
         Set `limited` to keep repeated messages from starving others. From the third message with the same `link` on,
         they then go to the back of the queue.
         """
-        # Without the limit, an exchange of requests and replies could go on for ever.
+        # An exchange of requests and replies may be endless.
         self._added[link] += limited
         entry = self._added[link] > 2, self.ranks[self._classify(link)], link, envelope
         insort(self._waiting, entry, key=itemgetter(0, 1))

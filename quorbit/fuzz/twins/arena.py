@@ -88,8 +88,7 @@ class Arena:
         return make(seat)
 
     def schedule(self, choices: Choices) -> Schedule:
-        """Convert a test case, given as one leader and network partition per round, to the `Schedule` that scenarios
-        use."""
+        """Convert a test case (a leader and a network partition per round) to the format that scenarios use."""
         return Schedule(
             tuple(each.leader for each in choices),
             tuple(each.groups for each in choices),

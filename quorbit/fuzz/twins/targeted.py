@@ -152,8 +152,7 @@ class Aim:
         return self._pad([self._draw_fault_free_round() for _ in range(rng.randint(0, 3))] + rounds)
 
     def attack_by_reign(self) -> Choices:
-        """Generate a random test schedule in which the Byzantine replica leads long enough to build two competing
-        chains.
+        """Generate a random test schedule in which a Byzantine leader has time to build two competing chains.
 
         Only one honest replica gets to commit the first chain. The Byzantine replica then leads again, and can try to
         get the second chain committed.

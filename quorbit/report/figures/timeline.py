@@ -113,7 +113,7 @@ def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
 
 
 def _is_discarded(result: Result) -> BoolArray:
-    """Return a mask of the blocks that were discarded because they were proposed after their epoch's last block."""
+    """Return a mask of the blocks that were discarded because they extend a chain past the end of their epoch."""
     discarded: BoolArray = (result.blocks["height"].to_numpy() == 0) & (result.epochs is not None)
     return discarded
 

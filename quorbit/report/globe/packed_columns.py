@@ -70,8 +70,7 @@ class PackedColumns:
         self.add(name, _coded(values / scale, kind), scale=scale, none=NO_VALUE[kind])
 
     def add_coded_rows(self, name: str, values: FloatArray) -> None:
-        """Store a matrix of non-negative floats as the column `name`, quantised to 16 bits with one scale factor per
-        row.
+        """Store a matrix of non-negative floats as the column `name`, quantising each row to 16 bits separately.
 
         NaN is stored as a missing value.
         """

@@ -93,8 +93,7 @@ class TwinTracker:
         return 1 + envelope.second_copy if envelope.sender in self._twins else None
 
     def is_blocked(self, envelope: Envelope, listener: int, due_ns: int) -> bool:
-        """Return True if a scheduled network partition keeps the message `envelope` from reaching the replica
-        `listener`.
+        """Return True if a scheduled network partition keeps a message from reaching the replica `listener`.
 
         `due_ns` is the time at which the message would arrive.
         """

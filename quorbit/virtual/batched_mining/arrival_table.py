@@ -91,8 +91,7 @@ class ArrivalTable:
         return best
 
     def order(self, row: int, miner: int) -> tuple[int, ...]:
-        """Return a sort key for the block in `row`. Of two blocks at one height, `miner` accepts the lower
-        key first."""
+        """Return a key that sorts blocks of equal height by when `miner` accepts them. `row` selects the block."""
         # The key is (arrival time, tie-breaker). If the block had to wait for an ancestor, the parent's key is
         # prepended.
         came = int(self.came_ns[row][miner]), int(self.turns[row][miner])

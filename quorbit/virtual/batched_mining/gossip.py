@@ -104,8 +104,7 @@ class BatchedGossip:
         transport.copies += copies
 
     def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Raise `NeedsEventsError`, to request an event-by-event simulation, if a miner would announce two blocks at
-        once.
+        """Raise `NeedsEventsError` (fall back to a full simulation) if a miner would announce two blocks at once.
 
         The array-based simulation cannot order such announcements. Call this only if signing a block takes no time.
         """

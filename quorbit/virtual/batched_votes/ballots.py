@@ -164,8 +164,7 @@ class Ballots:
     # Sending votes
 
     def take(self, envelope: object, targets: IntArray, due_ns: IntArray, actions: Sequence[KeptAction]) -> bool:
-        """Try to handle a broadcast vote in bulk: store its arrival times in a table, instead of scheduling each
-        delivery.
+        """Try to store a broadcast vote's arrival times in a table, to avoid scheduling each delivery.
 
         `due_ns` has the arrival time at each of `targets`. Returns False if the message `envelope` is not a vote that
         can be handled this way. The caller must then deliver it normally.
@@ -313,8 +312,7 @@ class Ballots:
             self._wake(poll, (receiver,))
 
     def go_on(self, poll: Poll, receiver: int, votes: int) -> None:
-        """Arrange for `receiver` to be delivered its next vote, although normally only quorum-completing votes are
-        delivered.
+        """Deliver the next vote to `receiver` individually, even if that vote completes no quorum.
 
         `votes` is its current vote total. `poll` is the table of the votes' arrival times.
         """
