@@ -103,6 +103,18 @@ class Committed(msgspec.Struct, frozen=True):
     block: Block
 
 
+class Restored(msgspec.Struct, frozen=True):
+    """A report that a host has skipped to `block`, at `position` in the chain, by receiving a snapshot of the state.
+
+    `state` is the application's encoded state; it is empty in a run without an application. Only hosts in runs with
+    epochs emit this, directly before they report `block` as committed.
+    """
+
+    position: int
+    block: Block
+    state: bytes
+
+
 class Settled(msgspec.Struct, frozen=True):
     """A report that a subgroup of the replicas has committed this block to its own, separate chain."""
 
@@ -134,6 +146,6 @@ class Rejected(msgspec.Struct, frozen=True):
 
 
 Request = Persist | Send | Broadcast | SetTimer | CancelTimer
-Fact = Entered | Held | Adopted | Speculated | Committed | Settled | Rejected
+Fact = Entered | Held | Adopted | Speculated | Committed | Restored | Settled | Rejected
 Effect = Request | Fact | Proposed
 """`Proposed` is listed apart from the other facts, because it is recorded for Byzantine replicas too."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.node.batch_exchange import Acknowledgement, BatchRequest, FetchedBatch
 from quorbit.node.wire import Envelope
 
@@ -24,7 +25,9 @@ def lane_of(parcel: object) -> int:
     envelope = _envelope_in(parcel)
     if envelope is None:
         return _BATCH_LANES.get(type(parcel), TRANSACTIONS)
-    return BLOCKS if envelope.message.payload_bytes or envelope.message.proposes() is not None else VOTES
+    message = envelope.message
+    is_bulk = message.payload_bytes or message.proposes() is not None or type(message) is StateSnapshot
+    return BLOCKS if is_bulk else VOTES
 
 
 def _envelope_in(parcel: object) -> Envelope | None:

@@ -40,6 +40,7 @@ from quorbit.consensus.effects import (
     Proposed,
     Reason,
     Rejected,
+    Restored,
     Send,
     SetTimer,
     Settled,
@@ -51,7 +52,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Bus, Multicasts
 from quorbit.network.clock import Clock, TimeStandsStillError
-from quorbit.node.applications.execution import Executor
+from quorbit.node.applications.execution import ApplicationError, Executor
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, BreachError, Contract, ProtocolError, error_text
 from quorbit.node.cpu import Cpu, Processor
 from quorbit.node.effect_validation import short_repr
@@ -159,6 +160,7 @@ class Host:
             Adopted: self._record_adopted,
             Speculated: self._record_speculated,
             Committed: self._record_committed,
+            Restored: self._record_restored,
             Settled: self._record_settled,
             Rejected: self._record_rejected,
         }
@@ -332,6 +334,8 @@ class Host:
         return answer
 
     def _wrap_exception(self, event: Event, error: BaseException) -> ProtocolError:
+        if isinstance(error, ApplicationError):  # the replica has asked the application for a snapshot
+            return error
         if isinstance(error, BreachError):
             return self.blame(event, str(error))
         return self.blame(event, f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at")
@@ -509,6 +513,10 @@ class Host:
             # A separate event, because the protocol must first persist that it has committed the block. On a
             # real node the application then runs while the modelled CPU is busy with the block.
             self._clock.at(self._now_ns, executor.apply_through, executor.history.length)
+
+    def _record_restored(self, fact: Restored) -> None:
+        if self.executor is not None:
+            self.executor.history.skip_to(fact.position, fact.block, fact.state)
 
     def _record_settled(self, fact: Settled) -> None:
         self._trace.settled(self._now_ns, self.me, fact.members, fact.group, fact.block)

@@ -178,7 +178,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
         final_chain: Callable[[], FinalChain] = list,
-        snapshot: Callable[[], bytes | None] | None = None,
+        snapshot: Callable[[int, int], bytes | None] | None = None,
     ) -> Callable[[], StateMachine]:
         """Return a function that creates replica `me`, with any Byzantine behaviour that the scenario assigns to it.
 
@@ -186,7 +186,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         acts. The remaining arguments supply parts of the replica, such as its vote counters.
         """
         # `tally` and `ballots` create the replica's vote collectors, and `final_chain` creates its list of final
-        # blocks. `snapshot()` returns the application's state, whose size counts when a new committee takes over.
+        # blocks. `snapshot` encodes the application's state for the voters of a later epoch.
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
         # Each adversary wraps the previous one, so the call stack grows with their number.

@@ -32,6 +32,8 @@ class Execution(NamedTuple):
     """(reply code, number of transactions) for each code that occurred."""
     duplicates: int = 0
     """The number of the block's transactions that were skipped because they had been committed before."""
+    restored: bool = False
+    """True if the application reached this state by restoring a peer's snapshot, so that it gave no replies."""
 
 
 class Observer:

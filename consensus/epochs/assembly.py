@@ -26,13 +26,13 @@ def build_participant(
     rules: SyncRules,
     adversaries: Sequence[Adversary],
     misbehaviours: Counter[int],
-    snapshot: Callable[[], bytes | None] | None,
+    snapshot: Callable[[int, int], bytes | None] | None,
     host: Seat,
 ) -> StateMachine:
     """Create the state machine of one host, which runs `protocol` in each epoch in which the host votes.
 
-    `adversaries` lists the host's Byzantine faults, and `misbehaviours` counts how often each fault acts. `snapshot()`
-    returns the state of the host's application, if there is one.
+    `adversaries` lists the host's Byzantine faults, and `misbehaviours` counts how often each fault acts. `snapshot` is
+    the method of that name of the host's executor, or None without an application.
     """
     # Most faults wrap the host's replica anew in each epoch. Some wrap the whole host.
     outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
@@ -49,14 +49,13 @@ def build_participant(
         seated = [_with_seats(each, seats) for each in inside]
         return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True)(seat)
 
-    def state_bytes() -> int:
-        if rules.state_bytes is not None or snapshot is None:
-            return rules.state_bytes or 0
-        return len(snapshot() or b"")
+    def export_state(position: int, now_ns: int) -> tuple[int, bytes] | None:
+        state = b"" if snapshot is None else snapshot(position, now_ns)
+        return None if state is None else (len(state) if rules.state_bytes is None else rules.state_bytes, state)
 
     def make_host(seat: Seat) -> StateMachine:
         wrap = wrapper_type(protocol.messages, membership.committees)
-        return Participant(seat.me, membership, seat.committee, rules, make_replica, wrap, state_bytes)
+        return Participant(seat.me, membership, seat.committee, rules, make_replica, wrap, export_state)
 
     def make_liar(seat: Seat) -> StateMachine:
         return HandoverLies(Part(seat, protocol, HandoverLies.choose(inside), misbehaviours, make_host), membership)

@@ -17,6 +17,10 @@ ANSWER_BLOCKS: Final = 256
 ANSWER_BYTES: Final = 4_000_000
 """An answer ends at the first proof after this many blocks or bytes of transactions."""
 
+ExportState = Callable[[int, int], tuple[int, bytes] | None]
+"""`export(position, now_ns)` returns the modelled size and the bytes of a state that includes the block at `position`,
+or None if the host has no such state."""
+
 
 class LogEntry(msgspec.Struct, frozen=True, array_like=True):
     """A committed block at its position, with the digests of the chain before and after the block."""
@@ -33,11 +37,11 @@ class ChainServer:
     The log has gaps where the host received a snapshot instead of blocks.
     """
 
-    def __init__(self, retry_ns: int, state_bytes: Callable[[], int]) -> None:
+    def __init__(self, retry_ns: int, export_state: ExportState) -> None:
         """Create an empty log of committed blocks.
 
-        `retry_ns` is the time that must pass before a peer gets the same answer again. `state_bytes()` returns the
-        current size of a state snapshot.
+        `retry_ns` is the time that must pass before a peer gets the same answer again. `export_state` supplies the
+        state for snapshots.
         """
         self.entries: dict[int, LogEntry] = {}
         self.newest: FinalityProof | None = None
@@ -46,7 +50,7 @@ class ChainServer:
         """The hosts to which newly proven blocks are pushed, as an ordered set."""
         self._proofs: dict[int, FinalityProof] = {}
         self._retry_ns = retry_ns
-        self._state_bytes = state_bytes
+        self._export_state = export_state
         self._served: dict[tuple[ReplicaId, str], tuple[FinalityProof, int]] = {}
         """For each peer and kind of request, the proof in the latest answer, and the time of that answer."""
 
@@ -102,8 +106,8 @@ class ChainServer:
         if request.wants == "blocks":
             message = self._blocks_after(request.position)
         if not follows and (message is None or request.wants == "state"):
-            last = self.entries[self.proven]
-            message = StateSnapshot(self.newest, last.before, (last.block,), state_bytes=self._state_bytes())
+            last, state = self.entries[self.proven], self._export_state(self.proven, now_ns)
+            message = None if state is None else StateSnapshot(self.newest, last.before, (last.block,), False, *state)
         if message is not None:
             self._served[peer, request.wants] = message.proof, now_ns
             yield Send(peer, message)

@@ -174,12 +174,12 @@ class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
 
 
 class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=True):
-    """A message with the state after one final block, which lets the receiver skip all earlier blocks.
-
-    Only the size of the state is modelled, not its content.
-    """
+    """A message with the state after one final block, which lets the receiver skip all earlier blocks."""
 
     state_bytes: int = 0
+    """The size of the state on the modelled network."""
+    state: bytes = b""
+    """The application's encoded state, which may include later blocks too; empty without an application."""
 
     @property
     def kind(self) -> str:
@@ -187,7 +187,7 @@ class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=Tr
 
     @property
     def payload_bytes(self) -> int:
-        return self.state_bytes
+        return self.state_bytes - len(self.state)  # the encoded message already counts `state`
 
 
 class SyncRequest(Message, frozen=True, array_like=True, tag=True):

@@ -33,7 +33,7 @@ postpone the end with old timestamps. No epoch is skipped, so a committee withou
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -46,10 +46,11 @@ from quorbit.consensus.effects import (
     Persist,
     Reason,
     Rejected,
+    Restored,
     Send,
     SetTimer,
 )
-from quorbit.consensus.epochs.chain_server import ChainServer, LogEntry
+from quorbit.consensus.epochs.chain_server import ChainServer, ExportState, LogEntry
 from quorbit.consensus.epochs.instance import Instance, MakeReplica
 from quorbit.consensus.epochs.messages import (
     Attestation,
@@ -119,12 +120,12 @@ class Participant:
         rules: SyncRules,
         make: MakeReplica,
         wrap: type[InEpoch],
-        state_bytes: Callable[[], int],
+        export_state: ExportState,
     ) -> None:
         """Create the state machine of the host `me`.
 
         `make` creates the protocol's replica for an epoch. `wrap` is the class that labels messages with their epoch.
-        `state_bytes()` returns the current size of a state snapshot.
+        `export_state` supplies the state that the host sends to incoming voters.
         """
         # `committee` gives the voting power of each seat, which is the same in all epochs.
         self._me, self._membership, self._committee, self._rules = me, membership, committee, rules
@@ -137,7 +138,7 @@ class Participant:
         self._closed = False
         """True if the host has committed the last block of its epoch, and waits for the proof."""
         self._instance: Instance | None = None
-        self._server = ChainServer(rules.retry_ns, state_bytes)
+        self._server = ChainServer(rules.retry_ns, export_state)
         self._attestations: dict[int, dict[ReplicaId, Attestation]] = {}
         self._early: dict[ReplicaId, deque[InEpoch | Attestation]] = {}
         self._now_ns = 0
@@ -464,6 +465,7 @@ class Participant:
             head.epoch, head.base, head.anchor = proof.epoch, proof.position - block.height, GENESIS
             self._instance = None
         head.position, head.digest, head.has_state = proof.position - 1, snapshot.before, True
+        self._effects.append(Restored(proof.position, block, snapshot.state))
         self._append(block, proof.digest)
         self._persist_head()
         self._source, self._awaited_until_ns = sender, 0

@@ -7,6 +7,7 @@ A block passes three steps, in an order that makes a crash between any two harml
 3. The application commits.
 
 So the application is never ahead of the history, and after a restart the executor replays what the application lacks.
+A peer's snapshot passes the same steps, in place of the blocks that it includes.
 """
 
 from __future__ import annotations
@@ -116,6 +117,8 @@ class Executor(ApplicationCaller):
         """The application's state root at `position`."""
         self.listeners: list[Callable[[AppliedBlock], None]] = []
         """Functions that are called with each block once it is applied and durable, except in a replay."""
+        self.max_state_bytes = sys.maxsize
+        """The size of the largest state that the replica can send to a peer."""
         self._me, self._trace = me, trace
         self._context = Context(self.parameters, config.clients, me)
         self._instance: Application | None = None
@@ -129,12 +132,12 @@ class Executor(ApplicationCaller):
         self.position = self.expect(
             "last_position", position, type(position) is int and 0 <= position <= length, wanted
         )
-        if position and self.history.get(position) is None:
+        if position > self.history.base.position and self.history.get(position) is None:
             fault = f"returned {position}, but that block was never committed to the application"
             raise self.blame(["last_position"], f"{fault}; it must count a block only from its commit on")
         self.root = self._state_root(instance)
         if not position:
-            self.history.record_initial_root(self.root)
+            self.history.record_root(0, self.root)
             self._trace.applied(now_ns, self._me, Execution(0, b"", self.root))
         self.apply_through(length, now_ns)
 
@@ -151,7 +154,10 @@ class Executor(ApplicationCaller):
         """
         self.now_ns = now_ns
         while self._instance is not None and self.position < position:
-            self._apply_next(self._instance)
+            if self.position < self.history.base.position:
+                self._restore(self._instance)
+            else:
+                self._apply_next(self._instance)
 
     def check(self, transaction: bytes, now_ns: int) -> Reply:
         """Ask the application whether a client's transaction may enter the mempool."""
@@ -170,10 +176,29 @@ class Executor(ApplicationCaller):
         except ApplicationError as error:
             return Reply(1, str(error))
 
-    def snapshot(self) -> bytes | None:
-        """Return the application's serialised state; None if it has no snapshots or the replica is down."""
-        state = None if self._instance is None else self.call("snapshot", self._instance.snapshot)
-        return self.expect("snapshot", state, state is None or type(state) is bytes, "bytes or None")
+    def snapshot(self, position: int, now_ns: int) -> bytes | None:
+        """Encode the replica's newest state for a peer that needs the state at `position` or later.
+
+        Returns None if the history ends before `position`, as that of a Byzantine replica does.
+        """
+        if self._instance is None or self.history.length < position:
+            return None
+        self.apply_through(self.history.length, now_ns)
+        snapshot: Any = self.call("snapshot", self._instance.snapshot)
+        state = self.history.export(self.expect("snapshot", snapshot, type(snapshot) is bytes, "bytes"))
+        if len(state) > self.max_state_bytes:
+            fault = f"the state has {len(state):,} bytes, but real nodes send at most {self.max_state_bytes:,}"
+            raise self.blame(["snapshot"], f"{fault}; run in virtual time, or with fewer transactions")
+        return state
+
+    def _restore(self, instance: Application) -> None:
+        """Replace the application's state with the snapshot that the replica has received from a peer."""
+        base = self.history.base
+        self.call("restore", instance.restore, base.snapshot, base.position)
+        self.position, self.root = base.position, self._state_root(instance)
+        self._trace.applied(self.now_ns, self._me, Execution(base.position, base.block, self.root, restored=True))
+        self.history.record_root(base.position, self.root)
+        self.call("commit", instance.commit)
 
     def _apply_next(self, instance: Application) -> None:
         block, duplicates = self.history.block(self.position + 1)

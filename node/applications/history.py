@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import msgspec
 
 from quorbit.consensus.messages import Block, content_of
 from quorbit.node.applications.interface import FinalBlock, Reply, transaction_hash
 from quorbit.node.store import Archive
 
-_LAST: Final = b"last"
+_LAST, _SNAPSHOT, _AHEAD = b"last", b"snapshot", b"ahead"
 _BLOCK, _OUTCOME, _TRANSACTION, _ID = b"b%d", b"o%d", b"t%b", b"i%b"
 """Patterns of the archive's keys. The first two take a position, and the others a hash."""
+_HASH_BYTES = len(transaction_hash(b""))
 _Pair = tuple[int, int]
 _StoredBlock = tuple[FinalBlock, int]
 _StoredOutcome = tuple[tuple[Reply, ...], bytes]
@@ -26,16 +25,35 @@ class AppliedBlock(msgspec.Struct, frozen=True):
     root: bytes
 
 
+class StateTransfer(msgspec.Struct, frozen=True, array_like=True):
+    """The data that a replica needs to apply the blocks after `position` without having the earlier ones."""
+
+    position: int = 0
+    block: bytes = b""
+    """The id of the block at `position`."""
+    time_ns: int = 0
+    """The time of that block."""
+    hashes: bytes = b""
+    """The concatenated hashes of all committed transactions, by which later duplicates are recognised."""
+    snapshot: bytes = b""
+    """The result of the application's `snapshot`."""
+
+
 class History:
     """The numbered sequence of a replica's final blocks, in which each transaction occurs once.
 
     All of it is kept in an `Archive`, which survives crashes. On a real node that is a file, so memory does not grow.
+    A replica that has received the state from a peer lacks the blocks up to `base.position`.
     """
 
     def __init__(self, archive: Archive) -> None:
         self._archive = archive
         last: _Pair = archive.read(_LAST, _Pair) or (0, 0)
         self.length, self._time_ns = last
+        self.base: StateTransfer = archive.read(_SNAPSHOT, StateTransfer) or StateTransfer()
+        """The newest state that was received from a peer; its position is 0 if there was none."""
+        self._ahead: int = archive.read(_AHEAD, int) or 0
+        """The number of blocks that `base` includes, but that the replica has yet to commit."""
 
     def append(self, block: Block) -> None:
         """Give a committed block the next position, and drop the transactions in it that were committed before.
@@ -44,6 +62,9 @@ class History:
         """
         archive = self._archive
         if archive.read(_ID % block.id, int) is not None:
+            return
+        if self._ahead:
+            self._pass_over(block, self._ahead - 1)
             return
         position, content = self.length + 1, content_of(block.payload)
         fresh: list[bytes] = []
@@ -59,10 +80,38 @@ class History:
         archive.write(_ID % block.id, position)
         archive.write(_LAST, (position, self._time_ns))
 
+    def export(self, snapshot: bytes) -> bytes:
+        """Encode the state at the end of the history for a peer. `snapshot` is the application's state there."""
+        base = self.base
+        blocks = [self.block(position)[0] for position in range(base.position + 1, self.length + 1)]
+        hashes = b"".join(transaction_hash(each) for block in blocks for each in block.transactions)
+        last = blocks[-1].id if blocks else base.block
+        return msgspec.msgpack.encode(StateTransfer(self.length, last, self._time_ns, base.hashes + hashes, snapshot))
+
+    def skip_to(self, position: int, block: Block, exported: bytes) -> None:
+        """Continue the history after `block`, which is at `position`, with the state that a peer has `exported`.
+
+        That state may include later blocks. They are not appended again when the replica commits them.
+        """
+        archive, state = self._archive, msgspec.msgpack.decode(exported, type=StateTransfer)
+        if state.position > self.length:
+            self.base, self.length, self._time_ns = state, state.position, state.time_ns
+            archive.write(_SNAPSHOT, state)
+            archive.write(_LAST, (self.length, self._time_ns))
+            for begin in range(0, len(state.hashes), _HASH_BYTES):
+                archive.write(_TRANSACTION % state.hashes[begin : begin + _HASH_BYTES], (0, 0))
+        self._pass_over(block, self.length - position)
+
+    def _pass_over(self, block: Block, ahead: int) -> None:
+        """Record that a peer's state includes the committed `block`, and the next `ahead` blocks too."""
+        self._ahead = ahead
+        self._archive.write(_AHEAD, ahead)
+        self._archive.write(_ID % block.id, self.length - ahead)
+
     def block(self, position: int) -> tuple[FinalBlock, int]:
         """Return the final block at `position`, and how many duplicate transactions were dropped from it.
 
-        `position` must be from 1 to the length of the history.
+        `position` must be from `base.position + 1` to the length of the history.
         """
         found: _StoredBlock | None = self._archive.read(_BLOCK % position, _StoredBlock)
         assert found is not None, "append() has stored each position"
@@ -70,17 +119,17 @@ class History:
 
     def record(self, applied: AppliedBlock) -> None:
         """Store the replies and the state root of a block, and make the history durable."""
-        self._archive.write(_OUTCOME % applied.block.position, (applied.replies, applied.root))
-        self._archive.commit()
+        self.record_root(applied.block.position, applied.root, applied.replies)
 
     def get(self, position: int) -> AppliedBlock | None:
         """Return the block at `position` with its results, or None if the replica has not applied that position."""
-        outcome = self._archive.read(_OUTCOME % position, _StoredOutcome) if position else None
+        outcome = self._archive.read(_OUTCOME % position, _StoredOutcome) if position > self.base.position else None
         return None if outcome is None else AppliedBlock(self.block(position)[0], *outcome)
 
-    def record_initial_root(self, root: bytes) -> None:
-        """Store the application's state root before the first block."""
-        self._archive.write(_OUTCOME % 0, ((), root))
+    def record_root(self, position: int, root: bytes, replies: tuple[Reply, ...] = ()) -> None:
+        """Store the state root at `position`, which is 0 for the initial state, and make the history durable."""
+        self._archive.write(_OUTCOME % position, (replies, root))
+        self._archive.commit()
 
     def root(self, position: int) -> bytes:
         """Return the hash of the application's state after the block at `position`, which must have been applied.
@@ -91,6 +140,9 @@ class History:
         return root
 
     def find(self, hashed: bytes) -> tuple[int, int] | None:
-        """Return (position, index in the block) of the transaction with this hash; None if it is not committed."""
+        """Return (position, index in the block) of the transaction with this hash; None if it is not committed.
+
+        The result is (0, 0) for a transaction that the replica knows only from a peer's state.
+        """
         place: _Pair | None = self._archive.read(_TRANSACTION % hashed, _Pair)
         return place

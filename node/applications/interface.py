@@ -111,8 +111,15 @@ class Application(ABC):
         """Make the state durable. The replica calls this after each `apply`, once it has stored the block's replies."""
 
     def snapshot(self) -> bytes | None:
-        """Serialise the current state, or return None if the application does not support snapshots."""
+        """Serialise the current state for a new voter. Only runs with epochs need this method and `restore`."""
         return None
+
+    def restore(self, snapshot: bytes, position: int) -> None:
+        """Replace the entire state with `snapshot`, which another replica took after the block at `position`.
+
+        The replica calls `commit` afterwards, and then applies the blocks that follow.
+        """
+        raise NotImplementedError
 
     def close(self) -> None:  # noqa: B027 - optional
         """Release files and connections, because the replica has crashed or the run has ended."""

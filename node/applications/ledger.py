@@ -140,6 +140,11 @@ class Ledger(Application):
     def snapshot(self) -> bytes:
         return msgspec.msgpack.encode({address: account.encode() for address, account in self._accounts.items()})
 
+    def restore(self, snapshot: bytes, position: int) -> None:
+        self._accounts, self._changed, self._sum_of_hashes = {}, {}, 0
+        for address, encoded in msgspec.msgpack.decode(snapshot, type=dict[bytes, bytes]).items():
+            self._store(address, Account(*(int(field, 16) for field in encoded.split())))
+
     @classmethod
     def generate(cls, parameters: LedgerParameters, client: int, number: int, size_bytes: int, rng: Random) -> bytes:
         shop = account_key(f"shop-{rng.randrange(_SHOPS)}").public

@@ -10,7 +10,8 @@ from quorbit.node.trace_observers import Execution
 class StateRoots(Check):
     """Checks that the applications of all honest replicas have the same state hash and replies after each block.
 
-    A replica that replays its blocks after a restart must also match its own earlier results.
+    A replica that replays its blocks after a restart must also match its own earlier results. A replica that
+    restores a snapshot must reach the state root of those that applied the blocks.
     """
 
     name = "state roots"
@@ -32,7 +33,8 @@ class StateRoots(Check):
             return
         self.seen += 1
         other, expected = self._first[position]
-        if (execution.root, execution.replies_hash) == (expected.root, expected.replies_hash):
+        same_replies = execution.replies_hash == expected.replies_hash or execution.restored or expected.restored
+        if execution.root == expected.root and same_replies:
             return
         if self._lowest_difference is not None and position >= self._lowest_difference:
             self.broken += 1
@@ -57,6 +59,8 @@ def _describe_difference(first: ReplicaId, expected: Execution, second: ReplicaI
     if expected.block != found.block:
         return f"position {found.position}: {difference}, because they committed different blocks"
     where = f"position {found.position} (block {found.block.hex()[:8]})" if found.position else "before the first block"
+    if found.restored:
+        return f"{where}: {difference} from a snapshot; restore() must rebuild all state, and snapshot() must save it"
     return f"{where}: {difference}; the application is not deterministic"
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from quorbit.consensus.replica import Lottery
 from quorbit.node.applications.abci import parse_address
+from quorbit.node.applications.interface import Application
 from quorbit.node.applications.registry import ABCI, APPLICATIONS, load_application
 from quorbit.scenario.application import ApplicationTable, expand_abci_placeholders
 from quorbit.scenario.check_protocol import check_parameters, facts_of
@@ -23,7 +24,7 @@ def check_application(places: Places) -> Iterator[Mistake]:
     elif table.abci is not None or table.command is not None:
         yield Mistake(("application", "name"), "must be left out with abci or command", table.name)
     else:
-        yield from _check_class(table)
+        yield from _check_class(table, with_epochs=places.draft.consensus.epochs is not None)
     protocol = places.draft.consensus.protocol
     facts = facts_of(protocol)
     if facts is not None and isinstance(facts.shape, Lottery):
@@ -61,16 +62,26 @@ def _check_abci(table: ApplicationTable, n: int) -> Iterator[Mistake]:
         yield Mistake(path, text, table.abci)
 
 
-def _check_class(table: ApplicationTable) -> Iterator[Mistake]:
-    """Check that `application.name` refers to a loadable application class that accepts the given parameters."""
+def _check_class(table: ApplicationTable, *, with_epochs: bool) -> Iterator[Mistake]:
+    """Check that `application.name` refers to a loadable application class that accepts the given parameters.
+
+    In a scenario `with_epochs`, the class must also be able to take and restore snapshots.
+    """
     name, path = table.name, ("application", "name")
     if name not in APPLICATIONS and not re.fullmatch(r"[\w.]+:\w+", name):
         names = ", ".join(f'"{known}"' for known in APPLICATIONS if known != ABCI)
         yield Mistake(path, f'must be {names} or "package.module:Class"{did_you_mean(name, tuple(APPLICATIONS))}', name)
         return
     try:
-        model = load_application(name, table.folder).Parameters
+        application = load_application(name, table.folder)
     except LookupError as error:
         yield Mistake(path, str(error), name)
         return
-    yield from check_parameters(name, model, table.parameters, ("application", "parameters"))
+    methods = {"snapshot": "snapshot(self) -> bytes", "restore": "restore(self, snapshot, position)"}
+    missing = [text for method, text in methods.items() if getattr(application, method) is getattr(Application, method)]
+    if with_epochs and missing:
+        text = (
+            f"cannot pass its state to new voters of [consensus.epochs]; add {' and '.join(missing)} to the class"
+        )
+        yield Mistake(path, text, name)
+    yield from check_parameters(name, application.Parameters, table.parameters, ("application", "parameters"))

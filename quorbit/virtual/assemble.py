@@ -15,8 +15,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.faults import NetworkFault
-from quorbit.node.applications.execution import Executor, TransactionGenerator
-from quorbit.node.applications.restored_history import RestoredHistory, SharedChain
+from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.contract import Contract
 from quorbit.node.cpu import UncachedProcessor
 from quorbit.node.host import Host
@@ -24,7 +23,6 @@ from quorbit.node.keys import Ed25519, Modelled, Notary
 from quorbit.node.mempool import Pool
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
-from quorbit.node.run_config import RunConfig
 from quorbit.node.store import MemoryArchive, MemoryStore, NoStore
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
@@ -84,7 +82,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     restarts = any(end_ns is not None for windows in setup.down for _, end_ns in windows)
     store_class = MemoryStore if restarts else NoStore
     ballots = _ballots(setup, observers, clock)
-    executors = _build_executors(config, trace)
+    executors = [config.executor(ReplicaId(i), MemoryArchive(), trace) for i in range(n)]
     hosts = [
         Host(
             ReplicaId(i),
@@ -125,20 +123,6 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     for host in hosts:
         host.power_on()
     return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)
-
-
-def _build_executors(config: RunConfig, trace: Trace) -> list[Executor | None]:
-    """Create one executor per host, which applies committed blocks to the application.
-
-    If the run has no application, every entry is None.
-    """
-    executors, chain = [], SharedChain()
-    for host in range(config.hosts):
-        archive = MemoryArchive()
-        executors.append(executor := config.executor(ReplicaId(host), archive, trace))
-        if executor is not None and config.membership is not None and config.membership.length_ns is not None:
-            executor.history = RestoredHistory(archive, chain)
-    return executors
 
 
 def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:

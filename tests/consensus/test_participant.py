@@ -39,7 +39,7 @@ def host():
         replicas.append(Recorder())
         return replicas[-1]
 
-    participant = Participant(0, MEMBERSHIP, Committee.of(4), SyncRules(retry_ns=10), make, WRAP, lambda: 0)
+    participant = Participant(0, MEMBERSHIP, Committee.of(4), SyncRules(retry_ns=10), make, WRAP, lambda *_: (0, b""))
     participant.start({}, 0)
     return participant, replicas
 

@@ -45,6 +45,14 @@ class MyApplication(Application):
         """Return the value of the key `data`."""
         return Reply(data=self.values[data]) if data in self.values else Reply(2, "no such key")
 
+    def snapshot(self) -> bytes:
+        """Serialise the state for a new voter. Only scenarios with `[consensus.epochs]` need this and `restore`."""
+        return msgspec.msgpack.encode(self.values)
+
+    def restore(self, snapshot: bytes, position: int) -> None:
+        """Replace the state with another replica's snapshot."""
+        self.values = msgspec.msgpack.decode(snapshot, type=dict[bytes, bytes])
+
     @classmethod
     def generate(cls, parameters: StoreParameters, client: int, number: int, size_bytes: int, rng: Random) -> bytes:
         """Build a simulated client's transaction. Each must be unique, because replicas drop duplicates."""

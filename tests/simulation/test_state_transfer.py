@@ -1,0 +1,106 @@
+"""A new voter's application gets its state from the snapshot that an old voter sends."""
+
+from __future__ import annotations
+
+import pytest
+
+from quorbit import ScenarioError, make_scenario, simulate
+from quorbit.application import Application, Reply
+from quorbit.node.applications.execution import ApplicationError
+from quorbit.node.applications.ledger import Ledger
+from tests.simulation.test_epochs import LABORATORY, crash, from_file, run
+
+
+class Forgetful(Ledger):
+    def restore(self, snapshot, position):
+        pass
+
+
+class WithoutSnapshots(Application):
+    def apply(self, block):
+        return [Reply() for _ in block.transactions]
+
+    def state_root(self):
+        return b""
+
+
+class ReturnsText(Ledger):
+    def snapshot(self):
+        return "state"
+
+
+class Repeating(Ledger):
+    """Its clients submit the same five transfers again and again."""
+
+    @classmethod
+    def generate(cls, parameters, client, number, size_bytes, rng):
+        return super().generate(parameters, client, number % 5, size_bytes, type(rng)(0))
+
+
+def two_committees(tmp_path, application="Ledger", **epochs):
+    changes = from_file(tmp_path, range(4), range(4, 8), **epochs)
+    client = [{"at": "lab/7", "transactions_per_s": 30}]
+    return changes | {"application": {"name": f"{__name__}:{application}"}, "client": client, "duration_s": 1.3}
+
+
+def test_a_new_voter_restores_a_snapshot_and_does_not_apply_the_blocks_before_it(tmp_path, monkeypatch):
+    calls = []
+    for name, method in (("apply", Ledger.apply), ("restore", Ledger.restore)):
+
+        def spy(self, *arguments, name=name, method=method):
+            if self.context.replica == 5:
+                calls.append((name, getattr(arguments[-1], "position", arguments[-1])))
+            return method(self, *arguments)
+
+        monkeypatch.setattr(Ledger, name, spy)
+    run(two_committees(tmp_path))
+    (name, restored), *later = calls
+    assert name == "restore"
+    assert restored > 5
+    assert later == [("apply", position) for position in range(restored + 1, restored + 1 + len(later))]
+    assert len(later) > 5
+
+
+def test_a_wrong_restore_fails_the_check_of_state_roots(tmp_path):
+    result = simulate(make_scenario(LABORATORY, set=two_committees(tmp_path, "Forgetful")))
+    assert "from a snapshot; restore() must rebuild all state" in result.safety.violations[0]
+
+
+def test_new_voters_refuse_transactions_that_were_committed_before_their_snapshot(tmp_path):
+    result = run(two_committees(tmp_path, "Repeating"))
+    assert (result.application.succeeded, result.application.failed) == (5, {})
+    assert set(result.workload.dropped) == {"duplicate"}
+
+
+def test_an_application_without_snapshots_is_refused_with_the_methods_to_add(tmp_path):
+    with pytest.raises(ScenarioError, match=r"application.name.*add snapshot\(self\) -> bytes and restore\(self, "):
+        make_scenario(LABORATORY, set=two_committees(tmp_path, "WithoutSnapshots"))
+
+
+def test_an_invalid_snapshot_is_blamed_on_the_application(tmp_path):
+    with pytest.raises(ApplicationError, match=r"^application .*snapshot at .*returned 'state', which is not bytes"):
+        run(two_committees(tmp_path, "ReturnsText"))
+
+
+LIAR = {"kind": "byzantine", "behaviour": "equivocate", "target": "replica/1"}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    "faults",
+    [[crash(5, 0.7, 0.9)], [crash(5, 0.3, 1.2)], [crash(2, 0.4, 2.0)], [LIAR]],
+    ids=["restart after the snapshot", "down during the handover", "old voter returns", "Byzantine old voter"],
+)
+def test_every_voter_reaches_the_state_despite_faults(tmp_path, monkeypatch, faults):
+    reached, apply = {}, Ledger.apply
+
+    def spy(self, block):
+        reached[self.context.replica] = block.position
+        return apply(self, block)
+
+    monkeypatch.setattr(Ledger, "apply", spy)
+    result = run(two_committees(tmp_path) | {"fault": faults, "duration_s": 3.19})
+    assert result.epochs.handovers == 3
+    assert all(reached[host] >= result.application.position - 3 for host in range(4, 8))
+    assert result.application.position == result.consensus.committed_blocks
+    assert not result.application.failed
