@@ -183,8 +183,8 @@ class Lanes(Observer):
         """The record of each client, by its number; clients are numbered after the replicas. `Intake` fills it in."""
         self.contents = Contents() if with_content else None
         """The bytes of the transactions; None in a run without an application, where they have only a size."""
-        self.after_commit: Callable[[int, ReplicaId, Block], None] | None = None
-        """A function that is called with the time, the replica and the block after each commit."""
+        self.after_commit: list[Callable[[int, ReplicaId, Block], None]] = []
+        """Functions that are called with the time, the replica and the block after each commit."""
         self._max_bytes = max_bytes
         self._known: list[dict[int, KnownRanges]] = [{} for _ in range(n)]
         self._final: list[AnyPayload] = [GENESIS.payload] * n
@@ -293,8 +293,8 @@ class Lanes(Observer):
         """Remove the transactions of the committed `block` from the mempool of `replica`."""
         if block.payload.lanes and (not self._side_by_side or block.proposer == replica):
             self._final[replica] = block.payload
-        if self.after_commit is not None:
-            self.after_commit(now_ns, replica, block)
+        for listener in self.after_commit:
+            listener(now_ns, replica, block)
 
     def waiting(self, replica: int, now_ns: int) -> Iterator[tuple[int, int, int]]:
         """Yield the ranges of uncommitted transactions in the mempool of `replica`.

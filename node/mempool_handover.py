@@ -79,7 +79,7 @@ class CommitteeIntake(Intake):
     transactions to the next voters.
     """
 
-    def __init__(self, membership: Membership, *arguments: Any, **keywords: Any) -> None:
+    def __init__(self, *arguments: Any, membership: Membership, **keywords: Any) -> None:
         """Set up the delivery for the hosts of `membership`. The other arguments are those of `Intake`."""
         super().__init__(*arguments, **keywords)
         self._membership = membership
@@ -88,7 +88,7 @@ class CommitteeIntake(Intake):
         """The hosts whose timer for the next offer is running."""
         self._confirmations = defaultdict[tuple[int, tuple[Batch, ...]], set[int]](set)
         """For each host and the transactions that it offered, the voters that have reported them as committed."""
-        self._lanes.after_commit = self._on_commit
+        self._lanes.after_commit.append(self._on_commit)
 
     def _on_commit(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if self._membership.closes_epoch(block) and replica in self._membership.seats[epoch_of(block)]:
@@ -203,8 +203,13 @@ class CommitteeIntake(Intake):
         if target is not None:
             return super()._transmit(source, target, kind, size_bytes, parcel, now_ns)
         voters = self._membership.committees[self._membership.scheduled_epoch(now_ns)]
-        targets = np.array([host for host in voters if host != source], dtype=np.int64)
-        assert isinstance(self._bus, Multicasts), "clients and epochs are combined in virtual time only"
-        due_ns = self._bus.multicast(source, targets, size_bytes, parcel, now_ns)
+        return self._multicast(source, [host for host in voters if host != source], kind, size_bytes, parcel, now_ns)
+
+    def _multicast(
+        self, source: int, targets: Sequence[int], kind: str, size_bytes: int, parcel: object, now_ns: int
+    ) -> IntArray:
+        """Send the message `parcel` to each of `targets`, and return the arrival times."""
+        assert isinstance(self._bus, Multicasts), "open() comes first"
+        due_ns = self._bus.multicast(source, np.array(targets, dtype=np.int64), size_bytes, parcel, now_ns)
         self._trace.carried(now_ns, source, None, kind, size_bytes, due_ns)
         return due_ns

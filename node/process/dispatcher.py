@@ -12,12 +12,13 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.node.client_intake import Batch, Request
+from quorbit.node.mempool_handover import Handover, Offer, Pull
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import ALL, UNDECODABLE, Frame, MessageFrame, Refusal, Refused, authenticate
 from quorbit.node.process.inbox import Inbox, ReceivedFrame
 from quorbit.node.process.node_counters import NodeCounters
 from quorbit.node.process.node_gossip import MAX_RUMOURS, NamedRumour
-from quorbit.node.process.parcels import BatchParcel, GossipCopy, LaneEntries, decode_parcel
+from quorbit.node.process.parcels import BatchParcel, GossipCopy, HandoverParcel, LaneEntries, decode_parcel
 from quorbit.node.process.replica_runner import Delivery, ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import check_address
@@ -110,6 +111,8 @@ class Dispatcher:
             raise Refused(Refusal.UNREADABLE) from None
         if isinstance(parcel, BatchParcel):
             return 0, self._open_batch(frame.sender, parcel, frame.to)
+        if isinstance(parcel, HandoverParcel):
+            return 0, self._open_handover(frame.sender, parcel, frame.to)
         if isinstance(parcel, LaneEntries):
             self._extend_lane(frame.sender, parcel)
         elif (rumours := self._shared.rumours) and (rumour := rumours.get((parcel.origin, parcel.number))) is not None:
@@ -167,6 +170,21 @@ class Dispatcher:
         if batch.end > len(lanes.lanes.get(batch.lane, ())):
             raise Refused(Refusal.UNREADABLE)
         return Request(batch, sender) if parcel.requested else batch
+
+    def _open_handover(self, sender: int, parcel: HandoverParcel, to: int) -> Handover | Offer | Pull:
+        """Convert `parcel`, which replica `sender` sent to `to`, into a message of the handover of transactions.
+
+        Raises `Refused` if the parcel is invalid, or if the run has no such handovers.
+        """
+        batches, offered = (tuple(Batch(*span) for span in spans or ()) for spans in (parcel.batches, parcel.offered))
+        invalid = any(lane >= self._n or first > end for lane, first, end in (*batches, *offered))
+        if invalid or to == ALL or self._shared.lanes is None or self._shared.config.membership is None:
+            raise Refused(Refusal.UNREADABLE)
+        if parcel.offered is None:
+            return Handover(batches)
+        if parcel.batches is None:
+            return Offer(offered, sender, to, parcel.turn)
+        return Pull(batches, Offer(offered, to, sender, parcel.turn))
 
     def _extend_lane(self, sender: int, update: LaneEntries) -> None:
         if self._shared.lanes is None or update.lane % self._n != sender:

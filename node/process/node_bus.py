@@ -9,9 +9,10 @@ from quorbit.network.clock import Actions, Cargo
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Forwarding
 from quorbit.node.client_intake import Batch, Request
+from quorbit.node.mempool_handover import Handover, Offer, Pull
 from quorbit.node.process.frame_types import ALL
 from quorbit.node.process.node_gossip import NamedRumour
-from quorbit.node.process.parcels import BatchParcel, GossipCopy, Parcel, encode_parcel
+from quorbit.node.process.parcels import BatchParcel, GossipCopy, HandoverParcel, Parcel, encode_parcel
 from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.trace_log import CopiesRecord, TraceRecord
 from quorbit.node.wire import Envelope, encode
@@ -121,7 +122,7 @@ class NodeBus(Forwarding):
         self._queue(to, tuple(stated_ns), encode_parcel(encoded), True)
 
     def _to_parcel(self, parcel: object, actions: object) -> Parcel:
-        """Convert a transaction batch, a batch request or a gossip message into the struct that is sent to the broker.
+        """Convert a message about transactions, or a gossip message, into the struct that is sent to the broker.
 
         For a gossip message, `actions` identifies its kind: full copy, announcement or request.
         """
@@ -129,6 +130,12 @@ class NodeBus(Forwarding):
             return BatchParcel(*parcel)
         if isinstance(parcel, Request):
             return BatchParcel(*parcel.batch, requested=True)
+        if isinstance(parcel, Handover):
+            return HandoverParcel(parcel.batches)
+        if isinstance(parcel, Offer):
+            return HandoverParcel(None, parcel.batches, parcel.turn)
+        if isinstance(parcel, Pull):
+            return HandoverParcel(parcel.batches, parcel.offer.batches, parcel.offer.turn)
         assert isinstance(parcel, tuple), "a copy of gossip is (rumour, sender)"
         rumour: NamedRumour = parcel[0]
         step = next(step for step, handlers in enumerate(self.gossip_handlers) if handlers is actions)

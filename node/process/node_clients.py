@@ -7,18 +7,22 @@ reaches a replica. Replicas then share transactions through the MQTT broker, lik
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from struct import Struct
-from typing import Final
+from typing import Any, Final
 
 import msgspec
+import numpy as np
 
+from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import Block, LanePayload
 from quorbit.consensus.types import ReplicaId
+from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Clock
 from quorbit.node.client_intake import Admission, Batch, Intake, Transaction
 from quorbit.node.client_mempools import Lane, Lanes, Ready
 from quorbit.node.host import Host
+from quorbit.node.mempool_handover import CommitteeIntake, Handover, Pull
 from quorbit.node.process.frame_types import Refusal, Refused
 from quorbit.node.process.parcels import LaneEntries
 from quorbit.node.process.trace_log import CommittedRecord, TraceRecord, TransactionRecord
@@ -135,6 +139,12 @@ class ReplicatedLanes(Lanes):
         for entered_ns, size_bytes in update.entries[len(lane) - update.first :]:
             lane.append(entered_ns, entered_ns, size_bytes)
 
+    def lacks_entries(self, replica: int, batch: Batch) -> bool:
+        """Return True if a restart has cost this process a transaction of `batch` that `replica` has not committed."""
+        first = max(batch.first, self.committed_end(replica, batch.lane))
+        is_copied = self._complete_from[batch.lane] <= first and batch.end <= len(self.lanes[batch.lane])
+        return first < batch.end and not is_copied
+
     def _payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
         self._proposing_ns = now_ns
         return super()._payload(me, now_ns, max_bytes, parent)
@@ -164,6 +174,7 @@ class NodeIntake(Intake):
         clock: Clock,
         trace: Trace,
         write: Callable[[TraceRecord], None],
+        **keywords: Any,
     ) -> None:
         """Set up the delivery of transactions to the replica that `host` runs. `write` adds a record to its trace."""
         super().__init__(
@@ -174,10 +185,11 @@ class NodeIntake(Intake):
             share_interval_ns=config.share_interval_ns,
             retry_timeout_ns=config.retry_timeout_ns,
             singled_out=config.censored_clients,
+            **keywords,
         )
         self._me = host.me
         self._write = write
-        self._publish_again = lanes.publish_again
+        self._copies = lanes
         self._entered_ns = 0
         self._arrivals: Iterator[tuple[int, ...]] = ARRIVAL.iter_unpack(config.arrivals)
 
@@ -209,7 +221,7 @@ class NodeIntake(Intake):
 
     def _send(self, batch: Batch, target: int | None, now_ns: int) -> None:
         if target is not None:  # the peer has requested the batch, and may have lost its entries in a restart
-            self._publish_again(batch.lane, batch.first)
+            self._copies.publish_again(batch.lane, batch.first)
         super()._send(batch, target, now_ns)
 
     def lost(self, parcel: object, reason: str, now_ns: int) -> None:
@@ -224,3 +236,51 @@ class NodeIntake(Intake):
         _, submitted_ns, size_bytes, client, number = arrival
         self.receivers[self._me](self._build_transaction(submitted_ns, client, number, size_bytes), due_ns)
         self._schedule_arrival()
+
+
+class NodeCommitteeIntake(NodeIntake, CommitteeIntake):
+    """Takes transactions into one replica's mempool in a run with epochs or followers, and hands over waiting ones.
+
+    A restarted process does not know which of its offers were acknowledged, so it repeats its latest handover.
+    """
+
+    _boot_ns = 0
+    _newest_epoch = 0
+    """The newest epoch of which the replica has committed a block."""
+
+    def resume(self, records: Iterable[TraceRecord], boot_ns: int) -> None:
+        self._boot_ns = boot_ns
+        super().resume(records, boot_ns)
+
+    def _on_commit(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if replica == self._me:
+            self._newest_epoch = epoch_of(block)
+            super()._on_commit(max(now_ns, self._boot_ns), replica, block)
+
+    def _hand_over(self, voter: tuple[ReplicaId, int], now_ns: int) -> None:
+        if now_ns > self._boot_ns or voter[1] + 1 >= self._newest_epoch:
+            super()._hand_over(voter, now_ns)
+
+    def _deliver(self, replica: int, parcel: Any, due_ns: int) -> int | None:
+        for batch in parcel.batches if type(parcel) is Pull else ():
+            if batch.lane == replica:  # the peer may have lost the entries in a restart
+                self._copies.publish_again(replica, batch.first)
+        return super()._deliver(replica, parcel, due_ns)
+
+    def _lacking(self, replica: int, batches: Sequence[Batch]) -> tuple[Batch, ...]:
+        lacking = super()._lacking(replica, batches)
+        return tuple(each for each in batches if each in lacking or self._copies.lacks_entries(replica, each))
+
+    def _size_bytes(self, parcel: Any) -> int:
+        if type(parcel) is Handover:  # transactions whose entries were lost in a restart count as empty
+            spans = ((lane, first, end, len(self._lanes.lanes[lane])) for lane, first, end in parcel.batches)
+            parcel = Handover(
+                tuple(Batch(lane, min(first, known), min(end, known)) for lane, first, end, known in spans)
+            )
+        return super()._size_bytes(parcel)
+
+    def _multicast(
+        self, source: int, targets: Sequence[int], kind: str, size_bytes: int, parcel: object, now_ns: int
+    ) -> IntArray:
+        # A trace record names either one receiver or all hosts.
+        return np.concatenate([self._transmit(source, host, kind, size_bytes, parcel, now_ns) for host in targets])

@@ -7,6 +7,8 @@ from typing import Annotated
 import msgspec
 
 Index = Annotated[int, msgspec.Meta(ge=0, lt=1 << 40)]
+Span = tuple[Index, Index, Index]
+"""A mempool queue, the index of the first transaction of a batch, and the index after its last."""
 
 
 class BatchParcel(msgspec.Struct, frozen=True, array_like=True, tag=0):
@@ -64,7 +66,19 @@ class LaneEntries(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """The bytes of each entry's transaction; empty in a run without an application."""
 
 
-Parcel = BatchParcel | GossipCopy | GossipReceipt | LaneEntries
+class HandoverParcel(msgspec.Struct, frozen=True, array_like=True, tag=4):
+    """A message between processes that offers, requests or passes on waiting transactions when an epoch ends.
+
+    An offer has only `offered`, a request has both lists, and the transactions themselves have only `batches`.
+    """
+
+    batches: tuple[Span, ...] | None
+    offered: tuple[Span, ...] | None = None
+    turn: Index = 0
+    """The number of retry timeouts for which the receiver of the offer waits before it answers."""
+
+
+Parcel = BatchParcel | GossipCopy | GossipReceipt | LaneEntries | HandoverParcel
 
 encode_parcel = msgspec.msgpack.Encoder().encode
 decode_parcel = msgspec.msgpack.Decoder(Parcel).decode

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 
 import numpy as np
 
@@ -24,7 +25,7 @@ from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
 from quorbit.node.process.frame_types import ALL
 from quorbit.node.process.node_bus import NodeBus
-from quorbit.node.process.node_clients import NodeIntake, ReplicatedLanes
+from quorbit.node.process.node_clients import NodeCommitteeIntake, NodeIntake, ReplicatedLanes
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import Lateness, NodeCounters
 from quorbit.node.process.node_gossip import NodeGossip
@@ -39,6 +40,9 @@ from quorbit.node.trace_observers import Observer, Trace
 
 RESEND_WINDOW_NS = 60_000_000_000
 """Wall time after its due time for which a message can be resent. A node gives up after a broker outage this long."""
+
+MAX_STATE_BYTES = 8_000_000
+"""The largest application state that a node sends to a new voter. With one block, it must fit into a frame."""
 
 Delivery = tuple[int, object]
 """A received message and how to deliver it: 0 for a direct message, or 1 plus the `step` of a `GossipCopy`."""
@@ -130,6 +134,8 @@ class ReplicaRunner:
         self._trace = Trace(self._observers())
         self.executor = config.run.executor(me, store, self._trace)
         """The executor of the replica's application; None if the run has no application."""
+        if self.executor is not None:
+            self.executor.max_state_bytes = MAX_STATE_BYTES
 
     @property
     def up(self) -> bool:
@@ -149,9 +155,12 @@ class ReplicaRunner:
         trace = self._trace
         payloads = shared.mempool.payloads(self.me)
         final_chain: Callable[[], FinalChain] = PagedChain if self.config.rpc else list
+        snapshot = None if self.executor is None else self.executor.snapshot
         self._host = Host(
             self.me,
-            config.spawner(shared.protocol, self.me, payloads, self._misbehaviours, final_chain=final_chain),
+            config.spawner(
+                shared.protocol, self.me, payloads, self._misbehaviours, final_chain=final_chain, snapshot=snapshot
+            ),
             clock=clock,
             notary=shared.notary,
             store=self._store,
@@ -182,7 +191,9 @@ class ReplicaRunner:
         config, shared, n = self.config, self._shared, self.config.run.hosts
         intake, gossip, receivers = None, None, list[Receiver]([host.deliver] * n)
         if config.clients is not None and shared.lanes is not None:
-            self._intake = intake = NodeIntake(config.clients, shared.lanes, host, clock, trace, self._trace_log.write)
+            membership = config.run.membership
+            make = NodeIntake if membership is None else partial(NodeCommitteeIntake, membership=membership)
+            self._intake = intake = make(config.clients, shared.lanes, host, clock, trace, self._trace_log.write)
             if shared.generator is not None:
                 intake.carry_content(shared.generator, config.run.block_max_bytes)
             receivers = intake.receivers

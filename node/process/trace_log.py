@@ -12,6 +12,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 import numpy as np
 
+from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.consensus.messages import Block, Message, UnsentProposal
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
@@ -299,13 +300,16 @@ class TraceLog(BlockLog):
     """An observer that encodes a replica's events as trace records, and passes each to the callback `append`."""
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        message = envelope.message
+        if type(message) is StateSnapshot:  # observers need only its size
+            message = msgspec.structs.replace(message, state=b"")
         self.write(
             SentRecord(
                 now_ns,
                 taken_ns,
                 envelope.to,
                 tuple(due_ns.tolist()),
-                envelope.message,
+                message,
                 envelope.second_copy,
                 envelope.size_bytes,
             )

@@ -129,7 +129,8 @@ def _simulate_clients(
     if config.application is not None and setup.scenario.client:
         intake.carry_content(TransactionGenerator(config.application, config.seed), None)
     receivers = [partial(arrive, intake, replica) for replica in range(n)]
-    intake.open(VirtualBus(Direct(clock, stack.channel), receivers), build_clients(rules, config.seed, network, n))
+    clients = build_clients(rules, config.seed, network, n, config.membership)
+    intake.open(VirtualBus(Direct(clock, stack.channel), receivers), clients)
     while clock.run(until_ns, 1 << 20):
         pass
     return stack

@@ -49,9 +49,9 @@ def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
         mistakes.append(
             use.refusal(f"exists in virtual time only; {'' if served else 'leave out --bus mqtt, or '}{remedy}")
         )
-    if (scenario.consensus.epochs or scenario.follower) and (scenario.client or scenario.application or served):
+    if (scenario.consensus.epochs or scenario.follower) and served:
         key = ("consensus", "epochs") if scenario.consensus.epochs else ("follower",)
-        text = "works with [[client]] and [application] in virtual time only; on real nodes, remove it or them"
+        text = "cannot be served, because each served replica must vote all the time; remove it, or use quorbit run"
         mistakes.append(Mistake(key, text))
     if scenario.application is not None and (size := scenario.workload.block_max_bytes) > MAX_BLOCK_BYTES:
         text = f"must be at most {MAX_BLOCK_BYTES:,} with an [application] on real nodes, which send blocks' content"

@@ -59,7 +59,7 @@ def build_intake(setup: Setup, lanes: Lanes, hosts: Sequence[Host], clock: Clock
             dealer = Dealer(exchange, clock, source, rate, config.transaction_bytes, setup.down, config.duration_ns)
             clock.at(0, dealer.deal, 0)
         return exchange
-    make = Intake if config.membership is None else partial(CommitteeIntake, config.membership)
+    make = Intake if config.membership is None else partial(CommitteeIntake, membership=config.membership)
     return make(
         lanes,
         hosts,

@@ -37,7 +37,7 @@ class InstantNodes:
         self.frames = 0
         self.replicas, self.shared, self.dispatchers = {}, {}, {}
         self._heap, self._serials = [], count()
-        n = setup.committee.n
+        n = setup.hosts
         self._keys = [SigningKey(bytes([i]) * 32) for i in range(n)]
         self._members = tuple(key.public for key in self._keys)
         self._grouping = Grouping(tuple(groups), frozenset(i for i in range(n) if setup.down[i]))

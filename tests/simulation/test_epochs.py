@@ -334,8 +334,7 @@ COMBINED = ".*cannot be combined with TABLE"
         ({"fault": [BYZANTINE | {"behaviour": "censor", "victims": "lab/1"}]}, None, f"behaviour{COMBINED}"),
         ({"fault": [TWINS]}, None, f"leaders{COMBINED}"),
         ({"program": [{"command": ["true"]}]}, check_for_emulation, "TABLE.*emulate does not support"),
-        (CLIENT, check_for_nodes, "TABLE.*in virtual time only"),
-        ({}, check_for_serving, "TABLE.*in virtual time only"),
+        ({}, check_for_serving, "TABLE.*cannot be served"),
     ],
 )
 def test_features_that_need_every_host_to_vote_are_refused(feature, table, changes, check, text):
