@@ -184,7 +184,7 @@ class Dispatcher:
             return Handover(batches)
         if parcel.batches is None:
             return Offer(offered, sender, to, parcel.turn)
-        return Pull(batches, Offer(offered, to, sender, parcel.turn))
+        return Pull(batches, Offer(offered, to, sender, parcel.turn), parcel.committed)
 
     def _extend_lane(self, sender: int, update: LaneEntries) -> None:
         if self._shared.lanes is None or update.lane % self._n != sender:

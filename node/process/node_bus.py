@@ -135,7 +135,7 @@ class NodeBus(Forwarding):
         if isinstance(parcel, Offer):
             return HandoverParcel(None, parcel.batches, parcel.turn)
         if isinstance(parcel, Pull):
-            return HandoverParcel(parcel.batches, parcel.offer.batches, parcel.offer.turn)
+            return HandoverParcel(parcel.batches, parcel.offer.batches, parcel.offer.turn, parcel.committed)
         assert isinstance(parcel, tuple), "a copy of gossip is (rumour, sender)"
         rumour: NamedRumour = parcel[0]
         step = next(step for step, handlers in enumerate(self.gossip_handlers) if handlers is actions)

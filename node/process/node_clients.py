@@ -14,7 +14,6 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import Block, LanePayload
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
@@ -25,7 +24,7 @@ from quorbit.node.host import Host
 from quorbit.node.mempool_handover import CommitteeIntake, Handover, Pull
 from quorbit.node.process.frame_types import Refusal, Refused
 from quorbit.node.process.parcels import LaneEntries
-from quorbit.node.process.trace_log import CommittedRecord, TraceRecord, TransactionRecord
+from quorbit.node.process.trace_log import CommittedRecord, SharedRecord, TraceRecord, TransactionRecord
 from quorbit.node.trace_observers import Trace
 
 ARRIVAL: Final = Struct("<3q2i")
@@ -239,33 +238,29 @@ class NodeIntake(Intake):
 
 
 class NodeCommitteeIntake(NodeIntake, CommitteeIntake):
-    """Takes transactions into one replica's mempool in a run with epochs or followers, and hands over waiting ones.
+    """Takes transactions into one replica's mempool in a run with epochs or followers, and passes them on."""
 
-    A restarted process does not know which of its offers were acknowledged, so it repeats its latest handover.
-    """
-
-    _boot_ns = 0
-    _newest_epoch = 0
-    """The newest epoch of which the replica has committed a block."""
+    _resumed = False
 
     def resume(self, records: Iterable[TraceRecord], boot_ns: int) -> None:
-        self._boot_ns = boot_ns
+        # Commits from before a restart cause no second handover. What still waits is offered on the usual timer.
         super().resume(records, boot_ns)
+        self._resumed = True
+        if len(self._lanes.lanes[self._me]):
+            self._offer_later(self._me, boot_ns)
 
     def _on_commit(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        if replica == self._me:
-            self._newest_epoch = epoch_of(block)
-            super()._on_commit(max(now_ns, self._boot_ns), replica, block)
-
-    def _hand_over(self, voter: tuple[ReplicaId, int], now_ns: int) -> None:
-        if now_ns > self._boot_ns or voter[1] + 1 >= self._newest_epoch:
-            super()._hand_over(voter, now_ns)
+        if self._resumed and replica == self._me:
+            super()._on_commit(now_ns, replica, block)
 
     def _deliver(self, replica: int, parcel: Any, due_ns: int) -> int | None:
         for batch in parcel.batches if type(parcel) is Pull else ():
             if batch.lane == replica:  # the peer may have lost the entries in a restart
                 self._copies.publish_again(replica, batch.first)
-        return super()._deliver(replica, parcel, due_ns)
+        now_ns = super()._deliver(replica, parcel, due_ns)
+        if now_ns is not None and type(parcel) in (Batch, Handover):  # for the check of stranded transactions
+            self._write(SharedRecord(now_ns, (parcel,) if type(parcel) is Batch else parcel.batches))
+        return now_ns
 
     def _lacking(self, replica: int, batches: Sequence[Batch]) -> tuple[Batch, ...]:
         lacking = super()._lacking(replica, batches)

@@ -76,6 +76,8 @@ class HandoverParcel(msgspec.Struct, frozen=True, array_like=True, tag=4):
     offered: tuple[Span, ...] | None = None
     turn: Index = 0
     """The number of retry timeouts for which the receiver of the offer waits before it answers."""
+    committed: bool = False
+    """True in a request if its sender has committed all offered transactions."""
 
 
 Parcel = BatchParcel | GossipCopy | GossipReceipt | LaneEntries | HandoverParcel

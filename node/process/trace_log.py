@@ -240,6 +240,13 @@ class TransactionRecord(TraceRecord, frozen=True, array_like=True, tag=23):
         )
 
 
+class SharedRecord(TraceRecord, frozen=True, array_like=True, tag=24):
+    """The record of a replica receiving transactions from a peer. Only runs with epochs or followers write it."""
+
+    batches: tuple[tuple[int, int, int], ...]
+    """For each batch, its mempool queue, its first index, and the index after its last."""
+
+
 def record_decoder(
     messages: Sequence[type[Message]], added: type[TraceRecord] | None = None
 ) -> Callable[[bytes], TraceRecord]:
@@ -270,6 +277,7 @@ def record_decoder(
         | ReceivedRecord
         | CopiesRecord
         | TransactionRecord
+        | SharedRecord
     )
     decode: Callable[[bytes], TraceRecord] = msgspec.msgpack.Decoder(records | added if added else records).decode
     return decode

@@ -15,6 +15,7 @@ from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_ledger import Ledger
 from quorbit.network.bus import Directions
+from quorbit.node.client_mempools import Lanes
 from quorbit.node.process.frame_types import UNDECODABLE, Piece
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, decode_counters
@@ -28,6 +29,7 @@ from quorbit.node.process.trace_log import (
     ReceivedRecord,
     RestartedRecord,
     SentRecord,
+    SharedRecord,
     StoppedRecord,
     TraceRecord,
     TransactionRecord,
@@ -83,7 +85,7 @@ class ReportAssembler:
         records: list[TraceRecord] = []
         latest_ns = 0
         for record in map(decode, self.node_report.records):
-            if isinstance(record, CarriedRecord | CopiesRecord | ReceivedRecord | TransactionRecord):
+            if isinstance(record, CarriedRecord | CopiesRecord | ReceivedRecord | SharedRecord | TransactionRecord):
                 # Gossip and mempools work outside the replica, so a late node may record them ahead of its events.
                 records.append(record)
                 continue
@@ -200,10 +202,12 @@ def replay(
     traces: Mapping[ReplicaId, Sequence[TraceRecord]],
     trace: Trace,
     count_copies: Callable[[ReplicaId, CopiesRecord], None] = lambda sender, record: None,
+    lanes: Lanes | None = None,
 ) -> None:
     """Merge the nodes' event logs (`traces`) in time order, and pass each event to the observers in `trace`.
 
-    Records of gossip transmissions go to the callback `count_copies` instead.
+    Records of gossip transmissions go to the callback `count_copies` instead. Transactions that replicas received from
+    their peers are noted in the mempools, `lanes`.
     """
     ordered = sorted(
         (record.now_ns, _precedence(record), replica, number)
@@ -216,6 +220,9 @@ def replay(
         record = traces[replica][number]
         if isinstance(record, CopiesRecord):
             count_copies(replica, record)
+        elif isinstance(record, SharedRecord) and lanes is not None:
+            for lane, first, end in record.batches:
+                lanes.known(replica, lane).add(first, end)
         elif isinstance(record, SentRecord) and trace.observes_received:
             envelopes[replica, record.message.signature, record.to] = record.replay_envelope(trace, replica)
         elif isinstance(record, ReceivedRecord):

@@ -26,6 +26,7 @@ from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, with_endpoint_bytes
+from quorbit.node.client_mempools import Lanes
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.mempool import Pool
 from quorbit.node.process.frame_types import UNDECODABLE
@@ -35,6 +36,7 @@ from quorbit.node.process.trace_log import (
     CopiesRecord,
     DeliveredRecord,
     RestartedRecord,
+    SharedRecord,
     StoppedRecord,
     TraceRecord,
     TransactionRecord,
@@ -191,7 +193,7 @@ def _observe(
     counter = network.counter(channels(config.conditions, network.delays, config.rng).channel)
     traffic = _CountTraffic(counter, n, len(network.delays.endpoints))
     observers = [*watch.observers(), *([mempool] if isinstance(mempool, Observer) else []), traffic]
-    replay(traces, Trace(observers), traffic.count_copies)
+    replay(traces, Trace(observers), traffic.count_copies, mempool if isinstance(mempool, Lanes) else None)
     return watch, traffic.usage()
 
 
@@ -247,7 +249,7 @@ def _kept_records(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> Iterator
     # Events that observers cannot receive are left out.
     for replica, records in traces.items():
         for record in records:
-            if not isinstance(record, DeliveredRecord | CopiesRecord | TransactionRecord):
+            if not isinstance(record, DeliveredRecord | CopiesRecord | SharedRecord | TransactionRecord):
                 yield replica, _encode(record)
 
 

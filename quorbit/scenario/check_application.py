@@ -80,8 +80,6 @@ def _check_class(table: ApplicationTable, *, with_epochs: bool) -> Iterator[Mist
     methods = {"snapshot": "snapshot(self) -> bytes", "restore": "restore(self, snapshot, position)"}
     missing = [text for method, text in methods.items() if getattr(application, method) is getattr(Application, method)]
     if with_epochs and missing:
-        text = (
-            f"cannot pass its state to new voters of [consensus.epochs]; add {' and '.join(missing)} to the class"
-        )
+        text = f"cannot pass its state to new voters of [consensus.epochs]; add {' and '.join(missing)} to the class"
         yield Mistake(path, text, name)
     yield from check_parameters(name, application.Parameters, table.parameters, ("application", "parameters"))

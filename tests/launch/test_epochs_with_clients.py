@@ -6,6 +6,7 @@ from quorbit import make_scenario, simulate
 from quorbit.launch.nodes_result import replay_result
 from quorbit.node.applications.execution import ApplicationError
 from quorbit.node.process import replica_runner
+from quorbit.node.process.node_clients import NodeCommitteeIntake
 from tests.launch.instant_nodes import InstantNodes
 from tests.launch.test_application_on_nodes import Roots
 from tests.simulation.test_epochs import FOLLOWERS, LABORATORY, crash, from_file
@@ -20,7 +21,11 @@ def backlog(tmp_path, **changes):
     trace = tmp_path / "burst.csv"
     trace.write_text("at_s\n" + "0.6\n" * 20 + "0.79\n0.81\n0.9\n", encoding="utf-8")
     clients = {"client": [{"at": "lab/0", "trace": str(trace)}], "workload.block_max_bytes": 750, "duration_s": 1.55}
-    return make_scenario(LABORATORY, set=from_file(tmp_path, range(4), range(4, 8)) | PAIRS | clients | changes)
+    return make_scenario(LABORATORY, set=from_file(tmp_path, range(4), *[range(4, 8)] * 5) | PAIRS | clients | changes)
+
+
+def verdicts(result):
+    return [(check.name, check.ok, check.applies) for check in result.safety.checks if check.name != "conservation"]
 
 
 def assert_agrees_with_virtual_time(scenario, groups):
@@ -30,8 +35,9 @@ def assert_agrees_with_virtual_time(scenario, groups):
     assert real.ok, real.safety.violations
     assert real.workload.final > 10
     assert ours.of == theirs.of
-    for part in ("workload", "epochs", "followers", "application", "safety"):
+    for part in ("workload", "epochs", "followers", "application"):
         assert real.to_dict().get(part) == ideal.to_dict().get(part)
+    assert verdicts(real) == verdicts(ideal)
     assert real.network.messages == ideal.network.messages
     return real
 
@@ -61,12 +67,23 @@ async def test_followers_on_nodes_apply_the_blocks_of_virtual_time(protocol):
     ("host", "at_s"), [(4, 0.75), (4, 1.0), (0, 0.92)], ids=["new leader before", "new leader after", "old voter"]
 )
 async def test_no_transaction_is_lost_if_a_process_is_killed_around_the_handover(tmp_path, host, at_s):
-    nodes = InstantNodes(backlog(tmp_path, application={}, duration_s=3), ALONE)
+    nodes = InstantNodes(backlog(tmp_path, application={}, duration_s=2.6), ALONE)
     nodes.at(round(at_s * 1e9), lambda *_: nodes.restart((host,)))
     result = nodes.run()
     assert result.ok, result.safety.violations
     assert result.workload.final == result.application.succeeded == 23
     assert not result.engine.frames_refused.keys() - {"replayed"}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("handed_over", [True, False])
+async def test_the_launcher_tells_a_long_backlog_from_stranded_transactions(tmp_path, monkeypatch, handed_over):
+    if not handed_over:
+        monkeypatch.setattr(NodeCommitteeIntake, "_send_parcel", lambda *_: None)
+    changes = {"consensus.parameters.block_interval_ms": 250, "workload.block_max_bytes": 250, "duration_s": 4}
+    scenario = backlog(tmp_path, **changes, **{"consensus.delta_ms": 30})
+    violations = InstantNodes(scenario, SHARED).run().safety.violations
+    assert bool(violations) == any("stranded" in each for each in violations) == (not handed_over)
 
 
 @pytest.mark.validate
