@@ -11,15 +11,17 @@ from tests.launch.instant_nodes import InstantNodes
 from tests.launch.test_application_on_nodes import Roots
 from tests.simulation.test_epochs import FOLLOWERS, LABORATORY, crash, from_file
 
+pytestmark = pytest.mark.validate
+
 ALONE = [(host,) for host in range(8)]
 SHARED = [(0, 2, 4, 6), (1, 3, 5, 7)]
 PAIRS = {"network": {"model": "pairs", "delay_low_ms": 15, "delay_high_ms": 25}}
 
 
-def backlog(tmp_path, **changes):
+def backlog(tmp_path, later="0.79\n0.81\n0.9\n", **changes):
     """Two committees without a common voter, and more transactions before the handover than the first can commit."""
     trace = tmp_path / "burst.csv"
-    trace.write_text("at_s\n" + "0.6\n" * 20 + "0.79\n0.81\n0.9\n", encoding="utf-8")
+    trace.write_text("at_s\n" + "0.6\n" * 20 + later, encoding="utf-8")
     clients = {"client": [{"at": "lab/0", "trace": str(trace)}], "workload.block_max_bytes": 750, "duration_s": 1.55}
     return make_scenario(LABORATORY, set=from_file(tmp_path, range(4), *[range(4, 8)] * 5) | PAIRS | clients | changes)
 
@@ -42,7 +44,6 @@ def assert_agrees_with_virtual_time(scenario, groups):
     return real
 
 
-@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("changes", "groups"),
     [({}, SHARED), ({"application": {}}, ALONE), ({"application": {}, "fault": [crash(5, 0.7, 0.9)]}, SHARED)],
@@ -54,7 +55,6 @@ async def test_nodes_hand_over_waiting_transactions_as_virtual_time_does(tmp_pat
     assert real.epochs.schedule[1].handover.by_kind["transaction_handover"] > 10 * 250
 
 
-@pytest.mark.validate
 @pytest.mark.parametrize("protocol", ["pbft", "mysticeti"])
 async def test_followers_on_nodes_apply_the_blocks_of_virtual_time(protocol):
     changes = {"application": {}, "client": [{"at": "lab/7", "transactions_per_s": 60}], "duration_s": 0.6}
@@ -62,7 +62,6 @@ async def test_followers_on_nodes_apply_the_blocks_of_virtual_time(protocol):
     assert assert_agrees_with_virtual_time(scenario, SHARED).followers.received_share > 0.5
 
 
-@pytest.mark.validate
 @pytest.mark.parametrize(
     ("host", "at_s"), [(4, 0.75), (4, 1.0), (0, 0.92)], ids=["new leader before", "new leader after", "old voter"]
 )
@@ -75,18 +74,16 @@ async def test_no_transaction_is_lost_if_a_process_is_killed_around_the_handover
     assert not result.engine.frames_refused.keys() - {"replayed"}
 
 
-@pytest.mark.validate
 @pytest.mark.parametrize("handed_over", [True, False])
 async def test_the_launcher_tells_a_long_backlog_from_stranded_transactions(tmp_path, monkeypatch, handed_over):
     if not handed_over:
         monkeypatch.setattr(NodeCommitteeIntake, "_send_parcel", lambda *_: None)
     changes = {"consensus.parameters.block_interval_ms": 250, "workload.block_max_bytes": 250, "duration_s": 4}
-    scenario = backlog(tmp_path, **changes, **{"consensus.delta_ms": 30})
+    scenario = backlog(tmp_path, "", **changes, **{"consensus.delta_ms": 30})
     violations = InstantNodes(scenario, SHARED).run().safety.violations
     assert bool(violations) == any("stranded" in each for each in violations) == (not handed_over)
 
 
-@pytest.mark.validate
 async def test_a_state_that_does_not_fit_into_a_frame_ends_the_run(tmp_path, monkeypatch):
     monkeypatch.setattr(replica_runner, "MAX_STATE_BYTES", 100)
     with pytest.raises(ApplicationError, match=r"the state has \d+ bytes, but real nodes send at most 100"):
