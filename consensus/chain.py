@@ -193,7 +193,8 @@ class ChainReplica(Replica):
                 self.handle_later(sender, message)
 
     def on_held(self, block: Block) -> None:
-        """Handle a block that has joined the tree; parents come before their children."""
+        """A hook that is called for each block that joins the block tree. It is called for a parent before its
+        children."""
 
     def holds_or_waits(self, block_id: BlockId, height: int, sender: ReplicaId, message: Message) -> Block | None:
         """Return the block with this id and height if it is in the block tree.

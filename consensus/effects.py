@@ -60,7 +60,7 @@ class CancelTimer(msgspec.Struct, frozen=True):
 
 
 class Entered(msgspec.Struct, frozen=True):
-    """Fact: the replica has entered `view`. `timed_out` is True if the previous view ended in a timeout."""
+    """A report that the replica has entered `view`. `timed_out` is True if the previous view ended in a timeout."""
 
     view: View
     timed_out: bool = False
@@ -98,7 +98,7 @@ class Speculated(msgspec.Struct, frozen=True):
 
 
 class Committed(msgspec.Struct, frozen=True):
-    """Fact: this block is final for the replica. Blocks are committed in chain order, each once."""
+    """A report that `block` is final for the replica. Blocks are committed in chain order, each once."""
 
     block: Block
 
@@ -139,7 +139,7 @@ class Reason(Enum):
 
 
 class Rejected(msgspec.Struct, frozen=True):
-    """Fact: the replica ignored a message because its sender misbehaved."""
+    """A report that the replica ignored a message because its sender misbehaved."""
 
     sender: ReplicaId
     reason: Reason

@@ -122,7 +122,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def elect(self) -> Elect | None:
-        """The function that elects each leader among recent voters; None if leaders take turns."""
+        """The function that elects the next leader from the replicas that voted recently; None if leaders
+        take turns."""
         return among_recent_voters(self.committee, self.first_leader) if self.recent_voters else None
 
     def rng(self, consumer: str) -> np.random.Generator:
@@ -180,10 +181,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         final_chain: Callable[[], FinalChain] = list,
         snapshot: Callable[[int, int], bytes | None] | None = None,
     ) -> Callable[[], StateMachine]:
-        """Return a function that creates replica `me`, with any Byzantine behaviour that the scenario assigns to it.
+        """Return a function that creates the replica `me`. The host calls it at every start and restart.
 
-        The host calls that function at every start and restart. `misbehaviours` counts how often each Byzantine fault
-        acts. The remaining arguments supply parts of the replica, such as its vote counters.
+        The replica gets any Byzantine behaviour that the scenario assigns to it, and its misbehaving actions are
+        counted in `misbehaviours`. `payloads` supplies the transactions for its blocks.
         """
         # `tally` and `ballots` create the replica's vote collectors, and `final_chain` creates its list of final
         # blocks. `snapshot` encodes the application's state for the voters of a later epoch.

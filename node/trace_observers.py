@@ -19,7 +19,10 @@ Details = ParamSpec("Details")
 
 
 class Execution(NamedTuple):
-    """The outcome of applying one final block to a replica's application. Position 0 stands for the initial state."""
+    """The outcome of applying one final block to a replica's application.
+
+    `position` is the block's place in the chain, where 0 stands for the application's initial state.
+    """
 
     position: int
     block: bytes

@@ -1,4 +1,4 @@
-"""What a Byzantine host does outside the protocol's instance: it lies in attestations and in proofs of finality."""
+"""Attacks on the proofs that blocks are final: a Byzantine host signs for forged blocks, and sends false proofs."""
 
 from __future__ import annotations
 
@@ -22,9 +22,11 @@ LIARS = (Equivocate.name, WeakCertificates.name)
 class HandoverLies(Byzantine):
     """A wrapper that makes a Byzantine host lie about which blocks are final.
 
-    The host signs for a forged block in place of each block that it commits. Only the behaviours in `LIARS` lie in this
-    way. For every behaviour, the wrapper hides the host's reports, such as its commits.
+    In place of each block that it commits, the host signs for a forged block.
     """
+
+    # Only the behaviours in `LIARS` lie in this way. For every behaviour, the wrapper hides the host's reports, such as
+    # its commits.
 
     # With `weak_certificate`, the host also sends the forged block to the followers and the next voters. The proof that
     # comes with it repeats the host's own signature f + 1 times.

@@ -1,7 +1,8 @@
-"""One voter's instance of an unmodified protocol for one epoch.
+"""Runs an unmodified consensus protocol for one epoch, on one of that epoch's voters.
 
-Like a `Group`, an instance translates between host numbers and seats, and prefixes timers and persisted keys. Unlike a
-group, it keeps the committee's stakes and leader rule, passes on all facts, and stamps each block.
+An adapter converts between host numbers and committee positions, and prefixes timers and persisted keys with the epoch.
+It also stamps each new block with the epoch and the time. Unlike a `Group`, it keeps the committee's stakes and leader
+rule, and passes on all of the replica's reports.
 """
 
 from __future__ import annotations
@@ -29,10 +30,9 @@ MakeReplica = Callable[[int, Block], StateMachine]
 
 
 def stamped(payloads: Payloads, epoch: int, anchor: Block = GENESIS) -> Payloads:
-    """Wrap the payload builder `payloads` so that each block payload records `epoch` and the time of its creation.
+    """Wrap the function `payloads`, which fills new blocks, so that it stamps each block with `epoch` and the time.
 
-    `anchor` is the last block of the previous epoch. The new epoch continues with the transactions that follow that
-    block.
+    `anchor` is the previous epoch's last block. This epoch's first block takes the transactions that follow it.
     """
 
     def stamp(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:

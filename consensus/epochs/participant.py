@@ -259,7 +259,8 @@ class Participant:
             self._take(self._instance, self._instance.replica.receive(seat, message.unwrapped, self._now_ns))
 
     def _take(self, instance: Instance, effects: Sequence[Effect]) -> None:
-        """Process the `effects` that the replica returned: append committed blocks to the chain, and queue the rest."""
+        """Handle the outputs (`effects`) of this epoch's replica: add committed blocks to the chain, and pass the rest
+        on."""
         for effect in effects:
             if type(effect) is Committed:
                 self._on_commit(effect.block)
@@ -282,17 +283,19 @@ class Participant:
             self._attest()
 
     def _is_for_incoming(self, previous_ns: int, block_ns: int) -> bool:
-        """Return True if a new block should get a proof of finality, so that the next epoch's voters can catch up.
+        """Return True if a new block should be proven final, to help the next epoch's voters catch up.
 
-        `block_ns` is the block's timestamp, and `previous_ns` is the timestamp of the block before it.
+        A few blocks near the end of each epoch are chosen, by their timestamps. `block_ns` is this block's timestamp,
+        and `previous_ns` is its parent's.
         """
         return self._lead_stage(block_ns) > self._lead_stage(previous_ns)
 
     def _lead_stage(self, stamp_ns: int) -> int:
-        """Return how close the time `stamp_ns` is to the end of this epoch, as a stage from 0 to `LEAD_STAGES`.
+        """Return a countdown stage for the time `stamp_ns`, which rises from 0 to `LEAD_STAGES` as the epoch nears its
+        end.
 
-        Stage 1 begins when the next epoch's voters start to catch up. Each later stage begins when the remaining time
-        has halved.
+        Stage 1 begins when the next epoch's voters start to catch up. The stage goes up whenever the remaining time
+        halves.
         """
         # Halving means that few proofs suffice, and that few blocks remain for the last proof.
         end_ns = self._membership.end_ns(self._head.epoch)
@@ -342,7 +345,8 @@ class Participant:
     # The chain
 
     def _append(self, block: Block, digest: bytes) -> None:
-        """Commit `block` as the next block of the chain, whose digest then is `digest`."""
+        """Commit `block` as the next block of this host's chain. `digest` is the hash of the whole chain
+        including it."""
         head = self._head
         if self._terms:
             self._effects.append(self._server.append(LogEntry(head.position + 1, block, head.digest, digest)))
@@ -375,10 +379,11 @@ class Participant:
             self._enter_epoch({})
 
     def _offer(self, proof: FinalityProof, *, last: bool) -> None:
-        """Near the end of an epoch, send a proof of finality to hosts that wait for the change of committee.
+        """Near the end of an epoch, send a `proof` that a block is final to the hosts involved in the change of
+        committee.
 
-        If `last` is True, the proof is for the epoch's last block and goes to all old and new voters. An earlier proof
-        goes to at most one new voter.
+        Set `last` for the epoch's last block, whose proof goes to all old and new voters. Any other proof goes to at
+        most one new voter.
         """
         committees, end_ns = self._membership.committees, self._membership.end_ns(proof.epoch)
         if end_ns is None or self._now_ns < end_ns - self._rules.lead_ns:
@@ -430,13 +435,14 @@ class Participant:
             self._on_gap(sender, proof)
 
     def _is_next_block(self, message: FinalBlocks) -> bool:
-        """Return True if `message` has nothing but the next block of this host's chain, with a sound proof."""
+        """Return True if `message` contains only the block that this host needs next, and enough voters have signed for
+        it."""
         head, proof = self._head, message.proof
         fits = proof.position == head.position + 1 and proof.epoch == head.epoch and not message.more
         return fits and len(message.digests) == 1 and self._is_enough(proof.epoch, proof.signers)
 
     def _continues_chain(self, message: FinalBlocks) -> bool:
-        """Return True if the blocks of `message` belong to this host's epoch and leave no gap after its chain."""
+        """Return True if the blocks in `message` are from this host's epoch and connect to its chain without a gap."""
         proof = message.proof
         return proof.epoch == self._head.epoch and proof.position - len(message.blocks) <= self._head.position
 
@@ -455,7 +461,8 @@ class Participant:
             self._request(sender, "blocks")
 
     def _on_snapshot(self, sender: ReplicaId, snapshot: StateSnapshot) -> None:
-        """Continue the chain from a proven snapshot, and skip the blocks before it."""
+        """Jump ahead to the state in `snapshot`, skipping the blocks before it. Its proof of finality must have been
+        checked."""
         head, proof, block = self._head, snapshot.proof, snapshot.blocks[-1]
         if self._follows or len(snapshot.blocks) > 1:
             self._effects.append(Rejected(sender, Reason.UNREQUESTED))
@@ -513,11 +520,13 @@ class Participant:
             self._awaited_until_ns = self._now_ns + self._rules.retry_ns
 
     def _retry(self) -> None:
-        """Ask the next voter if the chain has not grown for some time, and repeat a pending attestation."""
+        """Handle the retry timer: if this host's chain has not grown for a while, ask another peer for what
+        is missing."""
         due_ns = max(self._grown_ns + self._rules.retry_ns, self._awaited_until_ns)
         if due_ns > self._now_ns:
             self._effects.append(SetTimer(_RETRY, due_ns - self._now_ns))
             return
+        # The attestation of the epoch's last block may have been lost, so repeat it.
         if self._closed and self._instance is not None:
             self._attest()
         if self._follows or self._head.has_state or self._next_term is not None or self._instance is not None:

@@ -134,9 +134,10 @@ class HeldLanes:
         return missing is not None and missing.available
 
     def has_rival(self, block: Block) -> bool:
-        """Return True if the batch `block` conflicts with a stored batch of the same sender and height.
+        """Return True if the author of the transaction batch `block` has already sent a different batch at the same
+        height.
 
-        A batch that this replica is fetching never counts as a conflict.
+        Always returns False for a batch that this replica is fetching.
         """
         taken = (block.proposer, block.height) in self._places
         return taken and self.get(block.id) is None and _claim_of(block) not in self.missing

@@ -198,7 +198,7 @@ class Vertices(Message, frozen=True, array_like=True, tag=True):
 
 
 class Ordered(msgspec.Struct, frozen=True):
-    """The number of blocks that a replica has committed, as it is persisted."""
+    """The persisted count of the blocks that a replica has committed."""
 
     count: int
 

@@ -122,7 +122,10 @@ class ContactFinder:
         return GroundSchedule(in_view, booked, list(assign_antennas(booked, self._stations)))
 
     def _geometric_periods(self, until_ns: int) -> tuple[_Periods, _Periods]:
-        """Return the periods up to `until_ns` in which geometry allows each inter-satellite and each ground link."""
+        """Find the periods up to `until_ns` in which the satellites' positions allow each link.
+
+        Returns the periods of the inter-satellite links, and those of the ground links.
+        """
         if until_ns not in self._periods:
             times_ns = np.array([0, *sorted(self._choices.until_ns(until_ns - 1)), until_ns], dtype=np.int64)
             if self._standing is None:

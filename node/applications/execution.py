@@ -67,7 +67,8 @@ class ApplicationCaller:
             self.handling = None
 
     def expect(self, name: str, answer: Answer, valid: bool, wanted: str) -> Answer:
-        """Return `answer`, the result of the application's method `name`. Raises `ApplicationError` unless `valid`.
+        """Check the result `answer` of the application's method `name`: return it if `valid`, else raise
+        `ApplicationError`.
 
         `wanted` describes a valid result for the error message, such as "bytes".
         """
@@ -76,10 +77,9 @@ class ApplicationCaller:
         return answer
 
     def blame(self, event: Any, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ApplicationError:
-        """Build the `ApplicationError` for a failed call to the application.
+        """Build the `ApplicationError` for a failed call to the application's method named `event[0]`.
 
-        `event` is a list that holds the method's name. `fault` says what went wrong, and the traceback `frames` says
-        where.
+        `fault` describes what went wrong, and `frames` is the traceback.
         """
         # `verb` is a phrase such as "raised at". It introduces a location outside the application's file.
         file = getattr(sys.modules.get(self.application.__module__), "__file__", None)
@@ -225,7 +225,8 @@ class Executor(ApplicationCaller):
 
 
 def _is_reply(reply: object) -> bool:
-    """Return True if `reply` is a `Reply` with the declared types, a code of 32 bits and a log of valid Unicode."""
+    """Return True if `reply` is a well-formed `Reply`: correct field types, a 32-bit code, and valid Unicode in its
+    log."""
     return (
         isinstance(reply, Reply)
         and (type(reply.code), type(reply.log), type(reply.data)) == (int, str, bytes)

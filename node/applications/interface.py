@@ -53,7 +53,7 @@ class Context:
 
 
 class NoParameters(msgspec.Struct, frozen=True):
-    """The parameters of an application that has none."""
+    """The empty parameter struct of an application that takes no parameters."""
 
 
 class Application(ABC):
@@ -101,9 +101,9 @@ class Application(ABC):
         return rng.randbytes(size_bytes)
 
     def last_position(self) -> int:
-        """Return the position of the last block in the state with which this instance started.
+        """Return the chain position of the last block that the application had applied before it was started.
 
-        The replica replays all later blocks. Only an application that stores its own state needs to override this.
+        The replica replays all later blocks. Override this only if the application stores its own state.
         """
         return 0
 

@@ -232,7 +232,10 @@ class ReplicaRunner:
             self.config, self._delays.current = config, timetable
 
     def submit(self, transaction: bytes) -> Admission:
-        """Offer the replica a transaction from outside the scenario, now. The run must have an application."""
+        """Submit a transaction from an outside client, such as an RPC caller, to this replica, and return its answer.
+
+        The run must have an application.
+        """
         if self._intake is None or self._clock is None or not 0 <= self._clock.passed_ns <= self._clock.end_ns:
             return Admission("receiver_down")
         return self._intake.submit(self.me, transaction, self._clock.passed_ns)

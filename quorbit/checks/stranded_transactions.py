@@ -19,10 +19,10 @@ one before the reply, and the third leaves time for the transfer."""
 
 
 class StrandedTransactions(Observer):
-    """Finds uncommitted transactions that an honest host has, but that no voter is able to propose.
+    """An observer that finds stranded transactions: an honest host has them, but no current voter can propose them.
 
-    A transaction is stranded if it stays that way for long, while the chain grows and its host is up. The time starts
-    again whenever the network loses or delays a message with which that host passes on transactions.
+    A transaction counts only if that lasts long, while the chain grows and its host is up. The wait restarts whenever
+    the network loses or delays the host's attempt to pass transactions on.
     """
 
     def __init__(self, membership: Membership, lanes: Lanes, honest: frozenset[int], retry_timeout_ns: int) -> None:
@@ -54,9 +54,9 @@ class StrandedTransactions(Observer):
                 self._hindered_ns[host] = max(self._hindered_ns.get(host, 0), now_ns, int(due_ns[0]))
 
     def search(self, now_ns: int, block: Block) -> Iterator[tuple[ReplicaId, str]]:
-        """Yield each host that has a stranded transaction, with a sentence that describes it.
+        """Yield (host, description) for each transaction that has been stuck too long at a host that does not vote.
 
-        `block` is the newest block of the chain. The mempools are searched at most once per interval between offers.
+        `block` is the newest block of the chain. A call that comes soon after the previous search yields nothing.
         """
         if now_ns < self._next_search_ns:
             return
@@ -72,9 +72,9 @@ class StrandedTransactions(Observer):
                 )
 
     def _find_out_of_reach(self, now_ns: int, block: Block) -> Iterator[tuple[int, int, int]]:
-        """Yield (host, mempool queue, index) for each transaction that is next after `block`, and that no voter has.
+        """Yield (host, mempool queue, index) for each transaction that should be proposed next, but that no voter has.
 
-        Only hosts that are honest and up are yielded.
+        `block` is the newest block of the chain. Only the mempools of honest, running hosts are searched.
         """
         membership, lanes = self._membership, self._lanes
         # If the chain is behind its schedule, transactions wait at the voters of the later epochs.

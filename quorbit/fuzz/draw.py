@@ -326,7 +326,7 @@ def _tolerated_votes(committee: Committee, facts: ProtocolFacts) -> int:
 
 
 def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty: Sequence[int]) -> list[Tables]:
-    """Sometimes give random stakes to the replicas of the scenario `place`. Return its `committee` section."""
+    """Return the `[[committee]]` tables of the scenario `place`, in some calls with random stakes added."""
     # The stakes are discarded if the `faulty` replicas would exceed the fault bound, or if one replica would be a
     # quorum.
     groups: list[Tables] = place["committee"]
@@ -553,7 +553,7 @@ def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float
 
 @cache
 def _known_parameters() -> frozenset[tuple[str, str]]:
-    """Return the name and the default of every parameter of the built-in protocols."""
+    """Return (name, repr of the default value) for every parameter of the built-in protocols."""
     fields = (field for name in PROTOCOLS for field in msgspec.structs.fields(load_protocol(name).Parameters))
     return frozenset((field.name, repr(field.default)) for field in fields)
 

@@ -71,7 +71,7 @@ class RunFeatures(Observer):
             self._stuck.discard(replica)
 
     def all_recovered(self) -> bool:
-        """Return True once every awaited replica has committed after the network healed."""
+        """Return True once every replica that is expected to recover has committed a block after the faults ended."""
         return not self._stuck
 
 
@@ -100,7 +100,7 @@ class EpochFeatures(RunFeatures):
 
     @property
     def is_stuck(self) -> bool:
-        """True if the scenario expects a recovery, and there has been none."""
+        """True if the scenario expects the committee to commit again after the faults end, but it has not."""
         return self._heal_ns is not None and not self._committee_recovered
 
     def all_recovered(self) -> bool:
@@ -109,7 +109,7 @@ class EpochFeatures(RunFeatures):
 
 @dataclass(frozen=True)
 class Trial:
-    """The outcome of one fuzzed scenario or step schedule."""
+    """The outcome of one fuzzer run: which checks failed, and what the run exercised."""
 
     failed: tuple[str, ...]
     """The names of the checks that failed. An exception in the protocol counts as a failed check."""
@@ -145,9 +145,9 @@ def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
 
 
 def _awaited(tables: Tables) -> tuple[int | None, frozenset[int]]:
-    """Return the time in ns at which the network heals, and the replicas that must commit afterwards.
+    """Return the time in ns at which a fuzzed scenario's faults are over, and the replicas that must commit after it.
 
-    Byzantine and permanently crashed replicas are exempt. If the scenario expects no progress, the time is None.
+    Byzantine and permanently crashed replicas need not commit. The time is None if the scenario expects no progress.
     """
     heal_s = tables["expect"].get("progress_after_s")
     if heal_s is None:

@@ -1,4 +1,4 @@
-"""Builds the `Result` of a run from its observers and its engine's report."""
+"""Builds a run's `Result` from what its observers recorded and from the statistics of the simulator or real nodes."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ from quorbit.world.run_settings import Setup, protocol_parameters, view_ns_of
 
 @dataclass(frozen=True, kw_only=True)
 class EngineReport:
-    """The counters and statistics that an engine reports at the end of a run."""
+    """The counters and statistics that the simulator, or the launcher of real nodes, reports at the end of a run."""
 
     bus: str
     reached_ns: int

@@ -41,7 +41,7 @@ class DisplayUnit(NamedTuple):
 
     @property
     def suffix(self) -> str:
-        """The text that follows a number."""
+        """The unit as it is printed after a number, such as " ms"; "" if there is no unit."""
         return f" {self.name}" if self.name else ""
 
     def heading(self, text: str) -> str:
@@ -50,9 +50,9 @@ class DisplayUnit(NamedTuple):
 
 
 def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
-    """Switch an axis label to a larger time unit if `values` stay short in it, as when 20,000 ms becomes 20 s.
+    """Switch a time axis to a larger unit if that shortens its `values`, for example from 20,000 ms to 20 s.
 
-    Returns the label, and the number by which to divide `values`. That number is 1 if the unit is unchanged.
+    Returns the new label, and the number by which to divide `values` (1 if the unit stays).
     """
     unit = DisplayUnit.of(label.unit, values) if label.unit in _MS_PER else DisplayUnit(1.0, label.unit)
     if unit.size > 1 and all(round(value / unit.size, 1) == value / unit.size for value in values):

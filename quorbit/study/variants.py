@@ -26,7 +26,7 @@ _IDENTIFIERS: Final = ("seed", "first_leader", "offset")
 
 
 class Variant(NamedTuple):
-    """One combination of values to run."""
+    """One configuration that a study runs: a name, and a value for each scenario key that the study varies."""
 
     name: str
     """The name in JSON, CSV and `runs.parquet`."""
@@ -38,7 +38,7 @@ class Variant(NamedTuple):
 
     @property
     def settings(self) -> tuple[Setting, ...]:
-        """The variant's values as scenario settings."""
+        """This variant's values as overrides that can be applied to a scenario."""
         return tuple(Setting.read(f"{key}={value}", "--vary") for key, value in self.values)
 
 
@@ -100,10 +100,9 @@ def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingPr
 
 
 def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple[Factor, list[str]]:
-    """Build the `Factor` (one dimension of a study) for a scenario `key` that takes the values written in `texts`.
+    """Describe one dimension of a study: the scenario `key` that is varied, and the values (`texts`) that it takes.
 
-    `own_label` optionally overrides the key's display name. Returns the factor, and `texts` in display order, which is
-    ascending for numbers.
+    Returns the description, and `texts` in display order. `own_label` overrides the key's display name.
     """
     label = replace(label_of(key), text=own_label) if own_label else label_of(key)
     values = {text: parse_value(text) for text in texts}
