@@ -125,7 +125,7 @@ class ChainReplica(Replica):
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
-        self.tree = BlockTree(seat.final_chain)
+        self.tree = BlockTree(seat.storage.create_chain)
         self._missing: dict[BlockId, _Missing] = {}
         self._fetching = _FetchState(AnswerQuota(seat.delta_ns), BoundedDict(MISSING_LIMIT))
 

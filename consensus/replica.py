@@ -15,10 +15,10 @@ from typing import Any, ClassVar, Literal, Protocol
 
 import msgspec
 
-from quorbit.consensus.blocktree import FinalChain
 from quorbit.consensus.effects import Effect, Reason, Rejected
 from quorbit.consensus.messages import AnyPayload, Block, Message
 from quorbit.consensus.recent_voters import Elect
+from quorbit.consensus.storage import IN_MEMORY, Storage
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, Leaders, ReplicaId, View, round_robin
 
@@ -95,8 +95,8 @@ class Seat:
     member: MakeMember = honest_member
     """`member(protocol, seat, members)` creates the replica that `Group` runs among `members`. For a Byzantine replica
     it adds the wrappers, so that the replica misbehaves in its groups too."""
-    final_chain: Callable[[], FinalChain] = list
-    """Creates the empty list in which a `BlockTree` keeps its final blocks."""
+    storage: Storage = IN_MEMORY
+    """Creates the collections that grow with the chain. Under `quorbit serve`, their old entries are kept on disk."""
 
 
 # The message patterns below describe each protocol at zero load.

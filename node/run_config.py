@@ -15,7 +15,6 @@ from typing import Any, Final, Literal
 import msgspec
 import numpy as np
 
-from quorbit.consensus.blocktree import FinalChain
 from quorbit.consensus.byzantine import (
     Adversary,
     Rounds,
@@ -30,6 +29,7 @@ from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import Message
 from quorbit.consensus.recent_voters import Elect, among_recent_voters
 from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Seat, StateMachine, honest_member
+from quorbit.consensus.storage import IN_MEMORY, Storage
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
@@ -178,7 +178,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         misbehaviours: Counter[int],
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
-        final_chain: Callable[[], FinalChain] = list,
+        storage: Storage = IN_MEMORY,
         snapshot: Callable[[int, int], bytes | None] | None = None,
     ) -> Callable[[], StateMachine]:
         """Return a function that creates the replica `me`. The host calls it at every start and restart.
@@ -186,7 +186,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         The replica gets any Byzantine behaviour that the scenario assigns to it, and its misbehaving actions are
         counted in `misbehaviours`. `payloads` supplies the transactions for its blocks.
         """
-        # `tally` and `ballots` create the replica's vote collectors, and `final_chain` creates its list of final
+        # `tally` and `ballots` create the replica's vote collectors, and `storage` its collections of old
         # blocks. `snapshot` encodes the application's state for the voters of a later epoch.
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
@@ -217,7 +217,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
                 tally=tally,
                 ballots=ballots,
                 member=member,
-                final_chain=final_chain,
+                storage=storage,
             )
             return make(seat)
 

@@ -81,6 +81,7 @@ from quorbit.consensus.protocols.autobahn_messages import (
 )
 from quorbit.consensus.protocols.autobahn_messages import Availability as Availability
 from quorbit.consensus.replica import LaneCuts, ProtocolFacts, Recovered, Seat
+from quorbit.consensus.storage import GrowingMap
 from quorbit.consensus.tally import Tally
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 
@@ -239,7 +240,7 @@ class Autobahn(LaneReplica):
         super().__init__(seat)
         self._stride = _stride(seat.committee)
         self._slots: dict[int, _Slot] = {}
-        self.decided: dict[int, Proven] = {}
+        self.decided: GrowingMap[int, Proven] = seat.storage.create_map(Proven)
         self._next: dict[int, int] = {}
         """Slots that are `parallel_slots` apart form a chain. This maps each chain's first slot to its next undecided
         one."""
@@ -289,9 +290,9 @@ class Autobahn(LaneReplica):
         ordered, values = recovered.get("ordered"), recovered.values()
         self._to_repeat = 0 if ordered is None else ordered.count
         self._recover_lanes(recovered)
-        self.decided = {each.cut.slot: each for each in values if isinstance(each, Proven)}
-        for slot in sorted(self.decided):
-            self._follow_chain(self.me, self.decided[slot])
+        for proven in sorted((each for each in values if isinstance(each, Proven)), key=lambda each: each.cut.slot):
+            self.decided[proven.cut.slot] = proven
+            self._follow_chain(self.me, proven)
         for promise in (each for each in values if isinstance(each, Promise)):
             if self._may_begin(slot := promise.view // self._stride):
                 self._slots[slot] = _Slot(promise, self.leader(self._first_view(slot)) == self.me)

@@ -31,6 +31,7 @@ from quorbit.consensus.protocols.autobahn_messages import (
     Tip,
 )
 from quorbit.consensus.replica import Recovered, Replica, Seat
+from quorbit.consensus.storage import GrowingMap, Storage
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 
 FULL_ANSWERS = 4
@@ -86,9 +87,10 @@ class HeldLanes:
 
     # Every stored batch is also available from other replicas.
 
-    def __init__(self, n: int) -> None:
-        self.held: dict[BlockId, Block] = {GENESIS.id: GENESIS}
+    def __init__(self, n: int, storage: Storage) -> None:
+        self.held: GrowingMap[BlockId, Block] = storage.create_map(Block, n)
         """The batches that have arrived together with all earlier batches of their lane, by id."""
+        self.held[GENESIS.id] = GENESIS
         self.early: dict[BlockId, Block] = {}
         """The batches that have arrived while an earlier batch of their lane is missing, by id."""
         self._children: dict[BlockId, list[Block]] = {}
@@ -96,7 +98,8 @@ class HeldLanes:
         self.missing: dict[Claim, _Missing] = {}
         self.cars: dict[BlockId, Car] = {}
         """The signed cars of the batches that are not ordered yet, by id."""
-        self._places: set[tuple[ReplicaId, Height]] = set()
+        self._places: GrowingMap[tuple[ReplicaId, Height], bool] = storage.create_map(bool, n)
+        """The lane and height of each batch that has arrived."""
         self.newest = [EMPTY] * n
         """The highest batch of each lane whose car has come."""
         self.certified = [EMPTY] * n
@@ -159,7 +162,7 @@ class HeldLanes:
         """
         if self.missing:
             self.missing.pop(_claim_of(block), None)
-        self._places.add((block.proposer, block.height))
+        self._places[block.proposer, block.height] = True
         if block.parent not in self.held:
             self.early[block.id] = block
             self._children.setdefault(block.parent, []).append(block)
@@ -208,7 +211,7 @@ class LaneReplica(Replica):
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
-        self.lanes = HeldLanes(seat.committee.n)
+        self.lanes = HeldLanes(seat.committee.n, seat.storage)
         self._last: Car | None = None
         """The last car of this replica's own lane."""
         self._made_ns = 0

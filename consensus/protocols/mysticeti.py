@@ -54,6 +54,7 @@ from quorbit.consensus.fetching import AnswerQuota, Request, block_bytes
 from quorbit.consensus.messages import GENESIS, MIN_ANSWER_BYTES, Block, CastVote, Evidence, Message
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.replica import Dag, ProtocolFacts, Recovered, Replica, Seat
+from quorbit.consensus.storage import IN_MEMORY, GrowingMap, Storage
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 
 VertexId = bytes
@@ -239,6 +240,8 @@ def _vertex_bytes(vertex: Vertex) -> int:
     return block_bytes(vertex.block) + REFERENCE_BYTES * len(vertex.references)
 
 
+Round = dict[ReplicaId, list[Vertex]]
+"""The vertices of one round, by author."""
 SKIPPED = "skipped"
 Status = Vertex | str | None
 """A slot's vertex if it is committed, `SKIPPED`, or None while it is undecided."""
@@ -251,15 +254,20 @@ class Committer:
     """
 
     def __init__(
-        self, committee: Committee, family: Relative, leaders: int, leader: Callable[[int], ReplicaId]
+        self,
+        committee: Committee,
+        family: Relative,
+        leaders: int,
+        leader: Callable[[int], ReplicaId],
+        storage: Storage = IN_MEMORY,
     ) -> None:
         self.committee = committee
         self.family = FAMILIES[family](committee)
         self.slots = leaders
         self._leader = leader
-        self._rounds: dict[int, dict[ReplicaId, list[Vertex]]] = {}
+        self._rounds: GrowingMap[int, Round] = storage.create_map(Round)
         """The vertices by round and author. Only a Byzantine author has more than one per round."""
-        self.held: dict[VertexId, Vertex] = {}
+        self.held: GrowingMap[VertexId, Vertex] = storage.create_map(Vertex, committee.n)
         self.top = 0
         self._next = (1, 0)
         """The first slot that is undecided: its round, and its number there."""
@@ -270,12 +278,14 @@ class Committer:
     def insert(self, vertex: Vertex) -> None:
         """Add `vertex` to the graph. All vertices that it references must already be there."""
         self.held[vertex.name.vertex] = vertex
-        self._rounds.setdefault(vertex.name.round, {}).setdefault(vertex.name.author, []).append(vertex)
+        vertices = self.at(vertex.name.round)
+        vertices.setdefault(vertex.name.author, []).append(vertex)
+        self._rounds[vertex.name.round] = vertices
         self.top = max(self.top, vertex.name.round)
 
-    def at(self, number: int) -> dict[ReplicaId, list[Vertex]]:
+    def at(self, number: int) -> Round:
         """Return the DAG's vertices in one round, grouped by author. `number` is the round."""
-        return self._rounds.get(number, {})
+        return self._rounds.get(number) or {}
 
     def size(self, number: int) -> int:
         """Return the total voting weight of the replicas that have a vertex in one round. `number` is the round."""
@@ -313,7 +323,8 @@ class Committer:
                 return
             self._next = (number, slot + 1) if slot + 1 < len(self.leaders(number)) else (number + 1, 0)
             if self._next[1] == 0:
-                self._support.pop(number, None)
+                # A replica that is about to propose also counts the votes of rounds that are already decided.
+                self._support = {each: known for each, known in self._support.items() if each > number}
                 self._certificates.pop(number, None)
             if isinstance(status, Vertex):
                 yield status
@@ -453,8 +464,8 @@ class Mysticeti(Replica):
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
-        own = seat.parameters
-        self.graph = Committer(seat.committee, own.family, min(own.leaders, seat.committee.n), self.leader)
+        own, n = seat.parameters, seat.committee.n
+        self.graph = Committer(seat.committee, own.family, min(own.leaders, n), self.leader, seat.storage)
         self._timeout_ns = timeout_ns(seat, 2.0)
         self._interval_ns = round(own.round_interval_ms * 1e6)
         self._last: Vertex | None = None
@@ -480,8 +491,10 @@ class Mysticeti(Replica):
         self._quota = AnswerQuota(seat.delta_ns)
         self._spare: dict[VertexId, Vertex] = {}
         """Equivocating vertices that no other vertex references yet, by id."""
-        self._blocks: set[BlockId] = set()
-        self._vertices: set[VertexId] = set()
+        self._blocks: GrowingMap[BlockId, bool] = seat.storage.create_map(bool, n)
+        """The ids of the committed blocks. Several vertices of a Byzantine author may have the same block."""
+        self._vertices: GrowingMap[VertexId, bool] = seat.storage.create_map(bool, n)
+        """The ids of the vertices that have been ordered."""
         self._to_repeat = 0
 
     # Events
@@ -692,7 +705,7 @@ class Mysticeti(Replica):
         for anchor in self.graph.decide():
             for vertex in self._unordered(anchor):
                 if vertex.block.id not in self._blocks:
-                    self._blocks.add(vertex.block.id)
+                    self._blocks[vertex.block.id] = True
                     if len(self._blocks) > self._to_repeat:
                         self.emit(Committed(vertex.block))
         if len(self._blocks) > max(count, self._to_repeat):
@@ -700,13 +713,13 @@ class Mysticeti(Replica):
 
     def _unordered(self, anchor: Vertex) -> list[Vertex]:
         found, pending = [], [anchor]
-        self._vertices.add(anchor.name.vertex)
+        self._vertices[anchor.name.vertex] = True
         while pending:
             vertex = pending.pop()
             found.append(vertex)
             for each in vertex.references:
                 if each.vertex not in self._vertices:
-                    self._vertices.add(each.vertex)
+                    self._vertices[each.vertex] = True
                     pending.append(self.graph.held[each.vertex])
         return sorted(found, key=lambda vertex: (vertex.name.round, vertex.name.author, vertex.name.vertex))
 
@@ -873,9 +886,10 @@ class Mysticeti(Replica):
         if len(gaps) != self.committee.n:
             self.reject(sender, Reason.MALFORMED)
             return
+        end = min(self.graph.top + 1, max(below for _, below in gaps))
         found = (
             vertices[0]
-            for number in range(max(0, min(above for above, _ in gaps)) + 1, self.graph.top + 1)
+            for number in range(max(0, min(above for above, _ in gaps)) + 1, end)
             for author, vertices in self.graph.at(number).items()
             if gaps[author][0] < number < gaps[author][1]
         )

@@ -9,8 +9,8 @@ from functools import partial
 
 import numpy as np
 
-from quorbit.consensus.blocktree import FinalChain
 from quorbit.consensus.messages import Block, Message
+from quorbit.consensus.storage import IN_MEMORY
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import VirtualBus
@@ -29,7 +29,7 @@ from quorbit.node.process.node_clients import NodeCommitteeIntake, NodeIntake, R
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import Lateness, NodeCounters
 from quorbit.node.process.node_gossip import NodeGossip
-from quorbit.node.process.paged_chain import PagedChain
+from quorbit.node.process.paged_chain import PagedStorage
 from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import FrameSigner
@@ -112,6 +112,7 @@ class ReplicaRunner:
         self.config = config
         self._shared = shared
         self._store = store
+        self._paged = PagedStorage() if config.rpc else None
         self._counters = counters
         self._delays = RollingTimetable(config.timetable())
         stack = channels(config.run.conditions, self._delays if config.rpc else self._delays.current, self._rng)
@@ -154,13 +155,11 @@ class ReplicaRunner:
         self._clock = clock
         trace = self._trace
         payloads = shared.mempool.payloads(self.me)
-        final_chain: Callable[[], FinalChain] = PagedChain if self.config.rpc else list
+        storage = self._paged or IN_MEMORY
         snapshot = None if self.executor is None else self.executor.snapshot
         self._host = Host(
             self.me,
-            config.spawner(
-                shared.protocol, self.me, payloads, self._misbehaviours, final_chain=final_chain, snapshot=snapshot
-            ),
+            config.spawner(shared.protocol, self.me, payloads, self._misbehaviours, storage=storage, snapshot=snapshot),
             clock=clock,
             notary=shared.notary,
             store=self._store,
@@ -250,6 +249,8 @@ class ReplicaRunner:
             self._trace_log.delivered(self._clock.now_ns, self._lateness_us)
             self._lateness_us.clear()
         self._store.commit()
+        if self._paged is not None:
+            self._paged.page_out()
 
     def forget_old_messages(self) -> None:
         """Free the sent messages that no peer can still ask for."""

@@ -169,13 +169,14 @@ def resident_mb(pid):
     return int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) / 1e3
 
 
-def test_memory_stays_flat_for_an_hour(tmp_path):
-    """An hour passes in 144 s, with a block and a transaction every 5 s. Each half brings 9 MB, so a leak shows."""
+@pytest.mark.parametrize(("protocol", "pause"), [("pbft", "block"), ("mysticeti", "round"), ("autobahn", "batch")])
+def test_memory_stays_flat_for_an_hour(tmp_path, protocol, pause):
+    """An hour passes in 144 s, with a height and a transaction every 5 s. Each half brings 9 MB, so a leak shows."""
     scale, half_blocks = 0.04, 360
     # A node keeps what it has sent for a fixed wall time. With a steady load, that buffer is full at both measurements.
     assert 1800 * scale > RESEND_WINDOW_NS / 1e9
-    settings = [f"mqtt.time_scale={scale}", "consensus.delta_ms=60000", "consensus.parameters.block_interval_ms=5000"]
-    settings += ["network.update_interval_s=15", 'consensus.protocol="pbft"']
+    settings = [f"mqtt.time_scale={scale}", "consensus.delta_ms=60000", "network.update_interval_s=15"]
+    settings += [f'consensus.protocol="{protocol}"', f"consensus.parameters.{pause}_interval_ms=5000"]
     with served(tmp_path, "ledger", "--from", "berlin", "--set", *settings) as chain:
         began_s = time.monotonic()
 
