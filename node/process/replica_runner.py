@@ -213,7 +213,7 @@ class ReplicaRunner:
             self._bus.gossip_handlers = gossip.handlers
             self._handlers += (handlers[self.me] for handlers in gossip.handlers)
         bus = VirtualBus(self._forwarding, receivers, gossip)
-        host.attach(bus)
+        host.attach(bus, bus)
         if intake is not None:
             intake.open(bus, ())
             intake.resume(

@@ -47,6 +47,8 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
     second_copy: bool = False
     # The size of the message with its envelope. Logs of Quorbit 0.1 lack it, so `replay` computes it for them.
     size_bytes: int | None = None
+    # The receivers of a message to several hosts but not to all, such as the voters of an epoch.
+    targets: tuple[int, ...] | None = None
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
         self.replay_envelope(trace, replica)
@@ -56,6 +58,8 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
         envelope = Envelope(replica, self.message, self.to, self.second_copy)
         if self.size_bytes is not None:
             envelope.size_bytes = self.size_bytes
+        if self.targets is not None:
+            envelope.targets = np.array(self.targets, dtype=np.int64)
         trace.sent(self.now_ns, envelope, np.array(self.due_ns, dtype=np.int64), self.taken_ns)
         return envelope
 
@@ -320,6 +324,7 @@ class TraceLog(BlockLog):
                 message,
                 envelope.second_copy,
                 envelope.size_bytes,
+                None if envelope.targets is None else tuple(envelope.targets.tolist()),
             )
         )
 

@@ -174,7 +174,10 @@ def _targets(
     record: SentRecord[Message] | CarriedRecord | CopiesRecord, sender: int, directions: Directions
 ) -> Sequence[int]:
     """Return the receivers of the sent message in `record`, expanding a broadcast into a list of replicas."""
-    return record.targets if isinstance(record, CopiesRecord) else directions.targets(sender, record.to).tolist()
+    if isinstance(record, CopiesRecord):
+        return record.targets
+    listed = record.targets if isinstance(record, SentRecord) else None
+    return listed or directions.targets(sender, record.to).tolist()
 
 
 def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple[int, int]]:

@@ -98,7 +98,10 @@ class _CountTraffic(Observer):
         self._directions = Directions(n)
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        self._count(envelope.sender, envelope.to, envelope.size_bytes, due_ns, now_ns)
+        if envelope.targets is None:
+            self._count(envelope.sender, envelope.to, envelope.size_bytes, due_ns, now_ns)
+        else:
+            self._add(envelope.sender, envelope.targets, due_ns, envelope.size_bytes, now_ns)
 
     def carried(
         self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray

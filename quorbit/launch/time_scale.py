@@ -86,7 +86,9 @@ class _Workload(Observer):
         self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
     ) -> None:
         if source in self._process_of:
-            for _ in range(2):  # a batch, and the sizes of its transactions
+            # A batch for the voters of an epoch takes one frame for each of them.
+            frames = 1 if len(due_ns) == len(self._process_of) - 1 else len(due_ns)
+            for _ in range(frames + 1):  # one more has the sizes of the transactions
                 self._add_frame(now_ns, source, target)
         for process in self._process_of.values() if target is None else (self._process_of[target],):
             self.steps.append((now_ns, process, DELIVER, False))
