@@ -67,9 +67,9 @@ class Pull(NamedTuple):
 _PARCELS: Final = (Handover, Offer, Pull)
 
 
-def offer_interval_ns(membership: Membership, retry_timeout_ns: int) -> int:
+def offer_interval_ns(voters: int, retry_timeout_ns: int) -> int:
     """Return the time between two offers of a host's waiting transactions, in which each voter gets a turn to reply."""
-    return (len(membership.committees[0]) + 2) * retry_timeout_ns
+    return (voters + 2) * retry_timeout_ns
 
 
 class CommitteeIntake(Intake):
@@ -83,7 +83,7 @@ class CommitteeIntake(Intake):
         """Set up the delivery for the hosts of `membership`. The other arguments are those of `Intake`."""
         super().__init__(*arguments, **keywords)
         self._membership = membership
-        self._interval_ns = offer_interval_ns(membership, self._retry_timeout_ns)
+        self._interval_ns = offer_interval_ns(len(membership.committees[0]), self._retry_timeout_ns)
         self._offering: set[int] = set()
         """The hosts whose timer for the next offer is running."""
         self._confirmations = defaultdict[tuple[int, tuple[Batch, ...]], set[int]](set)

@@ -10,7 +10,7 @@ from functools import partial
 import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, Part, wrap_in_adversaries
-from quorbit.consensus.epochs.handover_lies import HandoverLies
+from quorbit.consensus.epochs.handover_lies import BACKDATER, HandoverLies, backdated
 from quorbit.consensus.epochs.instance import stamped
 from quorbit.consensus.epochs.messages import wrapper_type
 from quorbit.consensus.epochs.participant import Participant, SyncRules
@@ -38,6 +38,13 @@ def build_participant(
     outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
     inside = [each for each in adversaries if each not in outside]
 
+    def stamp_again(epoch: int, seat: Seat) -> StateMachine:
+        payloads = stamped(seat.payloads, epoch)
+        for adversary in inside:
+            if adversary.behaviour == BACKDATER:
+                payloads = backdated(payloads, adversary, misbehaviours)
+        return protocol(replace(seat, payloads=payloads))
+
     def make_replica(epoch: int, anchor: Block) -> StateMachine:
         seats = membership.seats[epoch]
         make: Callable[[Seat], StateMachine] = protocol
@@ -45,7 +52,7 @@ def build_participant(
         if membership.length_ns is not None:
             seat = replace(seat, payloads=stamped(host.payloads, epoch, anchor))
             if inside:  # a behaviour may change the payloads or the clock, and the stamps must follow
-                make = partial(_stamp_again, protocol, epoch)
+                make = partial(stamp_again, epoch)
         seated = [_with_seats(each, seats) for each in inside]
         return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True)(seat)
 
@@ -61,10 +68,6 @@ def build_participant(
         return HandoverLies(Part(seat, protocol, HandoverLies.choose(inside), misbehaviours, make_host), membership)
 
     return wrap_in_adversaries(make_liar if inside else make_host, protocol, outside, misbehaviours)(host)
-
-
-def _stamp_again(protocol: type[Replica], epoch: int, seat: Seat) -> StateMachine:
-    return protocol(replace(seat, payloads=stamped(seat.payloads, epoch)))
 
 
 def _with_seats(adversary: Adversary, seats: Mapping[ReplicaId, ReplicaId]) -> Adversary:

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Final
 
 import msgspec
 
 from quorbit.consensus.effects import Effect, Multicast, Persist, Send
-from quorbit.consensus.epochs.messages import FinalBlocks, FinalityProof, Proven, StateSnapshot, SyncRequest
+from quorbit.consensus.epochs.messages import BlockRange, FinalBlocks, FinalityProof, Proven, StateSnapshot, SyncRequest
+from quorbit.consensus.fetching import MAX_ANSWER_BYTES, block_bytes
 from quorbit.consensus.messages import Block
 from quorbit.consensus.replica import Recovered
 from quorbit.consensus.types import ReplicaId
-
-ANSWER_BLOCKS: Final = 256
-ANSWER_BYTES: Final = 4_000_000
-"""An answer ends at the first proof after this many blocks or bytes of transactions."""
 
 ExportState = Callable[[int, int], tuple[int, bytes] | None]
 """`export(position, now_ns)` returns the modelled size and the bytes of a state that includes the block at `position`,
@@ -53,6 +50,10 @@ class ChainServer:
         self._export_state = export_state
         self._served: dict[tuple[ReplicaId, str], tuple[FinalityProof, int]] = {}
         """For each peer and kind of request, the proof in the latest answer, and the time of that answer."""
+        self._unsent_until: dict[ReplicaId, int] = {}
+        """For each peer that gets blocks newest first, the position before the oldest block that it was sent."""
+        self._recent = deque[tuple[int, int]]()
+        """For each proof of the last `retry_ns`, the time of its arrival and the newest proven position before it."""
 
     @property
     def proven(self) -> int:
@@ -72,17 +73,25 @@ class ChainServer:
         self.entries[entry.position] = entry
         return Persist(f"block {entry.position}", entry)
 
-    def add_proof(self, proof: FinalityProof) -> Effect:
+    def add_proof(self, proof: FinalityProof, now_ns: int) -> Effect:
         """Add the newest proof of finality to the log, and return the effect that persists it."""
+        self._recent.append((now_ns, self.proven))
         self._proofs[proof.position] = self.newest = proof
+        self._overdue_until(now_ns)
         return Persist(f"proof {proof.position}", proof)
+
+    def _overdue_until(self, now_ns: int) -> int:
+        """Return the newest chain position that has had a proof for at least `retry_ns`, and forget older times."""
+        while self._recent and self._recent[0][0] + self._retry_ns <= now_ns:
+            self._recent.popleft()
+        return self._recent[0][1] if self._recent else self.proven
 
     def push(self, after: int) -> Iterator[Effect]:
         """Yield one message that sends newly final blocks to all subscribed hosts.
 
         The message starts with the block that follows the chain position `after`.
         """
-        if self.subscribers and (message := self._blocks_after(after)) is not None:
+        if self.subscribers and (message := self._blocks_after(after, MAX_ANSWER_BYTES)) is not None:
             yield Multicast(message, tuple(self.subscribers))
 
     def answer(self, peer: ReplicaId, request: SyncRequest, now_ns: int, *, follows: bool) -> Iterator[Effect]:
@@ -91,6 +100,10 @@ class ChainServer:
         `follows` is True if the peer is a follower, a host that needs every block. Other peers get a state snapshot if
         the requested blocks are not stored here.
         """
+        if request.wants == "overdue":
+            if request.position >= self._overdue_until(now_ns):
+                return
+            request = msgspec.structs.replace(request, wants="blocks")
         if request.wants == "blocks":
             self.subscribers[peer] = None
         elif request.wants == "nothing":
@@ -100,11 +113,12 @@ class ChainServer:
             return
         sent, at_ns = self._served.get((peer, request.wants), (self.newest, -self._retry_ns))
         repeated = sent.epoch == self.newest.epoch if request.wants == "state" else request.position < sent.position
-        if repeated and now_ns < at_ns + self._retry_ns:
+        continues = request.wants == "blocks" and request.position < request.until <= self._unsent_until.get(peer, 0)
+        if repeated and not continues and now_ns < at_ns + self._retry_ns:
             return
         message: Proven | None = Proven(self.newest)
         if request.wants == "blocks":
-            message = self._blocks_after(request.position)
+            message = self._answer_with_blocks(peer, request, self.newest)
         if not follows and (message is None or request.wants == "state"):
             last, state = self.entries[self.proven], self._export_state(self.proven, now_ns)
             message = None if state is None else StateSnapshot(self.newest, last.before, (last.block,), False, *state)
@@ -112,25 +126,50 @@ class ChainServer:
             self._served[peer, request.wants] = message.proof, now_ns
             yield Send(peer, message)
 
-    def _blocks_after(self, after: int) -> FinalBlocks | None:
+    def _answer_with_blocks(self, peer: ReplicaId, request: SyncRequest, newest: FinalityProof) -> Proven | None:
+        """Build the answer to a request for blocks, or return None if they are not stored here."""
+        max_bytes, until = min(request.max_bytes, MAX_ANSWER_BYTES), request.until
+        message: FinalBlocks | BlockRange | None
+        if request.position < until and until in self.entries:
+            message = BlockRange(newest, *self._blocks_until(request.position, until, max_bytes))
+        else:
+            message = self._blocks_after(request.position, max_bytes)
+            until = 0 if message is None else message.proof.position
+        self._unsent_until[peer] = until - len(message.blocks) if isinstance(message, BlockRange) else 0
+        return message
+
+    def _blocks_after(self, after: int, max_bytes: int) -> FinalBlocks | BlockRange | None:
         """Build a message with the blocks that follow the chain position `after`, and their proof of finality.
 
-        All blocks in the message belong to one epoch. Returns None if the next blocks or their proof are not stored
-        here.
+        All blocks in the message belong to one epoch. If those up to the next proof exceed `max_bytes`, it has only the
+        newest of them. Returns None if the next blocks or their proof are not stored here.
         """
-        blocks: list[Block] = []
         last: FinalityProof | None = None
         size_bytes = 0
         for position in range(after + 1, self.proven + 1):
             entry, proof = self.entries.get(position), self._proofs.get(position)
             if entry is None or (proof is not None and last is not None and proof.epoch != last.epoch):
                 break
-            blocks.append(entry.block)
-            size_bytes += entry.block.payload.size_bytes
-            last = proof or last
-            if proof is not None and (len(blocks) >= ANSWER_BLOCKS or size_bytes >= ANSWER_BYTES):
+            size_bytes += block_bytes(entry.block)
+            if size_bytes > max_bytes and last is not None:
                 break
+            last = proof or last
         if last is None:
             return None
-        proven_blocks = tuple(blocks[: last.position - after])
-        return FinalBlocks(last, self.entries[after + 1].before, proven_blocks, last.position < self.proven)
+        before, blocks = self._blocks_until(after, last.position, max_bytes)
+        if len(blocks) < last.position - after:
+            return BlockRange(last, before, blocks)
+        return FinalBlocks(last, before, blocks, last.position < self.proven)
+
+    def _blocks_until(self, after: int, until: int, max_bytes: int) -> tuple[bytes, tuple[Block, ...]]:
+        """Return the newest stored blocks at positions `after + 1` to `until` that fit into `max_bytes`, at least one.
+
+        The result is a pair: the digest of the chain before those blocks, and the blocks, oldest first.
+        """
+        first, size_bytes = until, block_bytes(self.entries[until].block)
+        while first - 1 > after and (entry := self.entries.get(first - 1)) is not None:
+            size_bytes += block_bytes(entry.block)
+            if size_bytes > max_bytes:
+                break
+            first -= 1
+        return self.entries[first].before, tuple(self.entries[at].block for at in range(first, until + 1))

@@ -1,22 +1,40 @@
-"""Attacks on the proofs that blocks are final: a Byzantine host signs for forged blocks, and sends false proofs."""
+"""Attacks on the handover: a Byzantine host signs for forged blocks, sends false proofs, or backdates its blocks."""
 
 from __future__ import annotations
 
+import dataclasses
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from quorbit.consensus.byzantine import Adversary, Byzantine, Part
-from quorbit.consensus.byzantine.invalid_proofs import WeakCertificates
+from quorbit.consensus.byzantine.invalid_proofs import StaleCertificates, WeakCertificates
 from quorbit.consensus.byzantine.lying import Equivocate
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Multicast, Send
 from quorbit.consensus.epochs.messages import Attestation, FinalBlocks, FinalityProof, StateSnapshot, extend_digest
 from quorbit.consensus.membership import Membership
-from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Message
+from quorbit.consensus.replica import Payloads
 from quorbit.consensus.types import ReplicaId
 
 LIARS = (Equivocate.name, WeakCertificates.name)
 """The behaviours that also lie about finality."""
+BACKDATER = StaleCertificates.name
+"""The behaviour that also backdates its blocks, so that none of them ends an epoch."""
+
+
+def backdated(payloads: Payloads, adversary: Adversary, misbehaviours: Counter[int]) -> Payloads:
+    """Wrap the payload builder `payloads` so that blocks are stamped with the time 0 while `adversary` is active."""
+
+    def backdate(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
+        payload = payloads(now_ns, max_bytes, parent)
+        if not (isinstance(payload, LanePayload) and payload.stamp and adversary.active(now_ns)):
+            return payload
+        misbehaviours[adversary.number] += 1
+        return dataclasses.replace(payload, stamp=(payload.stamp[0], 0))
+
+    return backdate
 
 
 class HandoverLies(Byzantine):

@@ -11,12 +11,13 @@ from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from functools import cache, cached_property, reduce
 from hashlib import blake2b
+from itertools import accumulate
 from typing import Any, ClassVar, Final, cast
 
 import msgspec
 
 from quorbit.consensus.membership import Membership, epoch_of, timestamp_ns
-from quorbit.consensus.messages import Block, Evidence, Message, Vote
+from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Evidence, Message, Vote
 from quorbit.consensus.types import ReplicaId
 
 NO_HOST: Final = ReplicaId(-1)
@@ -167,10 +168,27 @@ class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
 
         The tuple is empty if the blocks do not match the message's proof of finality.
         """
-        digests = [self.before]
-        for block in self.blocks:
-            digests.append(extend_digest(digests[-1], block))
-        return tuple(digests[1:]) if digests[-1] == self.proof.digest else ()
+        digests = chain_digests(self.before, self.blocks)
+        return digests if digests[-1:] == (self.proof.digest,) else ()
+
+
+class BlockRange(Proven, frozen=True, array_like=True, tag=True):
+    """The newest of the requested blocks, oldest first, if they do not all fit into one answer.
+
+    The blocks end at the proof of finality, or where the receiver has asked them to end.
+    """
+
+    before: bytes
+    """The digest of the chain before the first block."""
+    blocks: tuple[Block, ...]
+
+    @property
+    def kind(self) -> str:
+        return "final_blocks"
+
+    @property
+    def payload_bytes(self) -> int:
+        return sum(block.payload.size_bytes for block in self.blocks)
 
 
 class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=True):
@@ -196,6 +214,7 @@ class SyncRequest(Message, frozen=True, array_like=True, tag=True):
     `wants` is one of:
 
     - "blocks": send the later blocks, and keep sending new ones.
+    - "overdue": like "blocks", but only if the host should have received those blocks long ago.
     - "proof": send the newest proof of finality.
     - "state": send a state snapshot.
     - "nothing": stop sending new blocks.
@@ -203,6 +222,10 @@ class SyncRequest(Message, frozen=True, array_like=True, tag=True):
 
     position: int
     wants: str
+    max_bytes: int = MIN_ANSWER_BYTES
+    """Limit on the size of the blocks in the answer. A single block may exceed it."""
+    until: int = 0
+    """The position of the newest block that the host lacks, if it has collected the following ones; otherwise 0."""
 
     @property
     def kind(self) -> str:
@@ -212,6 +235,11 @@ class SyncRequest(Message, frozen=True, array_like=True, tag=True):
 def extend_digest(digest: bytes, block: Block) -> bytes:
     """Return the hash of a chain after `block` is appended. `digest` is the hash of the chain before that."""
     return blake2b(digest + block.id, digest_size=32).digest()
+
+
+def chain_digests(before: bytes, blocks: tuple[Block, ...]) -> tuple[bytes, ...]:
+    """Return the hash of a chain after each of `blocks`. `before` is its hash before the first of them."""
+    return tuple(accumulate(blocks, extend_digest, initial=before))[1:]
 
 
 @cache
@@ -238,4 +266,5 @@ def wire_messages(inner: tuple[type[Message], ...], membership: Membership | Non
     """
     if membership is None:
         return inner
-    return wrapper_type(inner, membership.committees), Attestation, Proven, FinalBlocks, StateSnapshot, SyncRequest
+    wrapper = wrapper_type(inner, membership.committees)
+    return wrapper, Attestation, Proven, FinalBlocks, BlockRange, StateSnapshot, SyncRequest

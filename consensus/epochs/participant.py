@@ -12,6 +12,8 @@ Each epoch is a new instance of the unmodified protocol, as in Aptos and Sui. Th
 4. A host commits a block only if its own instance committed it, or if a proof covers it.
 5. A host leaves an epoch, and starts the next epoch's instance, only when it has the last block and its proof.
 6. Every signature covers its epoch, and an instance gets only the messages of its own epoch's voters.
+7. From one retry timeout after the scheduled end, a voter ignores the proposal of a block that is stamped before that
+   end, unless its chain has not grown for a retry timeout. That timeout is longer than a view's.
 
 **Safety** assumes that the Byzantine voters of each epoch have at most f votes, also after that epoch has ended: keys
 are never erased. It assumes nothing about clocks or delays. By rule 6 each instance runs as if alone, so its honest
@@ -19,19 +21,23 @@ voters commit one sequence of blocks. The last block is a function of that seque
 same block. A proof includes an honest attestation, so it covers a prefix of the cut sequence, and by rule 4 all honest
 hosts commit such prefixes. By rule 5 all honest voters of the next epoch start from the same last block, and induction
 over the epochs gives one chain. Each block continues where the previous one ended, so no transaction is skipped or
-committed twice. A wrong timestamp can only move the cut, for all hosts alike.
+committed twice. A wrong timestamp can only move the cut, for all hosts alike. Rules 1 and 7 only drop messages.
 
 **Liveness** assumes the same as the protocol does in each epoch, that honest clocks are right, and that an honest host
 with the proof stays reachable until the incoming voters have the state. The instance runs until a proof of its last
 block exists, so it eventually commits an honest block that is stamped after the scheduled end. Then either all honest
 voters commit the last block, and their repeated attestations make a proof, or some have left the instance, and those
 have a proof. A host that makes no progress asks the voters in turn, and so gets blocks or a snapshot with that proof.
-Rule 1 keeps Byzantine leaders from ending an epoch early. A Byzantine leader that is never replaced, as in PBFT, can
-postpone the end with old timestamps. No epoch is skipped, so a committee without a quorum stops the chain.
+Rule 1 keeps Byzantine leaders from ending an epoch early. Rule 7 keeps them from postponing the end with old
+timestamps: after one such commit the voters ignore the leader for long enough to replace it, even in PBFT. The rule
+cannot stop the chain, because it lapses while the chain stands still, so a locked block can still be proposed again.
+A peer that sends blocks slowly cannot hold a host back either, because the host regularly asks the other voters in turn
+for blocks that are overdue. No epoch is skipped, so a committee without a quorum stops the chain.
 """
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Sequence
 from typing import Final
@@ -51,9 +57,11 @@ from quorbit.consensus.effects import (
     SetTimer,
 )
 from quorbit.consensus.epochs.chain_server import ChainServer, ExportState, LogEntry
+from quorbit.consensus.epochs.download import Download
 from quorbit.consensus.epochs.instance import Instance, MakeReplica
 from quorbit.consensus.epochs.messages import (
     Attestation,
+    BlockRange,
     FinalBlocks,
     FinalityProof,
     InEpoch,
@@ -73,6 +81,8 @@ ATTESTED_AHEAD: Final = 4096
 """Number of positions beyond its own chain for which a voter keeps attestations."""
 LEAD_STAGES: Final = 6
 """Number of blocks that are attested for incoming voters before an epoch's last block."""
+OVERDUE_RETRIES: Final = 8
+"""Number of retry timeouts between two requests for overdue blocks."""
 _RETRY: Final = "sync"
 
 
@@ -161,6 +171,12 @@ class Participant:
         """The time at which the chain last grew."""
         self._newest_epoch = 0
         """The highest epoch that any proof has shown."""
+        self._download = Download(rules.retry_ns // 4)
+        self._overdue_requests = 0
+        self._overdue_asked_ns = 0
+        """The time of the latest request for overdue blocks."""
+        self._stale_from_ns = math.inf
+        """The time from which a block that is stamped before this epoch's end counts as backdated."""
 
     # Events
 
@@ -168,7 +184,7 @@ class Participant:
         self._now_ns = now_ns
         head = self._head = msgspec.structs.replace(recovered.get("head", self._head))
         self._closed = head.position > head.base and self._membership.closes_epoch(head.block)
-        self._grown_ns = now_ns
+        self._grown_ns = self._overdue_asked_ns = now_ns
         self._server.recover(recovered)
         self._enter_epoch(recovered)
         return self._drain()
@@ -180,6 +196,8 @@ class Participant:
             if instance is not None and seat is not None and message.epoch == self._head.epoch:
                 if self._stamps and message.newest_ns > now_ns:
                     return [Rejected(sender, Reason.MALFORMED)]
+                if now_ns >= self._stale_from_ns and self._is_backdated(message, now_ns):
+                    return NOTHING  # not rejected, because an honest proposal may be this late too
                 effects = instance.replica.receive(seat, message.unwrapped, now_ns)
                 if not effects:
                     return NOTHING
@@ -199,6 +217,9 @@ class Participant:
         elif isinstance(message, SyncRequest):
             follows = sender in self._membership.follower_set
             self._sends += self._server.answer(sender, message, now_ns, follows=follows)
+            if sender in self._seats and not self._head.base < message.position <= self._head.position:
+                # This voter is ahead, or has yet to start the epoch and will then get its blocks through the protocol.
+                self._server.subscribers.pop(sender, None)
         elif isinstance(message, InEpoch | Attestation):
             self._on_voters_message(sender, message)
         return self._drain()
@@ -226,6 +247,8 @@ class Participant:
         seats = self._seats = membership.seats[epoch]
         self._instance, self._attestations, self._attempts = None, {}, 0
         self._server.subscribers = {}
+        end_ns = membership.end_ns(epoch)
+        self._stale_from_ns = end_ns + self._rules.retry_ns if end_ns is not None and self._committee.f else math.inf
         self._set_retry_timer()
         if self._me not in seats:
             return
@@ -239,6 +262,12 @@ class Participant:
         for sender, messages in early.items():
             for message in messages:
                 self._on_voters_message(sender, message)
+
+    def _is_backdated(self, message: InEpoch, now_ns: int) -> bool:
+        """Return True if `message` proposes a block that would not end the epoch, although the chain is growing."""
+        block = message.proposes()
+        growing = now_ns < self._grown_ns + self._rules.retry_ns
+        return growing and block is not None and not self._membership.closes_epoch(block)
 
     def _on_voters_message(self, sender: ReplicaId, message: InEpoch | Attestation) -> None:
         """Handle a message from a voter if it belongs to this host's current epoch.
@@ -367,7 +396,7 @@ class Participant:
         last = self._closed and proof.position == head.position
         if self._terms:
             before = server.proven
-            self._effects.append(server.add_proof(proof))
+            self._effects.append(server.add_proof(proof, self._now_ns))
             self._attestations = {at: each for at, each in self._attestations.items() if at > proof.position}
             if self._instance is not None:
                 self._sends += server.push(before)
@@ -430,7 +459,10 @@ class Participant:
         elif isinstance(message, StateSnapshot):
             self._on_snapshot(sender, message)
         elif isinstance(message, FinalBlocks) and self._continues_chain(message):
+            self._download.adapt(sender, self._now_ns, more=message.more)
             self._on_blocks(sender, message)
+        elif isinstance(message, BlockRange) and not self._needs_state:
+            self._on_block_range(sender, message)
         else:
             self._on_gap(sender, proof)
 
@@ -459,6 +491,18 @@ class Participant:
         self._on_proof(message.proof)
         if message.more and not self._needs_state:
             self._request(sender, "blocks")
+
+    def _on_block_range(self, sender: ReplicaId, message: BlockRange) -> None:
+        """Collect final blocks that arrive newest first, and commit them once they reach this host's chain."""
+        head, download = self._head, self._download
+        if not download.collect(message, head.position, head.epoch):
+            self._on_gap(sender, message.proof)
+            return
+        download.adapt(sender, self._now_ns, more=True)
+        if (complete := download.take_complete(head.position)) is None:
+            self._request(sender, "blocks")
+        else:
+            self._on_blocks(sender, complete)
 
     def _on_snapshot(self, sender: ReplicaId, snapshot: StateSnapshot) -> None:
         """Jump ahead to the state in `snapshot`, skipping the blocks before it. Its proof of finality must have been
@@ -515,13 +559,16 @@ class Participant:
 
     def _request(self, peer: ReplicaId, wants: str) -> None:
         # A host without the proof of its last block asks for that block again, which brings the proof.
-        self._sends.append(Send(peer, SyncRequest(self._head.position - self._closed, wants)))
+        position = self._head.position - self._closed
+        self._sends.append(Send(peer, self._download.request(peer, position, wants, self._now_ns)))
         if wants != "proof":
             self._awaited_until_ns = self._now_ns + self._rules.retry_ns
 
     def _retry(self) -> None:
         """Handle the retry timer: if this host's chain has not grown for a while, ask another peer for what
         is missing."""
+        if self._now_ns >= self._overdue_asked_ns + OVERDUE_RETRIES * self._rules.retry_ns and self._relies_on_source:
+            self._request_overdue()
         due_ns = max(self._grown_ns + self._rules.retry_ns, self._awaited_until_ns)
         if due_ns > self._now_ns:
             self._effects.append(SetTimer(_RETRY, due_ns - self._now_ns))
@@ -534,8 +581,29 @@ class Participant:
             self._request(self._polled, "proof" if self._needs_state else "blocks")
         self._set_retry_timer()
 
+    @property
+    def _relies_on_source(self) -> bool:
+        """True if this host may depend on one peer for its blocks: it does not vote, or its epoch should be over."""
+        if self._instance is None:
+            return not self._needs_state
+        return self._membership.scheduled_epoch(self._now_ns) > self._head.epoch
+
+    def _request_overdue(self) -> None:
+        """Ask the next voter to take over if this host is far behind, even though its chain may be growing."""
+        # This rotation has its own counter, because each new block restarts that of `_next_peer`.
+        peers = self._peers()
+        self._overdue_asked_ns, self._overdue_requests = self._now_ns, self._overdue_requests + 1
+        request = self._download.request_overdue(self._head.position - self._closed)
+        self._sends.append(Send(peers[self._overdue_requests % len(peers)], request))
+
     def _next_peer(self) -> ReplicaId:
         """Choose the next peer to ask for missing blocks or state. Successive calls rotate through suitable voters."""
+        peers = self._peers()
+        self._attempts += 1
+        return peers[self._attempts % len(peers)]
+
+    def _peers(self) -> list[ReplicaId]:
+        """Return the voters that may have the blocks or the state that this host needs."""
         membership, term = self._membership, self._next_term
         epochs = {membership.scheduled_epoch(self._now_ns)}
         epochs |= set() if self._needs_state else {self._head.epoch}
@@ -545,9 +613,7 @@ class Participant:
         n, committees = self._committee.n, [membership.committees[epoch] for epoch in sorted(epochs)]
         # A host that votes in several of these epochs has only one turn, because it may be down.
         hosts = dict.fromkeys(voters[(self._me + turn) % n] for turn in range(n) for voters in committees)
-        peers = [host for host in hosts if host != self._me and self._can_serve(host)]
-        self._attempts += 1
-        return peers[self._attempts % len(peers)]
+        return [host for host in hosts if host != self._me and self._can_serve(host)]
 
     def _can_serve(self, peer: ReplicaId) -> bool:
         """Return True if this host can catch up from `peer`.

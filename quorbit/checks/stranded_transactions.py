@@ -28,7 +28,7 @@ class StrandedTransactions(Observer):
     def __init__(self, membership: Membership, lanes: Lanes, honest: frozenset[int], retry_timeout_ns: int) -> None:
         self._membership, self._lanes, self._honest = membership, lanes, honest
         self._retry_timeout_ns = retry_timeout_ns
-        self._interval_ns = offer_interval_ns(membership, retry_timeout_ns)
+        self._interval_ns = offer_interval_ns(len(membership.committees[0]), retry_timeout_ns)
         self._down: set[int] = set()
         self._hindered_ns: dict[int, int] = {}
         """For each host, the latest time at which a crash or the network kept it from passing on transactions."""

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS
-from quorbit.consensus.epochs.handover_lies import LIARS
+from quorbit.consensus.epochs.handover_lies import BACKDATER, LIARS
 from quorbit.consensus.replica import Chained, Dag, Lottery, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
@@ -195,7 +195,10 @@ def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
     replica_class, rng = load_protocol(protocol), python_random(seed, f"fuzz/{protocol}/{number}/handovers")
     facts, delta_ms = replica_class.facts, 40
     n, changes = rng.choice(SIZES[facts.resilience][:-1]), not (isinstance(facts.shape, Dag) or facts.by_plane)
-    candidates, followers = n + rng.randint(0, n) * changes, rng.choice((0, 0, 3) if changes else (3,))
+    candidates, followers = (
+        n + rng.choice((0, rng.randint(1, n), n)) * changes,
+        rng.choice((0, 0, 3) if changes else (3,)),
+    )
     timeout_s = delta_ms / 1e3 * (facts.timeout_deltas or 4)
     length_s = round(max(timeout_s, 0.16) * rng.uniform(1.5, 4), 3)
     consensus: Tables = {"protocol": protocol, "delta_ms": delta_ms}
@@ -205,14 +208,15 @@ def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
     hosts, heal_s = candidates + followers, round(4 * length_s, 3)
     faults = [_draw_boundary_fault(rng, hosts, length_s, timeout_s) for _ in range(rng.randint(1, 6))]
     faulty = rng.sample(range(candidates), len(_draw_faulty(rng, facts, n)))
+    menu = (*LIARS, BACKDATER)
     for replica in faulty:
-        lie = {"kind": "byzantine", "behaviour": rng.choice(LIARS), "target": [f"replica/{replica}"], "window_s": [0.0]}
+        lie = {"kind": "byzantine", "behaviour": rng.choice(menu), "target": [f"replica/{replica}"], "window_s": [0.0]}
         lies = rng.random() < 0.4 and not facts.crashes_only and not isinstance(facts.shape, Dag)
         faults += [lie] if lies else _draw_adversary(rng, facts, replica, candidates, heal_s)
     one_committee = {"committee": [{"on": LABORATORY, "count": n}], "consensus": {}}
     recovers = all(must_recover(one_committee, facts, seats) for seats in combinations(range(n), len(faulty)))
     end_s = heal_s + max(3 * heal_s, RECOVERY * timeout_s) if recovers else 1.5 * heal_s
-    return {
+    tables = {
         "title": f"fuzz {protocol}, seed {seed}, scenario {number}",
         "seed": rng.randrange(2**31),
         "duration_s": round(end_s, 3),
@@ -225,18 +229,41 @@ def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
         "fault": faults,
         "expect": {"progress_after_s": heal_s} if recovers else {},
     }
+    return tables | _draw_handover_load(rng, tables, candidates)
+
+
+def _draw_handover_load(rng: random.Random, tables: Tables, candidates: int) -> Tables:
+    """Draw clients, an application and a transport for the handover scenario `tables`. Return the changed tables."""
+    changed: Tables = {}
+    if rng.random() < 0.6:
+        # A slow client's last transaction before a handover is the one that gets stranded.
+        places = rng.sample(range(candidates), rng.randint(1, 3))
+        changed["client"] = [{"at": f"lab/{at}", "transactions_per_s": rng.choice((2, 10, 40))} for at in places]
+        changed["workload"] = {"block_max_bytes": rng.choice((2_000, 100_000))}
+        if rng.random() < 0.3:
+            changed["application"] = {}
+    elif rng.random() < 0.5:
+        # Enough bytes that catching up takes several answers.
+        changed["workload"] = tables["workload"] | {"transaction_bytes": 2_000}
+    if rng.random() < 0.15:
+        # A handshake and a small block over a new connection must fit into Δ.
+        transport = {"kind": rng.choice(("tcp", "quic"))}
+        changed["network"] = {"model": "uniform", "delay_low_ms": 4, "delay_high_ms": 10, "transport": transport}
+        changed["workload"] = changed.get("workload", tables["workload"]) | {"block_max_bytes": 10_000}
+    return changed
 
 
 def _draw_boundary_fault(rng: random.Random, hosts: int, length_s: float, timeout_s: float) -> Tables:
-    """Draw a crash, a partition or message loss that begins near the end of an epoch.
+    """Draw a crash, a partition, message loss or delay that begins near the end of an epoch.
 
     Epochs last `length_s`, and the fault is placed at the end of one of the first three.
     """
     begin_s = max(0.0, length_s * rng.randint(1, 3) + rng.uniform(-1, 1) * min(timeout_s, length_s / 2))
     window_s = [round(begin_s, 3), round(min(begin_s + 0.002 + rng.expovariate(1 / length_s), 4 * length_s), 3)]
     target = [f"replica/{host}" for host in sorted(rng.sample(range(hosts), rng.randint(1, max(1, hosts // 2))))]
-    kind = rng.choice(("crash", "crash", "partition", "loss"))
-    return {"kind": kind, "target": target, "window_s": window_s, **({"rate": 0.5} if kind == "loss" else {})}
+    kind = rng.choice(("crash", "crash", "partition", "loss", "slow"))
+    settings = {"loss": {"rate": 0.5}, "slow": {"delay_ms": round(1e3 * timeout_s * rng.uniform(0.2, 2))}}
+    return {"kind": kind, "target": target, "window_s": window_s, **settings.get(kind, {})}
 
 
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:

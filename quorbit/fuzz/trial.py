@@ -6,19 +6,21 @@ import os
 from collections import Counter
 from dataclasses import dataclass, field
 
+from quorbit.checks.stranded_transactions import ALLOWED_INTERVALS
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import Block, Message, Vote, votes_in
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_size, faulty_replicas
 from quorbit.network.arrays import IntArray
+from quorbit.node.mempool_handover import offer_interval_ns
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s
 from quorbit.node.wire import Envelope
 from quorbit.result.model import Result
 from quorbit.scenario import make_scenario
 from quorbit.scenario.fault_kinds import FAULTS
-from quorbit.scenario.quantities import seconds
+from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.virtual.simulation import simulate
 
 IDLE = "something happened"
@@ -78,7 +80,8 @@ class RunFeatures(Observer):
 class EpochFeatures(RunFeatures):
     """An observer of a fuzzed run whose committee changes each epoch. It records whether the run recovers from faults.
 
-    To recover, the committee of a later epoch must commit a block, and so must all non-voting followers.
+    To recover, the committee of a later epoch must commit a block, and so must all non-voting followers. A run with
+    clients then goes on for long enough to show a transaction that was left at a former voter.
     """
 
     def __init__(self, tables: Tables) -> None:
@@ -91,9 +94,13 @@ class EpochFeatures(RunFeatures):
         self._candidates = committee_size(tables)
         self._commits = Counter[BlockId]()
         self._committee_recovered = False
+        interval_ns = offer_interval_ns(epochs["count"], 2 * milliseconds(tables["consensus"]["delta_ms"]))
+        self._until_ns = (heal_ns or 0) + (ALLOWED_INTERVALS + 2) * interval_ns * ("client" in tables)
+        self._committed_ns = 0
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         super().committed(now_ns, replica, block)
+        self._committed_ns = now_ns
         if epoch_of(block) >= self._epoch and replica < self._candidates:
             self._commits[block.id] += 1
             self._committee_recovered |= self._commits[block.id] >= self._needed
@@ -104,7 +111,7 @@ class EpochFeatures(RunFeatures):
         return self._heal_ns is not None and not self._committee_recovered
 
     def all_recovered(self) -> bool:
-        return self._committee_recovered and super().all_recovered()
+        return self._committee_recovered and self._committed_ns >= self._until_ns and super().all_recovered()
 
 
 @dataclass(frozen=True)

@@ -15,6 +15,7 @@ from quorbit.emulate.requirements import check_for_emulation
 from quorbit.fuzz.draw import draw_handovers
 from quorbit.fuzz.trial import attempt
 from quorbit.launch.supported_on_nodes import check_for_nodes
+from quorbit.network.transport.paths import _delays_ns
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.result.model import Result
 from quorbit.world.build import build_world
@@ -227,6 +228,8 @@ def test_routes_by_sender_equal_the_routes_between_all_pairs():
     amount = np.random.default_rng(1).random(other.delay_ns.shape)
     assert np.allclose(one.routes.load(amount), other.routes.load(amount))
     assert one.routes.path(8, 3) == other.routes.path(8, 3)
+    for pair in ((2, 5), (8, 3)):  # a transport reads single delays, also from a client
+        assert _delays_ns(one, *pair) == _delays_ns(other, *pair)
 
 
 def test_a_compact_committee_has_the_shortest_routes_from_the_satellite_above_its_centre():

@@ -9,8 +9,10 @@ import pytest
 
 from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.bounds.prediction import scenario_bound
+from quorbit.consensus.epochs.chain_server import ChainServer
 from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.consensus.epochs.participant import Participant
+from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.fuzz.trial import attempt
 from quorbit.node.mempool_handover import CommitteeIntake
 from quorbit.world.build import build_world
@@ -127,6 +129,47 @@ def test_an_incoming_voter_gets_each_block_of_the_lead_time_once(tmp_path):
 def test_an_incoming_voter_whose_source_crashes_gets_the_blocks_from_another(tmp_path):
     result = run(tmp_path, [OLD, NEW], {"duration_s": 1.3, "fault": [crash([3], 0.68)]})
     assert result.epochs.schedule[1].handover.joined_ms < 400
+
+
+def test_a_leader_that_backdates_its_blocks_is_replaced_after_the_scheduled_end(tmp_path):
+    liar = {"kind": "byzantine", "behaviour": "stale_certificate", "target": "replica/0"}
+    result = run(tmp_path, [OLD, NEW], {"fault": [liar], "duration_s": 1.8} | PACED, length_s=0.3)
+    retry_s, view_s = 0.1 + 10 * 0.04, 8 * 0.04
+    assert 0.3 + retry_s < result.epochs.schedule[1].began_s < 0.3 + retry_s + view_s + 0.3
+
+
+def test_a_voter_that_slept_through_the_end_gets_its_blocks_in_small_answers(tmp_path, monkeypatch):
+    receive, sizes = Participant.receive, []
+
+    def record_answers(self, sender, message, now_ns):
+        if message.kind == "final_blocks":
+            sizes.append(message.payload_bytes)
+        return receive(self, sender, message, now_ns)
+
+    monkeypatch.setattr(Participant, "receive", record_answers)
+    # The second committee has no quorum without replica 3.
+    changes = {"fault": [crash([3], 0.05, 1.2), crash([2], 1.15)], "duration_s": 2.2} | PACED
+    result = run(tmp_path, [OLD], changes, length_s=1, lead_s=0)
+    assert result.epochs.schedule[1].blocks > 0
+    assert sizes[0] <= MIN_ANSWER_BYTES < max(sizes) < 0.6 * sum(sizes)
+    assert sum(sizes) == pytest.approx(1000 * 250, rel=0.15)
+
+
+def test_a_follower_leaves_a_voter_that_sends_its_blocks_too_slowly(monkeypatch):
+    push, held = ChainServer.push, {}
+
+    def push_at_half_the_rate(self, after):
+        if not self.subscribers or held.setdefault("server", self) is not self:
+            return push(self, after)
+        held.setdefault("messages", []).extend(push(self, after))
+        return [held["messages"].pop(0)] if after % 2 else []
+
+    monkeypatch.setattr(ChainServer, "push", push_at_half_the_rate)
+    changes = {"committee.0.count": 3, "follower": [{"on": "laboratory", "count": 1}], "duration_s": 3.2}
+    changes |= {"consensus.protocol": "raft", "consensus.delta_ms": 20}
+    result = simulate(make_scenario(LABORATORY, set=changes))
+    assert result.followers.finality_ms.max > 500
+    assert result.followers.most_behind <= 3
 
 
 @pytest.mark.parametrize("protocol", ["pbft", "raft"])
