@@ -135,6 +135,8 @@ class Host:
         """Number of messages that arrived while the replica was down."""
         self.crashes_ns: list[int] = []
         """The times in ns at which the replica has crashed."""
+        self.recovered_values = 0
+        """Number of persisted values that the replica was given at its last start."""
         self._event: Event = "__init__"
         """The event whose effects are being carried out."""
         self._spawn = spawn
@@ -356,7 +358,9 @@ class Host:
             self._trace.restarted(due_ns, self.me)
         if self.executor is not None:
             self.executor.start(due_ns)
-        self._carry_out("on_start", self._call("on_start", replica.start, self._store.recover(), due_ns))
+        recovered = self._store.recover()
+        self.recovered_values = len(recovered)
+        self._carry_out("on_start", self._call("on_start", replica.start, recovered, due_ns))
 
     def _crash(self, _: object, due_ns: int) -> None:
         """Crash the replica: its volatile state, its timers and the queue of its CPU are lost."""

@@ -37,6 +37,8 @@ _TICKS = 10
 """Number of polls per handler timeout. However long the process is suspended, that counts as only one poll."""
 _SHORTEST_TICK_S = 0.01
 """The shortest polling interval. Faster polling would starve the run."""
+_VALUES_PER_TIMEOUT = 10_000
+"""A restart gets one more handler timeout for this many persisted values, because it reads the whole chain."""
 _GRACE_TICKS = 3
 """Number of polls between interrupting a handler and the last resort, which gives the handler time to clean up."""
 
@@ -107,18 +109,26 @@ class _Watchdog(threading.Thread):
             # The same objects, not equal ones: an event is handled once.
             same = busy is not None and seen is not None and busy[0] is seen[0] and busy[1] is seen[1]
             ticks, seen = ticks + 1 if same else 0, busy
-            if busy is None or ticks < _TICKS:
+            if busy is None or ticks < (limit := _TICKS * _count_timeouts(*busy)):
                 continue
-            if ticks == _TICKS:
+            if ticks == limit:
                 self.error = self._overdue(*busy)
             interrupt(self._watched)
-            if ticks >= _TICKS + _GRACE_TICKS and self._last_resort is not None:
+            if ticks >= limit + _GRACE_TICKS and self._last_resort is not None:
                 self._last_resort(str(self.error))
 
     def _overdue(self, host: Host | ApplicationCaller, event: Any) -> ProtocolError:
-        fault = f"has not returned within {self._patience_s:g} s ({TIMEOUT_VARIABLE} sets how long it may take)"
+        limit_s = self._patience_s * _count_timeouts(host, event)
+        fault = f"has not returned within {limit_s:g} s ({TIMEOUT_VARIABLE} sets how long it may take)"
         stack = traceback.extract_stack(sys._current_frames()[self._watched])
         return host.blame(event, fault, stack, "now at")
+
+
+def _count_timeouts(caller: Host | ApplicationCaller, event: Any) -> int:
+    """Return how many handler timeouts the handler of `event` may take: one, or more for a restart on a long chain."""
+    if isinstance(caller, Host) and event == "on_start":
+        return 1 + caller.recovered_values // _VALUES_PER_TIMEOUT
+    return 1
 
 
 def interrupt(thread: int) -> None:

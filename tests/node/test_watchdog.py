@@ -81,6 +81,15 @@ async def test_a_node_whose_protocol_breaks_ends_with_one_sentence(deed: Callabl
     assert str(caught.value) == f"protocol lazy, replica 2, on_timer('late') at 0.001 s: {why}"
 
 
+async def test_a_restart_may_take_longer_the_more_it_has_to_read(monkeypatch) -> None:
+    monkeypatch.setattr(MemoryStore, "recover", lambda _: dict.fromkeys(range(25_000)))
+    monkeypatch.setattr(Lazy, "start", lambda *_: time.sleep(60))
+    began_s = time.monotonic()
+    with pytest.raises(ProtocolError, match=r"on_start at 0.* has not returned within 0\.6 s"):
+        await live(lambda: None)
+    assert time.monotonic() - began_s >= 0.6
+
+
 def test_the_patience_is_the_environments() -> None:
     assert patience_s({}) == HANDLER_TIMEOUT_S
     assert patience_s({TIMEOUT_VARIABLE: "2.5"}) == 2.5
