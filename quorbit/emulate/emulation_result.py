@@ -34,7 +34,7 @@ _FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
 
 
 class ProgramReport(ReportPart, frozen=True, kw_only=True):
-    """The outcome of one program at one member."""
+    """The exit code, CPU time and output of one emulated program on one satellite or station."""
 
     name: str
     """Name of the program."""
@@ -54,7 +54,7 @@ class ProgramReport(ReportPart, frozen=True, kw_only=True):
 
 
 class PairTraffic(ReportPart, frozen=True, kw_only=True):
-    """The packets from one member to another."""
+    """The number, size and delay of the packets that one emulated satellite or station sent to another."""
 
     source: str = msgspec.field(name="from")
     """Endpoint of the sending member."""

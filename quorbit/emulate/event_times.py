@@ -44,7 +44,7 @@ class EventTimes(ReportPart, frozen=True, kw_only=True):
 
 
 class EventWay(ReportPart, frozen=True, kw_only=True):
-    """Timing of one kind of log event at one member, for the keys that another given member logged first."""
+    """The time that one kind of logged event, such as a new block, took to travel from one emulated host to another."""
 
     event: str
     """Name of the event."""

@@ -12,7 +12,7 @@ from quorbit.node.trace_observers import Execution, Observer
 
 
 class ApplicationMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `application` part of a result."""
+    """The application's final state, and how many transactions it executed successfully."""
 
     position: Annotated[int, NEITHER]
     """Number of blocks that the most advanced honest replica applied. The other keys cover these blocks."""

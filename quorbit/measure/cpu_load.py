@@ -49,7 +49,7 @@ class CpuWork(ReportPart, frozen=True, kw_only=True):
 
 
 class ComputeMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `compute` part of a result."""
+    """The load on the replicas' modelled CPUs: utilisation, queueing time and work by kind."""
 
     utilisation: Annotated[Summary | None, AtMost(1.0)]
     """Share of the run in which a replica's modelled CPU worked, over replicas; a CPU that is down does not work."""

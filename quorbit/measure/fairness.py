@@ -42,7 +42,7 @@ class ShareRatios(ReportPart, frozen=True, kw_only=True):
 
 
 class PlaneShare(ReportPart, frozen=True, kw_only=True):
-    """Division of the final chain among orbital planes."""
+    """Each orbital plane's share of the final blocks, counted by proposer."""
 
     planes: Annotated[int, NEITHER]
     """Number of orbital planes that host replicas."""

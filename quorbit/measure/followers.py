@@ -18,7 +18,8 @@ from quorbit.node.trace_observers import Observer
 
 
 class FollowerMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `followers` part of a result. A follower has a block once it has verified a proof of finality for it.
+    """Block propagation and finality at followers, which are hosts that do not vote. A follower has a block once it has
+    verified a proof of finality for it.
 
     A follower counts for a block if it is honest, was up at the proposal, and does not vote in the block's epoch.
     """

@@ -75,7 +75,7 @@ class Exposure(ReportPart, frozen=True, kw_only=True):
 
 
 class EpochMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `epochs` part of a result."""
+    """The committees of a run with epochs, and the pause and bytes that each change of committee cost."""
 
     handovers: Annotated[int, MORE]
     """Number of handovers after which the new committee committed a block."""

@@ -44,7 +44,7 @@ CROMAN16 = Source("Croman et al., On Scaling Decentralized Blockchains, FC 2016 
 
 
 class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `consensus` part of a result."""
+    """A run's block counts, fork rates and times to finality."""
 
     proposed_blocks: Annotated[int, NEITHER]
     """Number of distinct blocks that were proposed."""
@@ -130,8 +130,8 @@ class PlaceCoverage(ReportPart, frozen=True, kw_only=True):
 
 
 class PropagationMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `propagation` part of a result. A block counts as received once the replica has the full valid block and all
-    its ancestors."""
+    """The times that blocks took to reach the replicas. A block counts as received once the replica has the full valid
+    block and all its ancestors."""
 
     t50_ms: Annotated[Summary | None, Unit("ms"), DW13, OF_BLOCKS]
     """Time from a block's proposal until 50 % of the live replicas have received it."""

@@ -83,7 +83,7 @@ class DelayParts(ReportPart, frozen=True, kw_only=True):
 
 
 class LinkUtilisation(ReportPart, frozen=True, kw_only=True):
-    """Utilisation of the links of a class."""
+    """Mean and maximum utilisation of one class of links, such as those between satellites."""
 
     mean: Annotated[float, AtMost(1.0)]
     """Mean utilisation over the links."""
@@ -92,7 +92,7 @@ class LinkUtilisation(ReportPart, frozen=True, kw_only=True):
 
 
 class LinkQueueing(ReportPart, frozen=True, kw_only=True):
-    """Time that messages waited for the links of a class."""
+    """Time that messages queued at one class of links, such as those between satellites."""
 
     mean: float | None
     """Mean wait of a message for a link."""
@@ -165,7 +165,7 @@ class PlaceStorage(ReportPart, frozen=True, kw_only=True):
 
 
 class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `network` part of a result."""
+    """A run's traffic: messages, bytes, losses, delays and the load on links."""
 
     messages: int
     """Number of messages, each counted once for every receiver, whether it arrived or not and however it spread."""

@@ -54,7 +54,7 @@ class Growth:
 
 
 class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `workload` part of a result."""
+    """The number of transactions that were submitted, dropped and finalised, and how long they waited."""
 
     submitted: Annotated[int, NEITHER]
     """Number of transactions that were submitted, dropped ones included. With `workload.block_bytes` it is the

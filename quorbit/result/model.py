@@ -46,7 +46,7 @@ SCHEMA: Final = FILES.format.name
 
 
 class LatenessPercentiles(ReportPart, frozen=True, kw_only=True):
-    """Percentiles of how late nodes got their messages."""
+    """Percentiles of the time by which real nodes received messages later than the network model had scheduled."""
 
     p50: Annotated[float, OR_INF]
     """Lateness that half of the deliveries did not exceed."""
@@ -72,7 +72,7 @@ class WorkerMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 class EngineMetrics(ReportPart, frozen=True, kw_only=True):
-    """The `engine` part of a result."""
+    """Information on how a run was executed: the engine that ran it, and the time and memory that it took."""
 
     bus: str
     """How messages were transported: virtual or mqtt."""

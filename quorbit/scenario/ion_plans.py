@@ -57,7 +57,8 @@ def parse_ion_plan(file: Path, text: str) -> tuple[list[str], list[ListedContact
 
 
 class _IonPlan:
-    """The state of a contact plan while its commands are executed in order."""
+    """Builds a list of contacts from a file for ION, NASA's delay-tolerant networking software, one command
+    at a time."""
 
     def __init__(self, file: Path) -> None:
         self.nodes: dict[str, str] = {}

@@ -240,7 +240,7 @@ class Places:
 
     @cached_property
     def contact_nodes(self) -> list[str]:
-        """The node names in the scenario's contact plan, if it has one. Node i is the endpoint lab/i."""
+        """The names of the nodes in the scenario's contact plan. The list is empty without a plan."""
         network = self.draft.network
         try:
             return [] if network.contact_file is None else read_contacts(network.contact_file).ordered(network.nodes)

@@ -131,9 +131,9 @@ def _corrupted(
 
 
 def _payload(now_ns: int, max_bytes: int, parent: Block) -> Payload:
-    """Return a dummy block payload with one transaction, or with none at time 0.
+    """Return a dummy block payload: empty at time 0, and with one transaction afterwards.
 
-    The full simulator gives blocks the same payloads when it reproduces a failing test case.
+    The payload equals that of an ordinary run, so that a failing test case can be repeated with `quorbit run`.
     """
     count = 1 if now_ns else 0
     return Payload(parent.payload.end, count, count)

@@ -387,7 +387,7 @@ def _milliseconds(column: ChunkedArray) -> FloatArray:
 def _add_disturbances(
     columns: PackedColumns, run: SceneRun, world: World, network: DrawnNetwork, drawn: IntArray
 ) -> None:
-    """Add to the globe's data (`columns`) when each drawn satellite or station is down, and when views change."""
+    """Add the downtimes of the drawn satellites and stations, and the times of view changes, to the globe's data."""
     number = {network.names[place]: row for row, place in enumerate(drawn.tolist())}
     down = [
         (number[endpoint], outage.begin_ns / SECOND_NS, min((outage.end_ns or np.inf) / SECOND_NS, run.until_s))

@@ -58,7 +58,7 @@ class FloodCounters:
         self._waited_ns = crossed.wait_ns + others_ns
 
     def enter(self) -> None:
-        """Update the run's counters of deliveries, bytes, delays and link traffic with all flooded blocks."""
+        """Add the traffic of all flooded blocks to the run's counters of deliveries, bytes and delays."""
         self._count_copies()
         self._count_replica_bytes()
         self._count_delays()

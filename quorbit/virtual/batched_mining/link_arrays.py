@@ -128,9 +128,9 @@ class LinkArrays:
         return delay_ns
 
     def least_ns(self, step: IntArray) -> IntArray:
-        """Return the smallest link delay in each of the given time steps (periods between link updates).
+        """Return the delay of the shortest link, for each time step in `step`.
 
-        As a side effect, this loads all link delays of these steps for `delay_ns`.
+        The delays of all links in these time steps are cached for later lookups.
         """
         if (self._row[step] < 0).any():
             needed = np.unique(step)
