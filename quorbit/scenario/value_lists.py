@@ -14,13 +14,17 @@ MAX_VALUES: Final = 10_000
 _RANGE: Final = re.compile(r"(?P<first>[^.]+(?:\.\d+)?)\.\.(?P<last>[^:]+)(?::(?P<step>.+))?")
 
 
-def values_of(text: str) -> list[str]:
-    """Split a comma-separated list and expand its ranges into strings. Raises ValueError for invalid or repeated
-    values."""
+def values_of(text: str, *, repeats: bool = False) -> list[str]:
+    """Split a comma-separated list and expand its ranges into strings.
+
+    Raises ValueError for an invalid value, and for a repeated one unless `repeats` is True.
+    """
     values = [value for part in _split(text) for value in _expand_range(part)]
     if len(values) > MAX_VALUES:
         raise ValueError(f"has {len(values):,} values; at most {MAX_VALUES:,} are possible")
-    if repeated := next((value for place, value in enumerate(values) if value in values[:place]), None):
+    if not repeats and (
+        repeated := next((value for place, value in enumerate(values) if value in values[:place]), None)
+    ):
         raise ValueError(f"has {repeated} twice")
     return values
 

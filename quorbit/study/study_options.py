@@ -13,7 +13,7 @@ from quorbit.network.json_and_toml import parse_toml
 from quorbit.scenario import Scenario, ScenarioError, load_scenario
 from quorbit.scenario.overrides import Setting
 from quorbit.study.study_file import Study
-from quorbit.study.variants import Variant, Varied, variants_of
+from quorbit.study.variants import Variant, Varied, drop_repeated_steps, variants_of
 
 Key = tuple[str, ...]
 
@@ -58,6 +58,8 @@ class MergedStudy:
             together = _flatten([entry])
             vary += [new.pop(key) for each in together if (key := _key(each, tables)) in new]
             if rest := remaining(together):
+                # Some steps may have differed only in the key that the command line took over.
+                rest = rest if len(rest) == len(together) else drop_repeated_steps(rest)
                 vary.append(rest if len(rest) > 1 else rest[0])
         variants = {
             heading: {name: remaining(settings) for name, settings in each.items()}

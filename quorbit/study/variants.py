@@ -123,13 +123,46 @@ def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple
 def _read_levels(together: Sequence[str]) -> list[Variant]:
     """Parse settings of the form "key=a,b,c" that vary in step, and return one variant per step.
 
-    For example, ["x=1,2", "y=3,4"] gives two variants: x=1 with y=3, and x=2 with y=4.
+    For example, ["x=1,2", "y=3,4"] gives two variants: x=1 with y=3, and x=2 with y=4. A key may repeat a value, as
+    long as no two steps are the same.
     """
-    # Each variant is named after its value of the first key.
+    steps = _read_steps(together)
+    if twice := [step for step, count in Counter(steps).items() if count > 1]:
+        raise ValueError(f"has {' with '.join(value for _, value in twice[0])} twice")
+    # The first key without a repeated value names the variants, and is the study's dimension.
+    for index, column in enumerate(zip(*steps, strict=True)):
+        if len(set(column)) == len(steps):
+            return [Variant(_name_value(*step[index]), step, (step[index],)) for step in steps]
+    heading = " and ".join(label_of(key).noun for key, _ in steps[0])
+    heading = heading[:1].upper() + heading[1:]
+    return [
+        Variant(
+            " ".join(_name_value(*each) for each in step),
+            step,
+            ((heading, ", ".join(label_of(key).phrase(parse_value(value)) for key, value in step)),),
+        )
+        for step in steps
+    ]
+
+
+def drop_repeated_steps(together: Sequence[str]) -> tuple[str, ...]:
+    """Remove the repeated combinations of values from settings that vary in step.
+
+    For example, ["x=1,1,2", "y=3,3,3"] becomes ("x=1,2", "y=3,3"). Invalid settings are returned unchanged.
+    """
+    try:
+        columns = zip(*dict.fromkeys(_read_steps(together)), strict=True)
+    except ValueError:  # `variants_of` reports it with all other mistakes
+        return tuple(together)
+    return tuple(f"{column[0][0]}={','.join(value for _, value in column)}" for column in columns)
+
+
+def _read_steps(together: Sequence[str]) -> list[tuple[tuple[str, str], ...]]:
+    """Parse settings of the form "key=a,b,c" that vary in step, and return the (key, value) pairs of each step."""
     lists = [[(key, value) for value in values] for key, values in map(_read_values, together)]
     if len(set(map(len, lists))) != 1:
         raise ValueError("keys that vary together need the same number of values")
-    return [Variant(_name_value(*values[0]), values, values[:1]) for values in zip(*lists, strict=True)]
+    return list(zip(*lists, strict=True))
 
 
 def _name_value(key: str, value: str) -> str:
@@ -149,4 +182,4 @@ def _read_values(written: str) -> tuple[str, list[str]]:
     key, text = _split(written)
     if not key or not text:
         raise ValueError("must be key=value,value,… or key=first..last:step")
-    return key, values_of(text)
+    return key, values_of(text, repeats=True)
