@@ -13,7 +13,7 @@ from quorbit.escaping import latex_table, markdown_table, write_csv
 from quorbit.study.findings import Findings, Measure, Point
 from quorbit.study.metric import Metric
 from quorbit.study.ranking import UNSURE_FACTOR
-from quorbit.study.units import DisplayUnit, count_decimals, format_interval
+from quorbit.study.units import DisplayUnit, count_decimals, format_interval, limit_decimals
 
 MOST_COLUMNS: Final = 6
 """The largest number of series (curves of the figure) that a table shows as columns. With more series, the table has
@@ -125,7 +125,8 @@ def _tabulate_series(findings: Findings, name: str, measure: Measure) -> Table:
 def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str, dict[str, Cell]]:
     """Format one metric (`measure`) as the table column called `name`.
 
-    Returns the column's heading and {variant name: cell}. All cells show the same number of decimals.
+    Returns the column's heading and {variant name: cell}. All cells show the same number of decimals, except
+    those with a much wider confidence interval.
     """
     heading, unit = measure.display(name)
     scaled = {
@@ -140,7 +141,8 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
         if mean is None:
             cells[variant] = Cell("–", marks=marks)
         else:
-            cells[variant] = Cell(f"{mean:,.{decimals}f}", format_interval(mean, low, high, decimals), marks)
+            shown = limit_decimals(decimals, low, high)
+            cells[variant] = Cell(f"{mean:,.{shown}f}", format_interval(mean, low, high, shown), marks)
     return heading, cells
 
 

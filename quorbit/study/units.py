@@ -77,6 +77,16 @@ def count_decimals(means: Sequence[float], halves: Sequence[float] = ()) -> int:
     return min(max(decimals, -math.floor(math.log10(sizes[0])), 0), MOST_DECIMALS)
 
 
+def limit_decimals(decimals: int, low: float | None, high: float | None) -> int:
+    """Reduce a column's `decimals` for one value, so that its margin of error has at most three significant digits.
+
+    `low` and `high` are the ends of the value's confidence interval. Whole digits are always kept.
+    """
+    if low is None or high is None or not 0 < high - low < math.inf:
+        return decimals
+    return min(decimals, max(0, 2 - math.floor(math.log10((high - low) / 2))))
+
+
 def format_interval(mean: float, low: float | None, high: float | None, decimals: int) -> str:
     """Format a confidence interval as `± 3.7`, or as `(96 to 333)` if it is asymmetric. Returns "" if there is none."""
     if low is None or high is None or not math.isfinite(high - low):

@@ -14,8 +14,11 @@ from quorbit.network.space.strides import Strides
 from quorbit.network.space.walker import WalkerShell
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.study.repetition import CAN_VARY, OVER, repetition
+from quorbit.study.study_file import Study
+from quorbit.study.study_options import MergedStudy
 from quorbit.study.sweep import Sweep
-from quorbit.study.variants import variants_of
+from quorbit.study.units import limit_decimals
+from quorbit.study.variants import design_of, variants_of
 from quorbit.world.build import build_world, constellation_of, start_of
 from tests.laboratory import constant, run_matrix
 
@@ -102,10 +105,35 @@ def test_the_first_leader_leads() -> None:
         (["a=x,y", "b=1,2"], ["x b 1", "x b 2", "y b 1", "y b 2"]),
         (["a=[1,2],[3,4]"], ["a [1,2]", "a [3,4]"]),
         ([], ["as written"]),
+        ([("a=30,120", "b=140,140")], ["a 30", "a 120"]),
+        ([("b=140,140", "a=30,120")], ["a 30", "a 120"]),
+        ([("a=1,1,2", "b=3,4,3")], ["a 1 b 3", "a 1 b 4", "a 2 b 3"]),
     ],
 )
 def test_variants(written: list[str], names: list[str]) -> None:
     assert [variant.name for variant in variants_of(written)] == names
+
+
+def test_keys_that_vary_together_may_repeat_values_but_not_whole_steps() -> None:
+    by_length = design_of(variants_of([("duration_s=140,140", "consensus.epochs.length_s=30,120")]))
+    assert [level.text for level in by_length.axis.levels] == ["30 s", "120 s"]
+    by_both = design_of(variants_of([("duration_s=5,5,9", "committee.count=4,7,4")]))
+    assert len({level.text for level in by_both.axis.levels}) == 3
+    with pytest.raises(ValueError, match="has 1 with 3 twice"):
+        variants_of([("a=1,2,1", "b=3,3,3")])
+
+
+def test_steps_that_differ_only_in_a_key_fixed_by_an_option_are_merged() -> None:
+    study = Study(scenario="smoke", vary=(("network.loss=0,0.1,0.2", "duration_s=5,5,9"),))
+    merged = MergedStudy.of(study, {"settings": ["network.loss=0"]}, "study.toml")
+    assert [variant.values for variant in merged.variants()] == [(("duration_s", "5"),), (("duration_s", "9"),)]
+
+
+def test_a_wide_interval_is_printed_with_fewer_decimals_than_its_column() -> None:
+    assert limit_decimals(2, 40.15, 40.39) == 2
+    assert limit_decimals(2, 20.0, 60.0) == 1
+    assert limit_decimals(2, 1037.74, 3116.08) == 0
+    assert limit_decimals(2, None, None) == limit_decimals(2, 3.0, 3.0) == 2
 
 
 def test_every_variant_that_cannot_be_read_has_its_sentence() -> None:
