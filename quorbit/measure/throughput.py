@@ -100,6 +100,10 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     """Time from a transaction's submission until its client has replies from f + 1 replicas that committed it, over
     the transactions that were confirmed during the run. Replies wait for contacts and outages, but do not queue and
     meet no other fault. Only with a customer, or with clients under epochs or store and forward."""
+    confirmation_without_wait_ms: Annotated[Summary | None, Unit("ms"), LESS, OF_TRANSACTIONS._replace(got="")] = None
+    """`confirmation_ms` without the wait for a block: the time to the first replica, the route delay from there to the
+    proposer, and the time from the proposal until the client has its replies. It leaves out the block interval,
+    `workload.share_interval_ms` and pauses of the chain. Only with clients under epochs."""
     confirmed_share: Annotated[float | None, MORE, AtMost(1.0)] = None
     """Share of submitted transactions that were confirmed during the run; only these count in `confirmation_ms`."""
     censored: Censorship | None = None

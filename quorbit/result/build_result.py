@@ -198,12 +198,15 @@ def _with_confirmations(workload: WorkloadMetrics, setup: Setup, metrics: BlockM
     """
     scenario, network = setup.scenario, setup.world.network
     wanted = network.contacts is not None or any(station.customer for station in scenario.ground_station)
-    wanted = wanted or scenario.consensus.epochs is not None
-    if not (wanted and scenario.client and workload.submitted and isinstance(pool, Lanes)):
+    has_epochs = scenario.consensus.epochs is not None
+    if not ((wanted or has_epochs) and scenario.client and workload.submitted and isinstance(pool, Lanes)):
         return workload
-    taken_ns = confirmation_times_ns(metrics, pool, network, setup.committee)
+    taken_ns, waited_ns = confirmation_times_ns(metrics, pool, network, setup.committee, waits=has_epochs)
     share = len(taken_ns) / workload.submitted
-    return replace(workload, confirmation_ms=summary(taken_ns / MS, digits=3), confirmed_share=share)
+    workload = replace(workload, confirmation_ms=summary(taken_ns / MS, digits=3), confirmed_share=share)
+    if not has_epochs:
+        return workload
+    return replace(workload, confirmation_without_wait_ms=summary((taken_ns - waited_ns) / MS, digits=3))
 
 
 def _engine_metrics(account: EngineReport) -> EngineMetrics:

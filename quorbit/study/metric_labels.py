@@ -47,6 +47,7 @@ _NAMES: Final = {
     "workload.in_mempool_ms": "time in the mempool",
     "workload.in_consensus_ms": "time in consensus",
     "workload.confirmation_ms": "time until confirmation",
+    "workload.confirmation_without_wait_ms": "confirmation without the wait for a block",
     "workload.confirmed_share": "transactions confirmed",
     "workload.goodput_share": "goodput share of traffic",
     "workload.backlog_growth_se": "standard error of the backlog growth",

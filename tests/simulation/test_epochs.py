@@ -286,6 +286,17 @@ def test_a_stored_run_with_epochs_opens_and_has_a_report(tmp_path, capsys):
     assert "vote for" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize("interval_ms", [150, 400])
+def test_confirmation_without_the_wait_counts_message_delays_whatever_the_block_interval(interval_ms):
+    changes = {"consensus.parameters": {"block_interval_ms": interval_ms}, "consensus.delta_ms": 500}
+    result = run(EPOCHS | CLIENT | changes | {"consensus.epochs.length_s": 3, "client.0.transactions_per_s": 20})
+    # To a voter, on to the leader, PBFT's three phases and the reply. The first or second may be at one place.
+    workload = result.workload
+    assert round(workload.confirmation_without_wait_ms.max) in (5 * DELAY_MS, 6 * DELAY_MS)
+    assert workload.confirmation_without_wait_ms.mean == pytest.approx(workload.confirmation_without_wait_ms.max, abs=1)
+    assert workload.confirmation_ms.mean > workload.confirmation_without_wait_ms.mean + interval_ms / 4
+
+
 # Mistakes
 
 
