@@ -50,7 +50,8 @@ class LazyMatrix(NDArrayOperatorsMixin):
     def item(self, *index: Any) -> Any:
         """Return one entry as a Python number. Call it as `item(row, column)` or `item((row, column))`."""
         row, column = index if len(index) == 2 else index[0]
-        return self[int(row)].item(column)
+        found = self._rows.get(row)
+        return (self[int(row)] if found is None else found).item(column)
 
     def setflags(self, *, write: bool) -> None:
         """Do nothing, because the matrix is always read-only."""
