@@ -19,10 +19,10 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import lru_cache, partial
+from functools import lru_cache
 from operator import itemgetter
 from traceback import FrameSummary, extract_tb
-from typing import ParamSpec, TypeAlias, TypeVar
+from typing import Final, ParamSpec, TypeAlias, TypeVar
 
 import msgspec
 import numpy as np
@@ -145,27 +145,7 @@ class Host:
         self._timers: dict[str, Timer] = {}  # pending timers, by name
         self._fired = self._firing_since_ns = 0
         self._self_messages: deque[Message] = deque()  # messages to itself, which wait until the event is over
-        self._effect_handlers = self._build_effect_handlers()
-
-    def _build_effect_handlers(self) -> dict[type[Effect], Callable[..., None]]:
-        """Map each type of effect to the method that carries it out."""
-        return {
-            Persist: self._persist,
-            Send: self._send,
-            Broadcast: self._broadcast,
-            Multicast: self._broadcast,
-            SetTimer: self._set_timer,
-            CancelTimer: self._cancel_timer,
-            Entered: self._record_view,
-            Proposed: self._record_proposed,
-            Held: self._record_held,
-            Adopted: self._record_adopted,
-            Speculated: self._record_speculated,
-            Committed: self._record_committed,
-            Restored: self._record_restored,
-            Settled: self._record_settled,
-            Rejected: self._record_rejected,
-        }
+        self._multicasts: Multicasts | None = None
 
     def attach(self, bus: Bus[Envelope], multicasts: Multicasts | None = None) -> None:
         """Connect to the message bus, and schedule crashes and restarts. Call `power_on` once all hosts are attached.
@@ -173,9 +153,7 @@ class Host:
         `multicasts` is an optional faster way to send one message to many hosts. Without it, each recipient is sent a
         separate copy.
         """
-        self._bus = bus
-        if multicasts is not None:
-            self._effect_handlers[Multicast] = partial(self._multicast, multicasts)
+        self._bus, self._multicasts = bus, multicasts
         for begin_ns, end_ns in self._windows_down:
             self._clock.at(begin_ns, self._crash)
             if end_ns is not None:
@@ -303,12 +281,11 @@ class Host:
 
     def _apply_effects(self, effects: Sequence[Effect]) -> None:
         """Carry out a replica's effects in order, and spend the modelled CPU time that they take."""
-        if type(effects) not in (list, tuple):
+        if type(effects) is not list and type(effects) is not tuple:
             raise self.blame(self._event, f"returned {short_repr(effects)}, which is not a list or tuple of effects")
-        do = self._effect_handlers
         try:
             for effect in effects:
-                do[type(effect)](effect)
+                _EFFECT_HANDLERS[type(effect)](self, effect)
                 if self._windows_down and self._crashes_first():
                     # Only the state persisted so far survives this event.
                     self._self_messages.clear()
@@ -419,8 +396,12 @@ class Host:
         due_ns = self._bus.broadcast(self.me, envelope.size_bytes, envelope, self._now_ns)
         self._trace.sent(self._now_ns, envelope, due_ns, taken_ns)
 
-    def _multicast(self, bus: Multicasts, effect: Multicast) -> None:
-        """Send a message to a list of hosts in one call to `bus`, which is much faster than one call for each."""
+    def _multicast(self, effect: Multicast) -> None:
+        """Send a message to a list of hosts, in one call to the bus if it supports that, which is much faster."""
+        bus = self._multicasts
+        if bus is None:
+            self._broadcast(effect)
+            return
         if type(effect.message) not in self.contract.checked:
             self._validate_new_type(type(effect.message), effect)
         taken_ns, envelope = self._now_ns, self._seal(effect.message)
@@ -527,6 +508,26 @@ class Host:
 
     def _record_rejected(self, fact: Rejected) -> None:
         self._trace.rejected(self._now_ns, self.me, fact.sender, fact.reason.name.lower())
+
+
+_EFFECT_HANDLERS: Final[dict[type[Effect], Callable[..., None]]] = {
+    Persist: Host._persist,
+    Send: Host._send,
+    Broadcast: Host._broadcast,
+    Multicast: Host._multicast,
+    SetTimer: Host._set_timer,
+    CancelTimer: Host._cancel_timer,
+    Entered: Host._record_view,
+    Proposed: Host._record_proposed,
+    Held: Host._record_held,
+    Adopted: Host._record_adopted,
+    Speculated: Host._record_speculated,
+    Committed: Host._record_committed,
+    Restored: Host._record_restored,
+    Settled: Host._record_settled,
+    Rejected: Host._record_rejected,
+}
+"""The method that carries out each type of effect. All hosts share the table, so that it stays in the CPU's cache."""
 
 
 @lru_cache(maxsize=1024)

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Final, cast
 
 import msgspec
 
+from quorbit.consensus.effects import Effect
 from quorbit.consensus.membership import Membership, epoch_of, timestamp_ns
 from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Evidence, Message, Vote
 from quorbit.consensus.types import ReplicaId
@@ -170,6 +171,11 @@ class FinalBlocks(Proven, frozen=True, array_like=True, tag=True, dict=True):
         """
         digests = chain_digests(self.before, self.blocks)
         return digests if digests[-1:] == (self.proof.digest,) else ()
+
+    @cached_property
+    def follower_effects(self) -> list[Effect]:
+        """A cache of the effects with which a follower commits this message's only block; empty until one has."""
+        return []
 
 
 class BlockRange(Proven, frozen=True, array_like=True, tag=True):

@@ -122,6 +122,41 @@ class Participant:
     from the voters.
     """
 
+    # Slots keep the state of thousands of followers small, and so in the processor's cache.
+    __slots__ = (
+        "_asked_for_state",
+        "_attempts",
+        "_attestations",
+        "_awaited_until_ns",
+        "_closed",
+        "_committee",
+        "_download",
+        "_early",
+        "_effects",
+        "_follows",
+        "_grown_ns",
+        "_head",
+        "_instance",
+        "_make",
+        "_me",
+        "_membership",
+        "_newest_epoch",
+        "_now_ns",
+        "_overdue_asked_ns",
+        "_overdue_requests",
+        "_polled",
+        "_rules",
+        "_seats",
+        "_sends",
+        "_server",
+        "_shown",
+        "_source",
+        "_stale_from_ns",
+        "_stamps",
+        "_terms",
+        "_wrap",
+    )
+
     def __init__(
         self,
         me: ReplicaId,
@@ -204,15 +239,10 @@ class Participant:
                 self._now_ns = now_ns
                 self._take(instance, effects)
                 return self._drain()
+        elif type(message) is FinalBlocks and not self._terms and (shared := self._follow(sender, message, now_ns)):
+            return shared
         self._now_ns = now_ns
-        if type(message) is FinalBlocks and not self._terms and self._is_next_block(message):
-            # A shortcut for the usual message to a host that never votes, of which there may be a million.
-            self._append(message.blocks[0], message.proof.digest)
-            self._source, self._awaited_until_ns = sender, 0
-            self._persist_head()
-            if self._closed:
-                self._on_proof(message.proof)
-        elif isinstance(message, Proven):
+        if isinstance(message, Proven):
             self._on_proven(sender, message)
         elif isinstance(message, SyncRequest):
             follows = sender in self._membership.follower_set
@@ -466,12 +496,28 @@ class Participant:
         else:
             self._on_gap(sender, proof)
 
-    def _is_next_block(self, message: FinalBlocks) -> bool:
-        """Return True if `message` contains only the block that this host needs next, and enough voters have signed for
-        it."""
+    def _follow(self, sender: ReplicaId, message: FinalBlocks, now_ns: int) -> Sequence[Effect]:
+        """Commit the block in `message` if it is simply the next one of this host's epoch, and return the effects.
+
+        Returns no effects for any other message. This is a shortcut for hosts that never vote.
+        """
+        # A run may have a million such deliveries. Hosts with the same chain reach the same result, so all receivers in
+        # one process share the checks and the effects.
         head, proof = self._head, message.proof
-        fits = proof.position == head.position + 1 and proof.epoch == head.epoch and not message.more
-        return fits and len(message.digests) == 1 and self._is_enough(proof.epoch, proof.signers)
+        if message.before != head.digest or proof.epoch != head.epoch:
+            return NOTHING
+        effects = message.follower_effects
+        if not effects:
+            if proof.position != head.position + 1 or message.more or len(message.digests) != 1:
+                return NOTHING
+            block = message.blocks[0]
+            if self._closed or self._membership.closes_epoch(block) or not self._is_enough(proof.epoch, proof.signers):
+                return NOTHING
+            after = msgspec.structs.replace(head, position=proof.position, digest=proof.digest, block=block)
+            effects += Committed(block), Persist("head", after)
+        head.position, head.digest, head.block = proof.position, proof.digest, message.blocks[0]
+        self._source, self._awaited_until_ns, self._grown_ns, self._attempts = sender, 0, now_ns, 0
+        return tuple(effects)
 
     def _continues_chain(self, message: FinalBlocks) -> bool:
         """Return True if the blocks in `message` are from this host's epoch and connect to its chain without a gap."""

@@ -77,7 +77,7 @@ class Propagation(Channel):
         delay_ns = self._plan.at(now_ns).delay_ns[source].take(targets)
         due_ns: IntArray = delay_ns + now_ns
         unreachable = delay_ns < 0
-        if unreachable.any():
+        if np.count_nonzero(unreachable):  # several times faster than any() on short arrays
             due_ns[unreachable] = Drop.NO_ROUTE
         return due_ns
 
@@ -139,8 +139,7 @@ class Transmission(Channel):
         due_ns = self._inner.carry(source, targets, size_bytes, now_ns)
         ns_per_byte = self._plan.at(now_ns).ns_per_byte[source].take(targets)
         added_ns = np.rint(np.minimum(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)).astype(np.int64)
-        arrives = due_ns >= 0
-        due_ns[arrives] += added_ns[arrives]
+        due_ns += added_ns * (due_ns >= 0)
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:

@@ -107,7 +107,7 @@ class Traffic:
             if due_ns < 0:
                 self.drops[Drop(due_ns).name.lower()] += 1
                 return
-        elif (due_ns < 0).any():
+        elif np.count_nonzero(due_ns < 0):
             self.count_drops(source, targets, due_ns, size_bytes, now_ns)
             reached = np.asarray(targets)[due_ns >= 0]
         routes = self._plan.at(now_ns).routes
@@ -120,8 +120,9 @@ class Traffic:
                 self._close(next(iter(self._open)))
             shape = self._plan.at(now_ns).delay_ns.shape
             entry = self._open[key] = (routes, np.zeros(shape), np.zeros(shape))
-        entry[1][source, reached] += 1
-        entry[2][source, reached] += size_bytes
+        # Selecting the row first is much faster than one index with two dimensions.
+        entry[1][source][reached] += 1
+        entry[2][source][reached] += size_bytes
 
     def count_drops(
         self, source: int, targets: IntArray | int, due_ns: IntArray | int, size_bytes: int, now_ns: int

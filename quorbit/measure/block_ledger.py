@@ -157,7 +157,8 @@ class Ledger(Observer):
             self._held_ns[slot] = now_ns
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        slot = self._slot(block.id, replica)
+        row = self._row.get(block.id)  # as in `_slot`, without the cost of a call for each follower and block
+        slot = self._slot(block.id, replica) if row is None else (row + 1) * self.n + replica
         if self._committed_ns[slot] == NOT_YET:
             self._committed_ns[slot] = now_ns
             self.commits += 1

@@ -7,9 +7,10 @@ import numpy as np
 import pytest
 
 from quorbit.consensus.blocktree import BlockTree
+from quorbit.consensus.effects import Committed
 from quorbit.consensus.messages import GENESIS, Block, Payload
 from quorbit.consensus.replica import Seat
-from quorbit.node.host import Host
+from quorbit.node.host import _EFFECT_HANDLERS, Host
 from quorbit.node.process import paged_chain
 from quorbit.node.process.paged_chain import RECENT_HEIGHTS, PagedStorage
 from quorbit.node.protocol_registry import PROTOCOLS
@@ -84,7 +85,7 @@ def page_in_virtual_time(monkeypatch):
 
     monkeypatch.setattr(paged_chain, "RECENT_HEIGHTS", 1)
     monkeypatch.setattr(RunConfig, "spawner", partialmethod(RunConfig.spawner, storage=storage))
-    monkeypatch.setattr(Host, "_record_committed", record_committed)
+    monkeypatch.setitem(_EFFECT_HANDLERS, Committed, record_committed)
     return sizes
 
 
