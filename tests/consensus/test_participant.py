@@ -7,11 +7,20 @@ from quorbit.consensus.epochs.instance import stamped
 from quorbit.consensus.epochs.messages import Attestation, FinalBlocks, FinalityProof, extend_digest, wrapper_type
 from quorbit.consensus.epochs.participant import Participant, SyncRules
 from quorbit.consensus.membership import Membership
-from quorbit.consensus.messages import GENESIS, Ancestors, Block, LanePayload, Payload, Vote
+from quorbit.consensus.messages import (
+    GENESIS,
+    Ancestors,
+    Block,
+    LanePayload,
+    Payload,
+    Proposal,
+    Vote,
+    genesis_certificate,
+)
 from quorbit.consensus.types import Committee
 
 MEMBERSHIP = Membership(hosts=5, committees=((0, 1, 2, 3), (0, 1, 2, 4)), length_ns=100)
-WRAP = wrapper_type((Vote, Ancestors), MEMBERSHIP.committees)
+WRAP = wrapper_type((Vote, Ancestors, Proposal), MEMBERSHIP.committees)
 LAST = Block(GENESIS.id, 1, 1, 1, LanePayload(0, 0, 0, (), stamp=(0, 100)))
 AFTER_LAST = Block(LAST.id, 2, 2, 2, LanePayload(0, 0, 0, (), stamp=(0, 101)))
 DIGEST = extend_digest(b"", LAST)
@@ -80,6 +89,18 @@ def test_a_block_from_the_future_does_not_reach_the_protocol():
     participant, replicas = host()
     assert participant.receive(1, WRAP(0, Ancestors((LAST,))), 99) == [Rejected(1, Reason.MALFORMED)]
     assert not replicas[0].received
+
+
+def test_a_backdated_proposal_reaches_the_protocol_only_while_the_chain_stands_still():
+    participant, replicas = host()
+    old = Block(GENESIS.id, 1, 1, 1, LanePayload(0, 0, 0, (), stamp=(0, 99)))
+    participant.receive(1, WRAP(0, Ancestors((old,))), 105)
+    reached = []
+    for block, now_ns in ((old, 109), (old, 110), (LAST, 110), (old, 115)):  # the retry timeout is 10
+        replicas[0].received.clear()
+        participant.receive(1, WRAP(0, Proposal(block, genesis_certificate("vote"))), now_ns)
+        reached.append(bool(replicas[0].received))
+    assert reached == [True, False, True, True]
 
 
 def test_the_first_block_of_an_epoch_continues_after_the_last_block_of_the_previous_one():

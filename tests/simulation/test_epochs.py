@@ -9,6 +9,7 @@ import pytest
 
 from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.cli import main
+from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.epochs.participant import Participant
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.emulate.requirements import check_for_emulation
@@ -178,6 +179,20 @@ def test_starting_without_the_proof_fails_a_check(monkeypatch):
 
     monkeypatch.setattr(Participant, "_attest", attest)
     assert "epoch voters" in failed_checks(EPOCHS | {"committee.0.count": 4})
+
+
+@pytest.mark.validate
+def test_the_fuzzer_finds_a_host_that_accepts_the_votes_of_an_old_epoch(monkeypatch):
+    receive = Participant.receive
+
+    def ignore_the_epoch(self, sender, message, now_ns):
+        if isinstance(message, InEpoch) and message.epoch < self._head.epoch:
+            message = type(message)(self._head.epoch, message.message, signature=message.signature)
+        return receive(self, sender, message, now_ns)
+
+    tables = draw_handovers("jolteon", 1, 27)
+    monkeypatch.setattr(Participant, "receive", ignore_the_epoch)
+    assert "certificate soundness" in attempt(tables).failed
 
 
 @pytest.mark.validate
