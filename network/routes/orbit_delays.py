@@ -107,6 +107,8 @@ class OrbitDelays(DelayMap):
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
         self._routes: Cache[int, OrbitRoutes | SourceRoutes] = Cache(limit=CACHED_STEPS)
         self._snapshots: Cache[int, Snapshot] = Cache(limit=CACHED_STEPS)
+        self._latest: tuple[int, Snapshot] | None = None
+        """The argument and the result of the latest call of `at`. Each message asks several times for one instant."""
         self._meshes: Cache[int, Mesh] = Cache(limit=CACHED_STEPS)
         self._contacts: dict[int, ContactPlan] = {}
         self._struck: dict[int, IntArray] = {}
@@ -127,6 +129,9 @@ class OrbitDelays(DelayMap):
     def at(self, now_ns: int) -> Snapshot:
         """Return the delays between all endpoints at `now_ns`. The same object is returned until delays are next
         updated."""
+        latest = self._latest
+        if latest is not None and latest[0] == now_ns:
+            return latest[1]
         begin_ns, instant_ns = self._step(now_ns)
         snapshot = self._snapshots.get(instant_ns)
         if snapshot is None:
@@ -136,11 +141,13 @@ class OrbitDelays(DelayMap):
             snapshot = self._snapshots.put(instant_ns, found)
             if instant_ns in self._lone_outage_starts_ns and self.handover.span_ns(instant_ns - 1)[0] in self._routes:
                 self.struck(instant_ns)  # compute it while the previous routes are cached
+        self._latest = now_ns, snapshot
         return snapshot
 
     def forget(self) -> None:
         """Free the cached delays of all times."""
         self._snapshots.clear()
+        self._latest = None
 
     def measured(self, now_ns: int) -> Snapshot:
         """Return the exact delays between all endpoints at `now_ns`, along the routes in use at that time.

@@ -24,6 +24,7 @@ from quorbit.network.transport.connection import Path
 LEAST_ROUND_TRIP_NS: Final = 1_000.0
 """The minimum round-trip time. It ensures that waiting for an acknowledgement takes time even on a route
 without delay."""
+_CACHED_PAIRS: Final = 1 << 14
 
 
 class Phase(NamedTuple):
@@ -49,6 +50,9 @@ class Paths:
         self._edges_ns = [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns <= end_ns), math.inf]
         self._phases: Cache[int, Phase] = Cache(limit=64)
         self._phase = Phase(0, 0, ())
+        self._snapshot: Snapshot | None = None
+        self._pairs_ns: dict[tuple[int, int], tuple[float, float]] = {}
+        """A cache of the delays in both directions between pairs of endpoints, according to `_snapshot`."""
 
     def phase(self, at_ns: float) -> Phase:
         """Return the phase that contains `at_ns`. A phase is a period in which links and active faults stay
@@ -69,7 +73,13 @@ class Paths:
         `delay_ns`, if given, is the one-way delay sampled for this message, and replaces the route's mean delay.
         """
         phase, loss = self.phase(now_ns), self._loss
-        there_ns, back_ns = _delays_ns(self.plan.at(now_ns), source, target)
+        snapshot = self.plan.at(now_ns)
+        if snapshot is not self._snapshot or len(self._pairs_ns) > _CACHED_PAIRS:
+            self._snapshot, self._pairs_ns = snapshot, {}
+        pair_ns = self._pairs_ns.get((source, target))
+        if pair_ns is None:
+            pair_ns = self._pairs_ns[source, target] = _delays_ns(snapshot, source, target)
+        there_ns, back_ns = pair_ns
         if there_ns < 0 or back_ns < 0:
             # The sender's timers still follow the round trip that it measured before.
             before_ns = _delays_ns(self.plan.at(max(0, int(phase.begin_ns) - 1)), source, target)
