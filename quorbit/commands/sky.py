@@ -144,6 +144,7 @@ def _show_network(
         until_s = span_s(scenario, at_s)
         _check_span(scenario, until_s, delays=bool(between))
         world = build_world(scenario, line.begin, to_run=False)
+        world = world if between else world.with_voters_at(at_s[0] if at_s else 0.0)
         plan = _plan_between(world, between) if between else _usual_plan(world)
         if delays is not None:
             _check_senders(plan, "--delays")
@@ -279,7 +280,7 @@ def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> No
     with ProgressLine("building the network") as line:
         last_s = at_s[-1] if len(at_s) > 1 else scenario.duration_s
         _check_span(scenario, last_s, delays=True)
-        world = build_world(scenario, line.begin, to_run=False)
+        world = build_world(scenario, line.begin, to_run=False).with_voters_at(at_s[0] if at_s else 0.0)
         if world.network.contacts is not None:
             text = "messages that wait for a contact have no delay that a testbed could keep"
             raise typer.BadParameter(text, param_hint="--export")
@@ -290,4 +291,5 @@ def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> No
             text = TESTBEDS[form](plan, at_s[0] if at_s else 0.0, last_s)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--export") from None
+    warn(world.warnings if scenario.consensus.epochs else ())
     print_line(text.rstrip("\n"))

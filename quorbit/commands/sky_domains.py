@@ -40,6 +40,7 @@ def show_domains(
     with ProgressLine("building the network") as line:
         world = build_world(scenario, line.begin, to_run=False)
         if domains:
+            world = world.with_voters_at(at_s)
             try:
                 found["domains"] = domain_rows(world, coding, at_s, line.each)
             except ValueError as error:

@@ -92,6 +92,21 @@ class World:
         """Return a copy of this network with the delays in `plan`, and a replica at each endpoint of `plan`."""
         return replace(self, plan=plan, whole_plan=plan, membership=None)
 
+    def with_voters_at(self, at_s: float) -> "World":
+        """Return a copy of this network whose replicas are the voters that are scheduled for the time `at_s`.
+
+        A warning in the copy says which epoch that is. Without `[consensus.epochs]`, the network itself is returned.
+        """
+        membership = self.membership
+        if membership is None or membership.length_ns is None:
+            return self
+        epoch = membership.scheduled_epoch(round(at_s * SECOND_NS))
+        begin_s, end_s = (membership.begin_ns(each) / SECOND_NS for each in (epoch, epoch + 1))
+        text = f"this describes only the voters of epoch {epoch}, which is scheduled from {begin_s:g} to {end_s:g} s; "
+        text += "the first time of --at selects the epoch" if at_s < end_s else "raise duration_s for later epochs"
+        plan = self.plan_between(self.hosts[host] for host in membership.committees[epoch])
+        return replace(self.over(plan), warnings=(*self.warnings, text))
+
     @property
     def stations(self) -> tuple[str, ...]:
         """The endpoint names of all ground stations: gs/NAME, or net/NAME if there are no satellites."""
