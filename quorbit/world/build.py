@@ -284,6 +284,8 @@ def build_world(
         constellation = constellation_of(scenario)
     mistakes = list(_isl_mistakes(scenario, constellation))
     placement, wrong = _checked_placement(scenario, constellation, mistakes)
+    if placement.membership is not None:
+        check_needs(scenario, to_run=to_run, membership=placement.membership)
     members, tables = placement.hosts, tuple(placement.tables)
     directory = _build_directory(scenario, members, constellation)
     scenario = with_drawn_targets(scenario, directory)

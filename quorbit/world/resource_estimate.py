@@ -15,10 +15,11 @@ import os
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
+from quorbit.consensus.membership import Membership
 from quorbit.consensus.replica import AllToAll, Lockstep, ProtocolFacts, TwoPaths
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
@@ -27,6 +28,7 @@ from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
 from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.scenario import Scenario
+from quorbit.scenario.check_epochs import EPOCHS
 from quorbit.scenario.check_protocol import PARAMETERS, load_scenario_protocol
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.name_lookup import Places, as_committee_table
@@ -52,6 +54,8 @@ _FOLLOWER_BYTES = 20_000
 """Memory for the host and state machine of one follower."""
 _FOLLOWER_PAIR_BYTES = 8
 """Memory for the delay from one host to a follower. In orbit only the voters' routes are computed."""
+_SEAT_BYTES, _SEAT_S = 8_000, 2e-3
+"""Memory and time for one voter's part in one epoch: its handover, and what is kept for the result."""
 _FAULT_BYTES = 2
 """Memory per network fault for each replica or client."""
 _CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570, 32, 1_500
@@ -103,6 +107,17 @@ class Need:
     """True if no real system has such a value, so that `LONGEST_EXTREME_S` applies."""
 
 
+class _HostCounts(NamedTuple):
+    """The numbers of a run's hosts, or lower limits for them."""
+
+    replicas: int
+    """The hosts that are not only followers. With epochs, they are more than the voters of one epoch."""
+    followers: int
+    """The hosts that only follow the chain."""
+    following: int
+    """The hosts that receive each block without voting on it."""
+
+
 class NoMemoryError(ScenarioError):
     """A scenario needs more memory than is free: it may run on another machine, or later on this one."""
 
@@ -112,13 +127,17 @@ def check_needs(
     *,
     on_nodes: bool = False,
     to_run: bool = True,
+    membership: Membership | None = None,
     environment: Mapping[str, str] = os.environ,
 ) -> None:
     """Raise `ScenarioError` if this machine lacks the memory or time for a scenario, unless QUORBIT_LIMITS=off.
 
-    With `to_run=False`, only building the network is considered.
+    With `to_run=False`, only building the network is considered. `membership` gives the exact number of hosts, once
+    the voters of each epoch and the followers have been chosen.
     """
-    needs = needs_of(scenario, on_nodes) if to_run else _network_needs(scenario, Places(scenario))
+    places = Places(scenario)
+    hosts = _count_hosts(places, membership)
+    needs = needs_of(scenario, on_nodes, membership) if to_run else _network_needs(scenario, places, hosts)
     require_resources(scenario, needs, environment)
 
 
@@ -167,33 +186,36 @@ def exceeded_limits(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
         yield Mistake(need.path, f"{need.what} would take about {text}; {LIFT_LIMIT_HINT}", need.value)
 
 
-def needs_of(scenario: Scenario, on_nodes: bool = False) -> Iterator[Need]:
+def needs_of(scenario: Scenario, on_nodes: bool = False, membership: Membership | None = None) -> Iterator[Need]:
     """Yield memory and CPU estimates for each part of a scenario that could become too large for this machine.
 
     Set `on_nodes` if the run uses real processes, and therefore runs in real time.
     """
     places = Places(scenario)
-    yield from _network_needs(scenario, places)
+    hosts = _count_hosts(places, membership)
+    yield from _network_needs(scenario, places, hosts)
+    yield from _handover_needs(scenario, places.replicas)
     yield from change_needs(scenario, scenario.duration_s)
-    yield from _load_needs(scenario, places.replicas)
+    yield from _load_needs(scenario, places.replicas + hosts.following)
     yield from _batch_needs(scenario, places.replicas)
     if on_nodes and not isinstance(scale := scenario.mqtt.time_scale, str) and scale > 1:
         what = f"{scenario.duration_s:g} emulated seconds"
         yield Need(("mqtt", "time_scale"), scale, what, cpu_s=scenario.duration_s * scale)
     protocol = load_scenario_protocol(scenario)
     parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
-    yield from _message_needs(scenario, parameters, places.replicas, _follower_count(places))
+    yield from _message_needs(scenario, parameters, places.replicas, hosts.following)
     yield from _connection_needs(scenario, protocol.facts, places.replicas)
     if scenario.consensus.protocol in PROTOCOLS:  # the costs of other protocols are unknown
         yield from _timer_needs(scenario, protocol.facts, parameters, places.replicas)
         yield from _window_needs(scenario, parameters)
 
 
-def _network_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
+def _network_needs(scenario: Scenario, places: Places, hosts: _HostCounts) -> Iterator[Need]:
     if not scenario.network.laboratory:
         yield from _world_needs(scenario, places)
-    yield from _committee_needs(scenario, places)
-    yield from _follower_needs(scenario, places)
+    yield from _committee_needs(scenario, places, hosts.replicas + hosts.followers)
+    yield from _later_voter_needs(scenario, places, hosts.replicas)
+    yield from _follower_needs(scenario, places, hosts)
 
 
 def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
@@ -254,7 +276,7 @@ def crash_need(scenario: Scenario, number: int, crashes: float, exposed_s: float
     return Need(path, per_day, f"{_format_count(crashes)} crashes", crashes * _CRASH_BYTES, crashes * _CRASH_S, extreme)
 
 
-def _committee_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
+def _committee_needs(scenario: Scenario, places: Places, hosts: int) -> Iterator[Need]:
     """Estimate the memory that grows with the committee size, most of it quadratically."""
     sizes = [places.members(block) for block in scenario.committee]
     if not sizes:
@@ -265,28 +287,56 @@ def _committee_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
     what = f"the routes between {replicas:,} replicas"
     yield Need(("committee", number, "count"), sizes[number], what, float(replicas**2 * each_bytes))
     route_bytes = _CLIENT_PAIR_BYTES if laboratory else _CLIENT_PAIR_IN_ORBIT_BYTES
-    what = f"{clients:,} clients of {replicas:,} replicas"
-    yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + replicas * route_bytes)))
+    what = f"{clients:,} clients of {hosts:,} replicas"
+    yield Need(("client",), ABSENT, what, float(clients * (_CLIENT_BYTES + hosts * route_bytes)))
     faults = sum(fault.kind in NETWORK_FAULTS for fault in scenario.fault)
-    what = f"{faults:,} faults of the network between {replicas:,} replicas"
-    yield Need(("fault",), ABSENT, what, float(faults * (replicas + clients) * _FAULT_BYTES))
+    what = f"{faults:,} faults of the network between {hosts:,} replicas"
+    yield Need(("fault",), ABSENT, what, float(faults * (hosts + clients) * _FAULT_BYTES))
 
 
-def _follower_count(places: Places) -> int:
-    """Return a lower bound on the number of hosts that only follow the chain and do not vote."""
-    if places.draft.network.laboratory:
-        return places.followers
+def _count_hosts(places: Places, membership: Membership | None) -> _HostCounts:
+    """Count a run's hosts. Without `membership`, return lower limits, because the hosts are not chosen yet."""
+    if places.draft.network.laboratory:  # every candidate gets a host
+        return _HostCounts(places.candidates, places.followers, places.followers)
+    if membership is not None:
+        replicas = len(membership.terms)
+        following = len(membership.follower_set.difference(membership.committees[0]))
+        return _HostCounts(replicas, membership.hosts - replicas, following)
     # Tables may select the same satellites or stations, and also those of the voters.
     tables = map(as_committee_table, places.draft.follower)
-    return max(0, max(map(places.members, tables), default=0) - places.replicas)
+    followers = max(0, max(map(places.members, tables), default=0) - places.replicas)
+    return _HostCounts(places.replicas, followers, followers)
 
 
-def _follower_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
+def _later_voter_needs(scenario: Scenario, places: Places, replicas: int) -> Iterator[Need]:
+    """Estimate the memory for the hosts that epochs add to the first committee. `replicas` counts both kinds."""
+    if (epochs := scenario.consensus.epochs) is None or replicas <= places.replicas:
+        return
+    pair_bytes = _FOLLOWER_PAIR_BYTES if scenario.network.laboratory else _PAIR_IN_ORBIT_BYTES
+    memory_bytes = float((replicas - places.replicas) * (_FOLLOWER_BYTES + replicas * pair_bytes))
+    if scenario.network.laboratory:
+        sizes = [places.members(table) for table in scenario.committee]
+        path = ("committee", sizes.index(max(sizes)), "count")
+        yield Need(path, max(sizes), f"{replicas:,} candidates and their routes", memory_bytes)
+    else:
+        what = f"the {replicas:,} replicas of all epochs and their routes"
+        yield Need((*EPOCHS, "length_s"), epochs.length_s, what, memory_bytes)
+
+
+def _handover_needs(scenario: Scenario, voters: int) -> Iterator[Need]:
+    """Estimate the memory and CPU time for all changes of a committee of `voters` replicas."""
+    if (epochs := scenario.consensus.epochs) is not None:
+        count = scenario.duration_s // epochs.length_s
+        what, seats = f"{count:,.0f} handovers, each to {voters:,} voters,", count * voters
+        yield Need((*EPOCHS, "length_s"), epochs.length_s, what, seats * _SEAT_BYTES, seats * _SEAT_S)
+
+
+def _follower_needs(scenario: Scenario, places: Places, hosts: _HostCounts) -> Iterator[Need]:
     """Estimate the memory for the followers and for the routes to them."""
-    if not (followers := _follower_count(places)):
+    if not (followers := hosts.followers):
         return
     sizes = [places.members(as_committee_table(table)) for table in scenario.follower]
-    senders = places.replicas + (followers if scenario.network.laboratory else 0)
+    senders = hosts.replicas + (followers if scenario.network.laboratory else 0)
     memory_bytes = float(followers * (_FOLLOWER_BYTES + senders * _FOLLOWER_PAIR_BYTES))
     path = ("follower", sizes.index(max(sizes)), "count")
     yield Need(path, max(sizes), f"{followers:,} followers and their routes", memory_bytes)

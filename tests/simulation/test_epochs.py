@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from functools import cache
 
 import numpy as np
@@ -370,6 +371,16 @@ def test_features_that_need_every_host_to_vote_are_refused(feature, table, chang
     check = check or (lambda scenario: None)
     with pytest.raises(ScenarioError, match=text.replace("TABLE", rf"\[*{table}")):
         check(make_scenario(LABORATORY, set=changes | feature))
+
+
+def test_sky_describes_the_voters_of_the_requested_time(tmp_path, capsys):
+    file = tmp_path / "scenario.toml"
+    file.write_text(make_scenario(LABORATORY, set=from_file(tmp_path, range(4), range(4, 8))).toml(), encoding="utf-8")
+    for at_s, first, text in ((0, 0, "epoch 0,"), (1, 4, "epoch 1, which is scheduled from 0.8"), (9, 0, "duration_s")):
+        assert main(["sky", str(file), "--at", str(at_s), "--json"]) == 0
+        out, err = capsys.readouterr()
+        assert {row["source"] for row in json.loads(out)["delays"]} == {f"lab/{first + seat}" for seat in range(4)}
+        assert text in err
 
 
 def test_a_replica_program_is_refused(tmp_path):

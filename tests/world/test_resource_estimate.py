@@ -202,6 +202,34 @@ def test_followers_count_towards_the_memory_limit(text, follower, duration_s, se
         check_needs(make_scenario(tables | {"follower": [follower]}))
 
 
+def test_every_candidate_of_a_laboratory_counts_as_a_host():
+    changes = {"consensus.epochs.count": 4, "committee.0.count": 4000}
+    needed = sum(need.memory_bytes for need in needs_of(make_scenario(tomllib.loads(LABORATORY), set=changes)))
+    assert 0.8 < needed / 221e6 < 1  # measured, beyond the memory of an empty run
+    with pytest.raises(ScenarioError, match=r"committee.0.count = 50000: 50,000 candidates and their routes would"):
+        check_needs(make_scenario(tomllib.loads(LABORATORY), set=changes | {"committee.0.count": 50_000}))
+
+
+def test_the_voters_of_later_epochs_count_once_they_are_chosen(monkeypatch):
+    monkeypatch.setattr(resource_estimate, "free_bytes", lambda: 5e7)
+    changes = {"consensus.epochs": {"count": 20, "length_s": 1}, "committee.0.count": 2000, "shell.0.planes": 250}
+    scenario = make_scenario(tomllib.loads(ORBIT), set=changes)
+    check_needs(scenario)
+    with pytest.raises(ScenarioError, match=r"epochs.length_s = 1: the \d\d\d replicas of all epochs and their routes"):
+        build_world(scenario)
+
+
+def test_handovers_and_the_applications_of_followers_count():
+    changes = {"consensus.epochs": {"count": 400, "length_s": 0.01}, "committee.0.count": 400, "duration_s": 40.005}
+    with pytest.raises(ScenarioError, match=r"length_s = 0.01: 4,000 handovers, each to 400 voters, would need 13 GB"):
+        check_needs(make_scenario(tomllib.loads(LABORATORY), set=changes))
+    changes = {"application": {}, "client": [{"at": "lab/0", "transactions_per_s": 1e5}]}
+    check_needs(make_scenario(tomllib.loads(LABORATORY), set=changes))
+    changes["follower"] = [{"on": "laboratory", "count": 1000}]
+    with pytest.raises(ScenarioError, match="100,000 transactions would need 20 GB"):
+        check_needs(make_scenario(tomllib.loads(LABORATORY), set=changes))
+
+
 def test_processes_need_more_than_replicas_in_virtual_time() -> None:
     laboratory = {"committee": [{"on": "laboratory", "count": 500}], "network": {"model": "fixed", "delay_ms": 20}}
     check_needs(make_scenario(laboratory))
