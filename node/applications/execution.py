@@ -23,6 +23,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from quorbit.consensus.types import ReplicaId
+from quorbit.node.applications.abci import AbciError, AbciParameters
 from quorbit.node.applications.history import AppliedBlock, History
 from quorbit.node.applications.interface import Application, Context, FinalBlock, Reply
 from quorbit.node.applications.registry import ApplicationConfig
@@ -122,6 +123,15 @@ class Executor(ApplicationCaller):
         self._me, self._trace = me, trace
         self._context = Context(self.parameters, config.clients, me)
         self._instance: Application | None = None
+
+    def blame(self, event: Any, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ApplicationError:
+        if not isinstance(self.parameters, AbciParameters):
+            return super().blame(event, fault, frames, verb)
+        # The traceback shows only Quorbit's side of the socket, so the message gives the application's address instead.
+        subject = f"the ABCI application at {self.parameters.addresses[self._me]}"
+        fault = fault.removeprefix(f"raised {AbciError.__name__}: ").removeprefix(f"{subject} ")
+        place = f"replica {self._me} at {format_seconds(self.now_ns)} s, after block {self.position}"
+        return ApplicationError(f"{place}: {subject} {fault}")
 
     def start(self, now_ns: int) -> None:
         """Create the application, and replay the stored final blocks that it has not applied yet."""

@@ -10,7 +10,15 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from functools import partial
 
-from quorbit.node.applications.abci import VERSIONS, AbciConnection, AbciError, AbciParameters, Request
+from quorbit.node.applications.abci import (
+    CONNECT_TIMEOUT_S,
+    VERSIONS,
+    AbciConnection,
+    AbciError,
+    AbciParameters,
+    Request,
+)
+from quorbit.node.applications.execution import ApplicationError
 from quorbit.node.process.hosted_replica import NodeError
 from quorbit.node.process.replica_runner import ReplicaRunner
 from quorbit.node.rpc.http_server import listen
@@ -23,7 +31,7 @@ from quorbit.node.rpc.settings import url_of
 async def serve_rpc(runner: ReplicaRunner) -> AsyncIterator[None]:
     """Answer RPC requests for a replica while the context is open.
 
-    Raises `NodeError` if the replica's port is in use, or if its ABCI application does not answer.
+    Raises `NodeError` if the replica's port is in use, and `ApplicationError` if its ABCI application does not answer.
     """
     settings, executor = runner.config.rpc, runner.executor
     assert settings is not None, "the replica is served"
@@ -38,7 +46,8 @@ async def serve_rpc(runner: ReplicaRunner) -> AsyncIterator[None]:
                 await asyncio.to_thread(probe.call_when_ready, Request.INFO, *VERSIONS)
             await stack.enter_async_context(listen(settings.port, methods.table(), partial(_travel, runner)))
         except AbciError as error:
-            raise NodeError(str(error)) from None
+            remedy = f"it must listen there and answer within {CONNECT_TIMEOUT_S:g} s of the start"
+            raise ApplicationError(f"{error}; {remedy}") from None
         except OSError as error:
             raise NodeError(f"cannot listen at {url_of(settings.port)}: {error.strerror}") from None
         yield

@@ -13,6 +13,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 
+from quorbit.launch.cleanup_process import EXIT_SUFFIX
+
 BROKER_LOG = "broker.log"
 TAIL_LINES = 8
 FULL_BYTES = 1 << 20
@@ -96,6 +98,17 @@ class CleanupProcess:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.stop()
+
+
+def last_exit_code(log: Path) -> int | None:
+    """Return the last exit code of the supervised command whose output goes to `log`, or None if it has never exited.
+
+    A negative code is the number of the signal that killed the command.
+    """
+    try:
+        return int(Path(f"{log}{EXIT_SUFFIX}").read_text(encoding="ascii"))
+    except (OSError, ValueError):
+        return None
 
 
 def tail(log: Path) -> str:

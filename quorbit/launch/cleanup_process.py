@@ -11,6 +11,7 @@ only the standard library, to be ready at once.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import select
@@ -21,6 +22,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+EXIT_SUFFIX = ".exit"
+"""Added to the path of a command's log, this names the file that has the command's last exit code."""
 FIRST_PAUSE_S = 0.3
 LONGEST_PAUSE_S = 5.0
 STABLE_S = 5.0
@@ -50,6 +53,8 @@ class RestartedCommand:
         if self._process is not None and self._process.poll() is None:
             return None
         if self._process is not None:
+            with contextlib.suppress(OSError):  # the disk may be full
+                Path(self.log + EXIT_SUFFIX).write_text(str(self._process.returncode), encoding="ascii")
             self._process = None
             self._pause(now_s)
         if now_s >= self._due_s:

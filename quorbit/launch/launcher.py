@@ -338,7 +338,7 @@ class _Run:
         channel = self._channel
         timeout_s = READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self._grouping.groups)
         timeout_s += 0 if self.served is None else APPLICATION_TIMEOUT_S
-        if not await self._until_all(lambda i: channel.nodes[i].ready, "get ready", timeout_s):
+        if not await self._until_all(self._is_ready, "get ready", timeout_s):
             channel.stop()
             return False
         start_unix_ns = time.time_ns() + round(LEAD_S * 1e9)
@@ -362,6 +362,12 @@ class _Run:
             )
         await self._read_missing_reports()
         return end_ns is not None
+
+    def _is_ready(self, replica: int) -> bool:
+        """Return True if the node of `replica` can start. Raises `ProtocolError` if its ABCI application has exited."""
+        if self.served is not None:
+            self.served.check_application_started(replica)
+        return self._channel.nodes[replica].ready
 
     def _reported_or_lost(self, replica: int) -> bool:
         return self._channel.has_report(replica) or (self._cluster is not None and self._cluster.is_lost(replica))

@@ -18,11 +18,11 @@ from typing import Final
 
 import msgspec
 
-from quorbit.launch import LaunchError
-from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.launch.cleanup import CleanupProcess, last_exit_code, tail
 from quorbit.launch.launcher_channel import LauncherChannel
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.node.applications.abci import AbciParameters, Genesis, parse_address
+from quorbit.node.applications.execution import ApplicationError
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.rpc.settings import LOOPBACK, ClientRoute, RpcSettings
 from quorbit.scenario.application import expand_abci_placeholders
@@ -93,6 +93,8 @@ class ServedRun:
         self._serving, self._scale = serving, scenario.mqtt.fixed_scale
         self._logs: dict[str, Path] = {}
         """The log file of each application that was started here, by its address, in the order of replicas."""
+        self._restarted: set[int] = set()
+        """The replicas whose application was restarted together with their node."""
         self._genesis = Genesis(
             chain_id="quorbit",
             unix_ns=round((scenario.start or datetime.now(UTC)).timestamp() * 1e6) * 1000,
@@ -150,6 +152,16 @@ class ServedRun:
         self.setup = Setup(replace(world, scenario=scenario, episodes=episodes), self.setup.protocol)
         return end_ns if now_ns > 0 and end_s >= shortest_s else None
 
+    def check_application_started(self, replica: int) -> None:
+        """Raise `ApplicationError` if the command that runs the ABCI application of `replica` has exited by itself.
+
+        Call this only before the chain starts. Afterwards, a command that exits is simply started again.
+        """
+        for number, (address, log) in enumerate(self._logs.items()):
+            if number == replica and number not in self._restarted and (code := last_exit_code(log)) is not None:
+                ended = f"exited with code {code}" if code >= 0 else f"was killed by signal {-code}"
+                raise ApplicationError(f"application.command {ended} instead of listening at {address} for ABCI")
+
     def restart_applications(self, replicas: Sequence[int]) -> None:
         """Restart the ABCI applications of `replicas` after their node has died.
 
@@ -157,6 +169,7 @@ class ServedRun:
         """
         # ABCI expects a node and its application to crash together. An application that survived between FinalizeBlock
         # and Commit would get that block again, on top of its uncommitted changes.
+        self._restarted.update(replicas)
         for replica, log in enumerate(self._logs.values()):
             if replica in replicas:
                 self._cleanup.restart(log)
@@ -201,7 +214,7 @@ class ServedRun:
                 values |= {"address": address, "port": "" if isinstance(target, str) else str(target[1])}
                 command = [expand_abci_placeholders(word, values) for word in table.command]
                 if shutil.which(command[0]) is None:
-                    raise LaunchError(f"application.command: {command[0]} is not an executable file, and not on PATH")
+                    raise ApplicationError(f"application.command: {command[0]} is not executable, and not on PATH")
                 folder.mkdir()
                 self._logs[address] = folder.with_suffix(".log")
                 self._cleanup.keep_running(command, self._logs[address])

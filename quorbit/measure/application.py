@@ -56,7 +56,7 @@ class ExecutionCounter(Observer):
         )
 
 
-NO_TRANSACTIONS = "the application got no transactions; a [[client]] submits some"
+NO_TRANSACTIONS = "the application got no transactions; a [[client]] submits some, or under quorbit serve you do"
 REFUSALS = {
     "invalid": "the application's check refused them",
     "duplicate": "they repeat earlier transactions",

@@ -11,9 +11,11 @@ from types import SimpleNamespace
 import pytest
 
 from quorbit.cli import main
+from quorbit.launch.cleanup_process import RestartedCommand
 from quorbit.launch.launcher_channel import SERVED_RECORD_BYTES, SERVED_RECORDS, _latest_records
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.serving import ServedRun, Serving, claim_ports
+from quorbit.node.applications.execution import ApplicationError
 from quorbit.node.process.lifecycle import shorten_collection_pauses
 from quorbit.node.process.node_config import pack, unpack
 from quorbit.node.protocol_registry import load_protocol
@@ -68,6 +70,21 @@ def test_a_command_is_restarted_with_its_node(tmp_path):
     cleanup = SimpleNamespace(folder=tmp_path, keep_running=lambda _, log: logs.append(log), restart=restarted.append)
     served_run(cleanup, application={"command": ["true", "{port}"]}).restart_applications([1, 3])
     assert restarted == [logs[1], logs[3]]
+
+
+def test_a_command_that_exits_is_reported_unless_it_ended_with_its_node(tmp_path):
+    logs = []
+    cleanup = SimpleNamespace(folder=tmp_path, keep_running=lambda _, log: logs.append(log), restart=lambda _: None)
+    run = served_run(cleanup, application={"command": ["true", "{port}"]})
+    command = RestartedCommand(["sh", "-c", "echo no such option; exit 3"], str(logs[1]))
+    while command.start_if_due() is None:
+        time.sleep(0.01)
+    run.check_application_started(0)
+    with pytest.raises(ApplicationError, match="exited with code 3 instead of listening at tcp://") as caught:
+        run.check_application_started(1)
+    assert run.application_log(str(caught.value)).endswith("log ends:\nno such option")
+    run.restart_applications([1])
+    run.check_application_started(1)
 
 
 def test_a_served_node_frees_old_reference_cycles():

@@ -4,6 +4,7 @@ import asyncio
 import socket
 import threading
 from contextlib import contextmanager, suppress
+from traceback import extract_stack
 
 import msgspec
 import pytest
@@ -112,6 +113,15 @@ def test_a_request_that_breaks_its_connection_does_not_stop_the_blocks():
         assert executor.query("/raise", b"").code == 1
         commit(executor, (b"a=1",))
         assert executor.query("/", b"a").data == b"1"
+
+
+def test_a_failure_in_a_block_names_the_applications_address_and_no_source_line():
+    with listening(Counters()) as address, executing(address) as executor:
+        with pytest.raises(ApplicationError) as caught:
+            commit(executor, (b"a=1",), (b"a=no number",))
+        subject = f"replica 0 at 0 s, after block 1: the ABCI application at {address}"
+        assert str(caught.value) == f"{subject} failed in FinalizeBlock: it closed the connection"
+        assert str(executor.blame(["apply"], "has not returned", extract_stack())) == f"{subject} has not returned"
 
 
 def test_the_response_to_an_interrupted_query_does_not_answer_the_next(monkeypatch):

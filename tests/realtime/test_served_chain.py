@@ -143,8 +143,8 @@ def test_an_application_that_does_not_start_is_reported_with_its_log(tmp_path):
     serve = [sys.executable, "-m", "quorbit", "serve", "ledger", "--port", "0", "--no-live", "--set"]
     settings = f"application={{command={json.dumps(command)}}}"
     done = subprocess.run([*serve, settings], cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 1
-    assert re.search(r"ABCI application at tcp://.* failed in Info.*log ends:\nno such option", done.stderr, re.DOTALL)
+    assert done.returncode == 2
+    assert re.search(r"exited with code 1 instead of listening.*log ends:\nno such option", done.stderr, re.DOTALL)
 
 
 def test_cosmjs_uses_the_chain(tmp_path):

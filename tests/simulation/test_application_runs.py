@@ -165,7 +165,7 @@ def test_a_single_replica_is_compared_only_with_its_own_replay():
     alone = {"clients": [], "n": 1, "consensus": {"parameters": {"block_interval_ms": 50}}}
     result, _ = run_with("InitialStateDiffers", **alone)
     assert not roots_check(result).applies
-    assert "the application got no transactions; a [[client]] submits some" in result.warnings
+    assert any("the application got no transactions; a [[client]] submits some" in each for each in result.warnings)
     crash = {"kind": "crash", "target": "replica/0", "window_s": [0.1, 0.2]}
     (violation,) = run_with("InitialStateDiffers", fault=[crash], **alone)[0].safety.violations
     assert "before the first block" in violation
