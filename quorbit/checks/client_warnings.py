@@ -89,7 +89,7 @@ def _needs_hybrid(setup: Setup, client: int) -> bool:
     on the other.
     """
     table, endpoints = setup.scenario.client[client], setup.world.plan.endpoints
-    targets = endpoints if table.replica is None else [endpoints[table.replica]]
+    targets = endpoints if table.replica is None else [setup.world.hosts[table.replica]]
     apart = all(target.startswith("net/") != table.at.startswith("net/") for target in targets)
     return apart and not setup.scenario.network.hybrid
 

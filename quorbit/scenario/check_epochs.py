@@ -100,6 +100,13 @@ def check_membership(places: Places) -> Iterator[Mistake]:
     if draft.workload.batches is not None:
         text = f"{refusal}, because only voters receive the batches; remove one of them"
         yield Mistake(("workload", "batches"), text)
+    is_dag = facts is not None and isinstance(facts.shape, Dag)
+    for number, client in enumerate(draft.client):
+        to_follower = not epochs and (client.replica or 0) in range(places.replicas, places.replicas + places.followers)
+        if to_follower and (is_dag or draft.workload.share == "none"):
+            why = f"under {name}" if is_dag else 'with workload.share = "none"'
+            text = f"is a follower, which cannot pass transactions to the voters {why}; send to a voter"
+            yield Mistake(("client", number, "to"), text, client.to)
     for number, fault in enumerate(draft.fault):
         if fault.leaders is not None:
             yield Mistake(("fault", number, "leaders"), f"{refusal}; remove the schedule", list(fault.leaders))

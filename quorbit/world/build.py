@@ -496,15 +496,16 @@ def _unreachable_client_warnings(scenario: Scenario, whole_plan: DelayMap, n: in
 
 
 def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake]:
-    """Yield a mistake for each fault that names a nonexistent replica, in a run with `hosts` hosts."""
+    """Yield a mistake for each fault or client that names a nonexistent replica, in a run with `hosts` hosts."""
     # This cannot be checked earlier: only the geometry shows how many candidates ever vote, and how many followers
     # share an endpoint with a replica.
+    named = [(("client", number, "to"), client.to) for number, client in enumerate(scenario.client)]
     for number, fault in enumerate(scenario.fault):
         for key, names in (("target", fault.targets), ("victims", fault.victim_names or ())):
-            for name in names:
-                if hosts and name.startswith("replica/") and int(name.removeprefix("replica/")) >= hosts:
-                    text = f"matches nothing; this run has replica/0 to replica/{hosts - 1}"
-                    yield Mistake(("fault", number, key), text, name)
+            named += ((("fault", number, key), name) for name in names)
+    for path, name in named:
+        if hosts and name.startswith("replica/") and int(name.removeprefix("replica/")) >= hosts:
+            yield Mistake(path, f"matches nothing; this run has replica/0 to replica/{hosts - 1}", name)
 
 
 def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistake]:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import dropwhile
 from pathlib import Path
 
 import numpy as np
@@ -19,7 +18,7 @@ from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation, positions_itrs_km
 from quorbit.network.space.links import Topology
-from quorbit.network.table_files import TableError, TableFile
+from quorbit.network.table_files import TableError
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario.check_epochs import EPOCHS
 from quorbit.scenario.epoch_keys import Epochs
@@ -28,6 +27,7 @@ from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.quantities import seconds
+from quorbit.world.committee_file import read_committees
 from quorbit.world.network_objects import build_delay_map, network_model_of, rules_of
 from quorbit.world.replica_placement import choose_followers, choose_members
 
@@ -208,36 +208,6 @@ def _read_committees(scenario: Scenario, file: Path, candidates: Sequence[str], 
     Each committee is returned as a list of indices into `candidates`.
     """
     try:
-        rows = list(_committee_rows(scenario, file, candidates, count))
-        if not rows:
-            raise TableError(
-                file, 1, "has no rows with endpoints; list the endpoints of one epoch's voters in each row"
-            )
+        return read_committees(file, candidates, PlaceNames(station.name for station in scenario.ground_station), count)
     except TableError as error:
         raise scenario.error([Mistake((*EPOCHS, "file"), str(error))]) from None
-    return rows
-
-
-def _committee_rows(scenario: Scenario, file: Path, candidates: Sequence[str], count: int) -> Iterator[list[int]]:
-    index = {endpoint: number for number, endpoint in enumerate(candidates)}
-    spell = PlaceNames(station.name for station in scenario.ground_station).spell
-    rows = (
-        (line, [spell(cell) for cell in cells if cell])
-        for line, cells in TableFile(file, trailing_comments=True).rows()
-    )
-    first_number: int | None = None
-    # Titles and headers name no endpoint.
-    for row, (line, names) in enumerate(dropwhile(lambda each: "/" not in "".join(each[1]), rows)):
-        if names[0].isdecimal() and (first_number is not None or (row == 0 and names[0] in ("0", "1"))):
-            number = names.pop(0)
-            first_number = int(number) if first_number is None else first_number
-            if number != str(first_number + row):
-                text = f"is numbered {number} instead of {first_number + row}; list every epoch once, in order"
-                raise TableError(file, line, text)
-        if unknown := [name for name in names if name not in index]:
-            text = f'"{unknown[0]}" is no candidate; use endpoints of the [[committee]] tables, such as {candidates[0]}'
-            raise TableError(file, line, text)
-        if len(set(names)) != count or len(names) != count:
-            text = f"has {len(set(names))} different endpoints in {len(names)} cells, but count is {count}"
-            raise TableError(file, line, f"{text}; list {count}, or set consensus.epochs.count")
-        yield [index[name] for name in names]

@@ -383,6 +383,18 @@ def test_sky_describes_the_voters_of_the_requested_time(tmp_path, capsys):
         assert text in err
 
 
+def test_a_client_may_send_to_a_follower_that_can_pass_on_transactions():
+    changes = FOLLOWERS | {"client": [{"at": "lab/7", "transactions_per_s": 30, "to": "replica/5"}], "duration_s": 0.6}
+    assert run(changes).workload.final > 5
+    for more in ({"workload.share": "none"}, {"consensus.protocol": "mysticeti"}):
+        with pytest.raises(ScenarioError, match=r'to = "replica/5": is a follower, which cannot pass'):
+            make_scenario(LABORATORY, set=changes | more)
+    client = {"at": "sat/s/00/00", "transactions_per_s": 1, "to": "replica/5"}
+    overlapping = {"committee.0.count": 4, "follower": [{"on": "s", "count": 2, "select": "first"}], "client": [client]}
+    with pytest.raises(ScenarioError, match=r"matches nothing; this run has replica/0 to replica/4"):
+        build_world(make_scenario(ORBIT, set=overlapping))
+
+
 def test_a_replica_program_is_refused(tmp_path):
     with pytest.raises(ScenarioError, match=r"consensus.command.*cannot be combined with \[\[follower"):
         small_scenario(tmp_path, **FOLLOWERS)
