@@ -63,7 +63,7 @@ class ProgramReplica(Replica):
         self._process = running_process(self.command)
         self._number = self._process.take_seat()
         weakref.finalize(self, self._process.free_seats.append, self._number)
-        self._reader = LineReader(seat.committee.n)
+        self._reader = LineReader(seat.committee.n, seat.storage)
 
     @classmethod
     def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
@@ -76,7 +76,8 @@ class ProgramReplica(Replica):
 
     def on_start(self, recovered: Recovered) -> None:
         blocks = sorted((each for each in recovered.values() if isinstance(each, Block)), key=lambda each: each.height)
-        self._reader.blocks.update((block.id, block) for block in (GENESIS, *blocks))
+        for block in (GENESIS, *blocks):
+            self._reader.blocks[block.id] = block
         event = lines.StartEvent(
             seat=self._number,
             now_ns=self.now_ns,

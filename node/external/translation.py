@@ -18,6 +18,7 @@ from quorbit.consensus.messages import (
     TimeoutCertificate,
     Vote,
 )
+from quorbit.consensus.storage import GrowingMap, Storage
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 from quorbit.node.external import lines
 
@@ -148,8 +149,8 @@ class LineReader:
     Its methods raise ValueError if the output names an unknown block or replica. The error text is meant for the user.
     """
 
-    def __init__(self, n: int) -> None:
-        self.blocks: dict[bytes, Block] = {}
+    def __init__(self, n: int, storage: Storage) -> None:
+        self.blocks: GrowingMap[bytes, Block] = storage.create_map(Block)
         """The blocks that the replica has built, received or recovered, by id."""
         self._n = n
 

@@ -6,6 +6,7 @@ from functools import partialmethod
 import numpy as np
 import pytest
 
+from quorbit import simulate
 from quorbit.consensus.blocktree import BlockTree
 from quorbit.consensus.effects import Committed
 from quorbit.consensus.messages import GENESIS, Block, Payload
@@ -15,6 +16,7 @@ from quorbit.node.process import paged_chain
 from quorbit.node.process.paged_chain import RECENT_HEIGHTS, PagedStorage
 from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.node.run_config import RunConfig
+from tests.external.programs import needs_node, starter_scenario
 from tests.laboratory import MS, run_matrix
 
 DELAY_NS = (1 - np.eye(4, dtype=np.int64)) * 50 * MS
@@ -109,3 +111,11 @@ def test_a_replica_stops_growing(monkeypatch, protocol):
     run_matrix(protocol, DELAY_NS, 4.0, consensus=DELTA | {"parameters": parameters})
     half = len(sizes) // 2
     assert max(sizes[half:]) < max(sizes[:half]) + half / 2
+
+
+@needs_node
+@pytest.mark.validate
+def test_the_blocks_of_a_replica_program_go_to_disk_too(monkeypatch):
+    sizes = page_in_virtual_time(monkeypatch)
+    assert simulate(starter_scenario("javascript")).ok
+    assert sizes[-1] == sizes[4]
