@@ -11,7 +11,10 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
+from operator import attrgetter, itemgetter
 from typing import Any, Final, TypeAlias
+
+import numpy as np
 
 from quorbit.network.json_and_toml import NestingError, parse_json
 
@@ -20,10 +23,10 @@ Row: TypeAlias = tuple[int, list[str]]
 
 FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
 
-_JSON: Final = re.compile(r'\s*+(//.*+\s*+)*+(\{\s*["}]|\[\s*[\[{\]])')
+JSON_START: Final = re.compile(r'\s*+(//.*+\s*+)*+(\{\s*["}]|\[\s*[\[{\]])')
 _JSON_STRING: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"')
 _MARKUP: Final = re.compile(r"\s*<(\?xml|!--|!doctype|(\w+:)?(kml|gpx|html|table)\b)", re.IGNORECASE)
-ION_COMMAND: Final = re.compile(r"^[ \t]*a[ \t]+(contact|range)[ \t]+[-+\d]\S*[ \t]+[-+\d]", re.MULTILINE)
+ION_COMMAND: Final = re.compile(r"^[ \t]*+a[ \t]+(contact|range)[ \t]+[-+\d]\S*[ \t]+[-+\d]", re.MULTILINE)
 """Matches the beginning of a line that adds a contact or a range to a contact plan of ION."""
 _MARKDOWN_RULE: Final = re.compile(r"^(?=.*\|)[ \t]*+\|?+(?:[ \t]*+:?-++:?[ \t]*+(?:\||$))++[ \t]*+$", re.MULTILINE)
 """The line of dashes under the header row of a Markdown table."""
@@ -60,7 +63,7 @@ class ConvertedTable:
 def convert_table(text: str) -> ConvertedTable | None:
     """Convert JSON or Markdown to rows; return None for delimited text. Raises FormatError if invalid or
     unsupported."""
-    if _JSON.match(text):
+    if JSON_START.match(text):
         return _json_table(text)
     if "|" in text and _MARKDOWN_RULE.search(text):
         return _markdown_table(text)
@@ -102,7 +105,8 @@ def _markdown_cells(line: str) -> list[str]:
 class _Object(dict[str, Any]):
     """A JSON object with the line on which it begins."""
 
-    line = 1
+    __slots__ = ("line",)
+    line: int
 
 
 def _json_table(text: str) -> ConvertedTable:
@@ -122,7 +126,9 @@ def _json_table(text: str) -> ConvertedTable:
     elif all("region" in record and isinstance(record.get("averages"), list) for record in records):
         table.rows = _record_rows(_cloudping_averages(records))
     elif (keys := _common_keys(records)) is not None:
-        table.rows = [(1, list(map(_cell, keys))), *((each.line, list(map(_cell, each.values()))) for each in records)]
+        columns = (_cells(list(map(itemgetter(key), records))) for key in keys)
+        rows = zip(map(attrgetter("line"), records), map(list, zip(*columns, strict=True)), strict=False)
+        table.rows = [(1, list(map(_cell, keys))), *rows]
     else:
         table.rows = _record_rows((record.line, _flatten(record)) for record in records)
     return table
@@ -165,18 +171,24 @@ def _parse_with_lines(text: str) -> Any:
     return document
 
 
-def _opening_lines(text: str, count: int) -> Iterator[int]:
-    """Yield the line number on which each JSON object in `text` begins. `count` is the number of objects."""
-    # Objects are yielded in the order of their closing braces, which is the order in which the parser creates them.
-    if text.count("{") + text.count("}") > 2 * count:  # some strings contain braces
-        text = _JSON_STRING.sub("", text)
-    line, opened = 1, []
-    for before_closing in text.split("}")[:-1]:
-        for part in before_closing.split("{"):
-            line += part.count("\n")
-            opened.append(line)
-        opened.pop()  # the last part is followed by the closing brace, not by an opening one
-        yield opened.pop()
+def _opening_lines(text: str, count: int) -> list[int]:
+    """Return the line number on which each JSON object in `text` begins. `count` is the number of objects."""
+    # Objects are in the order of their closing braces, which is the order in which the parser creates them.
+    marks = _braces_and_newlines(text)
+    if len(marks) - marks.count(b"\n") > 2 * count:  # some strings contain braces
+        marks = _braces_and_newlines(_JSON_STRING.sub("", text))
+    codes = np.frombuffer(marks, dtype=np.uint8)
+    braces = np.flatnonzero(codes != ord("\n"))
+    lines, opens = 1 + braces - np.arange(len(braces)), codes[braces] == ord("{")
+    # Among the braces of one depth, each opening brace is followed by the one that closes it.
+    depth = np.cumsum(np.where(opens, 1, -1)) - opens
+    opening, closing = np.argsort(depth, kind="stable").reshape(-1, 2).T
+    found: list[int] = lines[opening[np.argsort(closing)]].tolist()
+    return found
+
+
+def _braces_and_newlines(text: str) -> bytes:
+    return text.encode(errors="replace").translate(None, bytes(set(range(256)).difference(b"{}\n")))
 
 
 def _unwrap(document: Any, table: ConvertedTable) -> Any:
@@ -296,6 +308,11 @@ def _record_rows(records: Iterable[tuple[int, _Fields]], first: Iterable[str] = 
         raise FormatError(1, f"has {len(filled):,} objects with {len(places):,} different keys, which is not a table")
     rows = [(line, [cells.get(place, "") for place in range(len(places))]) for line, cells in filled]
     return [(1, [_cell(name) for name, _ in places]), *rows]
+
+
+def _cells(values: Sequence[object]) -> Iterator[str]:
+    """Convert the JSON values of one column to the text of its cells."""
+    return map(repr if set(map(type, values)) == {int} else _cell, values)
 
 
 def _cell(value: object) -> str:

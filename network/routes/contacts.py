@@ -21,11 +21,14 @@ from quorbit.network.routes.routing_nodes import RoutingNodes
 from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, lengths_km, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
+from quorbit.network.space.passes import tracks_near_stations_km
 
 BEGIN, END = 2, 3
 """Indices of `begin_ns` and `end_ns` in a `Contact` tuple."""
 _SAMPLES_PER_BLOCK: Final = 20_000
 """Maximum number of (pair, instant) combinations whose geometry is computed in one array."""
+_MANY_TIMES: Final = 2_000
+"""Number of times from which it pays to propagate each satellite on its own, and only near the stations."""
 _CACHED_TRACK_BYTES: Final = 100_000_000
 """Limit on the satellite positions that are cached for later searches: a month of 24 satellites."""
 _Periods = tuple[IntArray, FloatArray, IntArray]
@@ -141,11 +144,16 @@ class ContactFinder:
     def _tracks_km(self, times_ns: IntArray) -> FloatArray:
         """Return the satellites' positions at `times_ns`, indexed by [satellite, time, axis].
 
-        Positions are cached between calls. For that to work, `times_ns` must list every link reconfiguration from time
-        0, followed by an end time.
+        A position may be NaN where the satellite has no link. Positions are cached between calls. For that to work,
+        `times_ns` must list every link reconfiguration from time 0, followed by an end time.
         """
         known = min(self._track_km.shape[1], len(times_ns) - 1)
-        new_km = self._topology.constellation.tracks_itrs_km(times_ns[known:] / SECOND_NS)
+        topology, times_s = self._topology, times_ns[known:] / SECOND_NS
+        if self._standing is None or len(self._standing) or len(times_s) < _MANY_TIMES:
+            new_km = topology.constellation.tracks_itrs_km(times_s)
+        else:  # without inter-satellite links, positions matter only near a station
+            antennas = [index for index, station in enumerate(self._stations) if not station.customer]
+            new_km = tracks_near_stations_km(topology.constellation, topology.ground, antennas, times_s)
         track_km = np.concatenate((self._track_km[:, :known], new_km), axis=1)
         if self._track_km.shape[1] < len(times_ns) - 1 and track_km.nbytes <= _CACHED_TRACK_BYTES:
             self._track_km = track_km[:, :-1]
@@ -177,9 +185,12 @@ def _find_links_vectorised(
     for first in range(0, len(serving) if topology.stations else 0, at_once):
         satellites = serving[first : first + at_once]
         there_km, no_wait_ns = track_km[satellites].reshape(-1, 3), np.zeros_like(satellites)
+        known = np.flatnonzero(~np.isnan(there_km[:, 0]))
+        known_km, seen, range_km = there_km[known], np.zeros(len(there_km), np.bool_), np.full(len(there_km), np.nan)
         for station in range(len(topology.stations)):
             pairs = np.column_stack((np.full_like(satellites, station), satellites))
-            ground.append(_linked_steps(pairs, *topology.ground.in_sight(station, there_km), times_ns, no_wait_ns))
+            seen[known], range_km[known] = topology.ground.in_sight(station, known_km)
+            ground.append(_linked_steps(pairs, seen, range_km, times_ns, no_wait_ns))
     return _concatenate(lasers), _concatenate(ground)
 
 

@@ -6,7 +6,7 @@ orbit that come near a station's horizon are sampled finely.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil
 from typing import Final, NamedTuple
@@ -33,6 +33,8 @@ _BISECTIONS: Final = 10
 _PEAK_SAMPLES, _PEAK_ROUNDS = 17, 4
 """Samples per round, and rounds, of the search for a pass's highest point. They locate it to 0.1 s in a low orbit."""
 
+_SURVEY_STEP_S: Final = 150.0
+"""Time between the positions that decide whether a satellite is near any station."""
 _MAX_ACCELERATION_KM_S2: Final = 0.012
 """Upper bound on a satellite's acceleration in the rotating Earth-fixed frame."""
 
@@ -150,6 +152,33 @@ def _blocks(constellation: Constellation, times_s: FloatArray) -> Iterator[tuple
         block = slice(begin, min(begin + at_once + 1, len(times_s)))
         for satellites, position_km, velocity_km_s in constellation.state_batches_itrs(times_s[block].tolist()):
             yield block, satellites, position_km, velocity_km_s
+
+
+def tracks_near_stations_km(
+    constellation: Constellation, ground: GroundSegment, stations: Sequence[int], times_s: FloatArray
+) -> FloatArray:
+    """Return the satellites' Earth-fixed positions at the ascending `times_s`, indexed by [satellite, time, axis].
+
+    To save time, a position may be NaN if none of `stations` sees the satellite then or at the preceding time.
+    """
+    # Every satellite is propagated at a few of the times. In between, only those that may come into view are.
+    coarse = np.searchsorted(times_s, np.arange(times_s[0], times_s[-1], _SURVEY_STEP_S))
+    coarse = np.unique(np.append(coarse, len(times_s) - 1))
+    track_km = np.full((len(constellation), len(times_s), 3), np.nan)
+    coarse_km = track_km[:, coarse] = constellation.tracks_itrs_km(times_s[coarse])
+    bulge_km = _MAX_ACCELERATION_KM_S2 * np.diff(times_s[coarse]).max(initial=0) ** 2 / 8
+    lowest_km = np.linalg.norm(coarse_km, axis=-1).min(axis=1) - bulge_km
+    hidden = np.ones((len(constellation), len(coarse) - 1), dtype=np.bool_)
+    for station in stations:
+        height_km = (coarse_km - ground.position_km[station]) @ ground.up[station]
+        reach_km = np.maximum(height_km[:, :-1], height_km[:, 1:]) + bulge_km
+        hidden &= reach_km < ground.least_height_km(station, lowest_km)[:, None]  # false where SGP4 failed
+    between = np.setdiff1d(np.arange(len(times_s)), coarse)
+    interval = np.searchsorted(coarse, between) - 1
+    for satellite, its_hidden in enumerate(hidden):
+        if len(near := between[~its_hidden[interval]]):
+            track_km[satellite, near] = constellation.subset(np.array([satellite])).tracks_itrs_km(times_s[near])[0]
+    return track_km
 
 
 class _Arcs:

@@ -13,7 +13,7 @@ from typing import Final
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_MBPS
 from quorbit.network.table_columns import MEGABITS, MILLISECONDS, SECONDS, Column, Header
 from quorbit.network.table_files import SOURCE, TARGET, TableError, TableFile, is_error
-from quorbit.network.table_formats import ION_COMMAND
+from quorbit.network.table_formats import ION_COMMAND, JSON_START
 from quorbit.network.text_files import cached_by_file, read_text
 from quorbit.scenario.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked, plain_name
 from quorbit.scenario.delay_rows import NS_PER_MS, parse_delay_ns
@@ -61,7 +61,7 @@ def read_contacts(path: Path) -> ContactFile:
         text = read_text(path).text
     except (OSError, ValueError):
         text = ""  # the table reader reports the reason
-    if ION_COMMAND.search(text) or (text and path.suffix == ".ionrc"):
+    if (text and path.suffix == ".ionrc") or (not JSON_START.match(text) and ION_COMMAND.search(text)):
         nodes, contacts, absolute, warnings = parse_ion_plan(path, text)
     else:
         table = TableFile(path)

@@ -187,6 +187,8 @@ class WindowReader:
         return time_ns
 
     def _parse(self, line: int, name: str, cell: str) -> tuple[int, bool]:
+        if cell.isdecimal() and len(cell) <= 7:  # a shortcut for long plans, whose times are whole seconds
+            return int(cell) * SECOND_NS, False
         if cell.isdecimal() or (":" not in cell and not re.match(r"\d{8}T|\d{4}-\d\d-", cell)):
             time_s = self._table.quantity(cell, _TIME_UNITS)
             time_s /= 1000 if cell.isdecimal() and time_s >= _FIRST_UNIX_MS else 1

@@ -64,6 +64,20 @@ def test_all_times_at_once_give_the_contacts_of_each_step(tmp_path: Path, orbits
 
 
 @pytest.mark.validate
+@pytest.mark.parametrize(("altitude_km", "mask_deg"), [(300, 0), (600, 60), (20_000, 10)])
+def test_skipping_positions_far_from_stations_changes_no_contact(monkeypatch, altitude_km, mask_deg) -> None:
+    changes = [f"shell.0.altitude_km={altitude_km}", "shell.0.inclination_deg=88"]
+    changes += [f"ground_station.{station}.elevation_mask_deg={mask_deg}" for station in range(2)]
+    scenario, plans = load_scenario("five_satellites", changes), []
+    for many_times in (0, 10**9):
+        monkeypatch.setattr("quorbit.network.routes.contacts._MANY_TIMES", many_times)
+        delays = build_world(scenario).plan
+        plans.append([delays.contacts(int(hours * HOUR_NS)) for hours in (0.001, 7.01, 24)])
+    assert plans[0] == plans[1]
+    assert len(plans[0][-1].contacts) > 10
+
+
+@pytest.mark.validate
 @pytest.mark.parametrize("lasers", [2, 15])
 def test_contacts_are_the_same_in_whatever_order_one_asks(lasers: int) -> None:
     """With two lasers a satellite keeps those that it has, so that a choice hangs on all before it."""
