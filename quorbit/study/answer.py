@@ -99,6 +99,7 @@ class _Writer:
         curves = [found for group in design.groups() if (found := [one for one in group if self.estimates[one].count])]
         sound = [found for curve in curves if len(found := [one for one in curve if not self._doubt(one)]) > 1]
         described = [(curve, *self._describe_trend(curve)) for curve in sound or curves]
+        described.sort(key=lambda each: not each[1].startswith(("rises", "falls")))  # the first one is the headline
         for curve, _, clause in described if len(described) <= MOST_NAMED else described[:1]:
             doubtful = [name for name in curve if self._doubt(name)]
             where = (

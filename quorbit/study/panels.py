@@ -75,15 +75,18 @@ class Panel:
         heading, unit = self.measure.display(self.name)
         ys = _read_places(self.measure, unit.size)
         xs = self._set_key_axis(x_scale) if self.findings.x is None else self._set_metric_axis(self.findings.x, x_scale)
-        theory = []
+        theory: dict[tuple[tuple[float, float], ...], str] = {}
         for index, group in enumerate(design.groups()):
             style = style_of(design, index, line=design.axis.numeric)
             self._draw_series({name: (xs[name], ys[name]) for name in group if name in xs and name in ys}, style)
             known = [(xs[one][0], value / unit.size) for one in group if one in xs and (value := points[one].predicted)]
             if known and design.axis.numeric:
-                axes.plot(*zip(*known, strict=True), color=style["color"] if design.others else DIM, zorder=1, **THEORY)
-                theory += [(value, value, value) for _, value in known]
-        _scale_values(axes, "y", [*ys.values(), *theory], y_scale)
+                # A line that holds for series of several colours must not seem to belong to one of them.
+                is_own = design.others and theory.get(tuple(known), style["color"]) == style["color"]
+                theory[tuple(known)] = style["color"] if is_own else DIM
+        for line, colour in theory.items():
+            axes.plot(*zip(*line, strict=True), color=colour, zorder=1, **THEORY)
+        _scale_values(axes, "y", [*ys.values(), *((y, y, y) for line in theory for _, y in line)], y_scale)
         axes.set_ylabel(textwrap.fill(heading, 28), labelpad=4)
         axes.spines["left"].set_visible(True)
         _thin_marks(axes)

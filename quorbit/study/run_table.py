@@ -32,7 +32,7 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
     columns["first_leader"] = [scenario.consensus.first_leader for scenario in drawn]
     for name, column in tabulate_factors(design, [row.variant for row in rows]).items():
         columns.setdefault(name, column)
-    names = sorted({name for row in rows for name in row.numbers})
+    names = sorted({name for row in rows for name in row.numbers} - columns.keys())
     return pa.table(columns | {name: [row.numbers.get(name) for row in rows] for name in names})
 
 

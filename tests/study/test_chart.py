@@ -8,7 +8,7 @@ import pytest
 
 from quorbit import load_study, run_study
 from quorbit.cli import main
-from quorbit.report.figures.canvas import FULL_IN, PAPER
+from quorbit.report.figures.canvas import DIM, FULL_IN, PAPER
 from quorbit.study.analysis import analyse
 from quorbit.study.chart import PHONE_IN, chart
 from quorbit.study.metric import Metric, _metric_definitions
@@ -56,6 +56,20 @@ def test_a_numeric_key_has_a_trend_and_rows_in_its_order(values, trend):
     study = study_of(["committee.count=64,4,16"], values)
     assert study.answer == f"Median finality {trend} the committee size grows from 4 to 64."
     assert [row[0] for row in make_tables(study)[0].texts] == ["4", "16", "64"]
+
+
+def test_a_curve_with_a_trend_is_the_headline():
+    study = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 100, 100, 210, 330, 500))
+    assert study.answer.startswith("HotStuff: median finality rises from 210 ms to 500 ms")
+
+
+@pytest.mark.parametrize(("bound", "colours"), [(lambda value: 90, 0), (lambda value: 0.9 * value, 2)])
+def test_a_lower_bound_has_the_colour_of_a_series_only_if_it_is_its_own(bound, colours):
+    vary = ["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"]
+    study = study_of(vary, (100, 150, 200, 210, 330, 500), lambda value: {"bound.finality_ms": bound(value)})
+    dotted = [line.get_color() for line in chart(study, FULL_IN).axes[0].get_lines() if line.get_zorder() == 1]
+    assert dotted
+    assert len(set(dotted) - {DIM}) == colours
 
 
 def test_categories_are_compared_at_each_point():

@@ -302,6 +302,7 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     assert "the timeout of 8 ms that follows from consensus.delta_ms = 1" in timeout
     drawn = parquet.read_table("studies/smoke/runs.parquet", columns=["seed", "start", "first_leader"]).to_pylist()
     assert drawn[0] == drawn[1] != drawn[2]
+    assert isinstance(drawn[0]["seed"], int), "a float would lose the digits of a long seed"
 
 
 @pytest.mark.validate
