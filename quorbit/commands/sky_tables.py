@@ -63,7 +63,7 @@ def _describe_contacts(contacts: Mapping[str, Any]) -> str:
     times = {
         "Δ is {}": contacts["delta_s"],
         "the first view lasts {}": contacts["first_view_s"],
-        "blocks are {} apart": contacts["block_interval_s"],
+        "the block interval is {}": contacts["block_interval_s"],
     }
     told = ", ".join(what.format(format_duration(time_s)) for what, time_s in times.items() if time_s)
     longest_s = contacts["longest_wait_s"]
@@ -73,7 +73,7 @@ def _describe_contacts(contacts: Mapping[str, Any]) -> str:
         else f"Delivery between replicas takes up to {format_duration(longest_s)}."
     )
     come = (
-        f"Messages wait for a contact, of which there are {contacts['contacts_per_day']:.0f} a day, usually for"
+        f"Messages wait for contacts. There are {contacts['contacts_per_day']:,.0f} per day, and the median one lasts"
         f" {format_duration(contacts['usual_pass_s'])}."
         if contacts["usual_pass_s"]
         else "Messages wait for a contact, but no link comes or goes."

@@ -73,13 +73,16 @@ def _with_geometry(scenario: Scenario) -> Iterator[Assumption]:
 def _describe_antennas(scenario: Scenario) -> str:
     network = scenario.network
     most = math.inf if network.gsl_policy == "all" else network.gsl_best
-    limits = sorted({min(most, station.antennas or most) for station in scenario.ground_station})
-    if math.isinf(limits[0]):
+    stations = [station for station in scenario.ground_station if not station.customer]
+    limits = sorted({min(most, station.antennas or most) for station in stations})
+    if not limits or math.isinf(limits[0]):
         which = "in view" if network.bookings is None else "that are booked"
         return f"Each ground station links to all satellites {which} at once, as if it had unlimited antennas."
-    count = " or ".join("all" if math.isinf(limit) else str(limit) for limit in limits)
+    count = " or ".join(str(limit) for limit in limits if not math.isinf(limit))
     text = f"Each ground station links to at most {count} of the satellites in view at once."
-    if setups_s := [station.setup_s for station in scenario.ground_station if station.setup_s]:
+    if math.isinf(limits[-1]):
+        text = f"Some ground stations link to at most {count} of the satellites in view at once, and the others to all."
+    if setups_s := [station.setup_s for station in stations if station.setup_s]:
         text += f" An antenna needs {_format_range('ground_station.setup_s', setups_s)} between passes."
     return text
 

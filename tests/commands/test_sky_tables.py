@@ -134,7 +134,7 @@ def test_blocks_that_cannot_spread(
 def test_a_network_of_contacts_says_what_follows_from_them(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["sky", "five_satellites"]) == 0
     told = " ".join(capsys.readouterr().out.split())
-    assert "Messages wait for a contact, of which there are 108 a day, usually for 495 s." in told
+    assert "Messages wait for contacts. There are 108 per day, and the median one lasts 495 s." in told
     assert "up to 2.75 h. Under pbft, Δ is 2.75 h, the first view lasts" in told
 
 

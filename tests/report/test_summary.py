@@ -82,6 +82,9 @@ def test_the_assumptions_follow_the_scenario():
     assert "; uplinks 20 Mbit/s;" in assumptions("clients_hotstuff", "network.gsl_rate_mbps.up=20")["Link rates"]
     best = assumptions("clients_hotstuff", "network.gsl_policy=best", "network.gsl_best=2")
     assert "at most 2 of" in best["Antennas"]
+    assert assumptions("booked_passes")["Antennas"].startswith("Each ground station links to at most 1 of the")
+    mixed = assumptions("five_satellites", "ground_station.0.antennas=2")["Antennas"]
+    assert mixed == "Some ground stations link to at most 2 of the satellites in view at once, and the others to all."
     assert assumptions("fibre_pbft")["Link rates"] == "Fibre 10 Gbit/s."
     assert "No orbits" in assumptions("internet_gossip")["Delays"]
 

@@ -53,6 +53,8 @@ BLOCKS_PER_IN: Final = 2
 """Number of blocks per inch of width whose routes are drawn; more would hide the passes."""
 MOST_SPANS: Final = 500
 """Maximum number of blocks in the top row."""
+THINNEST_BAR: Final = 0.001
+"""Minimum width of a bar as a share of the time axis, so that a short pass stays visible."""
 ROW_IN: Final = 0.22
 """Height of a row, in inches."""
 STATION_COLOURS: Final = (VOTE, SERIES[2], SERIES[4], SERIES[0])
@@ -146,9 +148,10 @@ def _draw_passes(
         ends = {plan.names[one], plan.names[other]}
         throughout = [outage for outage in outages if outage.active(begin_ns) and outage.active(end_ns - 1)]
         missed = any(ends & outage.endpoints or ends in map(set, outage.links) for outage in throughout)
+        drawn_end_ns = max(end_ns, begin_ns + plan.until_ns * THINNEST_BAR)
         for row in (rows[node] for node in (one, other) if node in rows):
             bars.setdefault(RULE if missed else colours.get(other, DIM), []).append(
-                (begin_ns / unit_ns, row, end_ns / unit_ns, row)
+                (begin_ns / unit_ns, row, drawn_end_ns / unit_ns, row)
             )
     for colour, lines in bars.items():
         axes.plot(*segments(*zip(*lines, strict=True)), color=colour, lw=0.6 * 72 * ROW_IN, alpha=0.75, snap=False)
