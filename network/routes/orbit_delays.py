@@ -69,11 +69,10 @@ class OrbitDelays(DelayMap):
 
         - `receivers`: if given, only this many endpoints, counted from the first, can receive
         - `bookings`: if given, ground links exist only during these time windows
-        - `by_passes`: if true, a ground antenna stays with one satellite for its whole pass
+        - `by_passes`: if true, an antenna keeps its satellite for a whole pass, not only until the next reconfiguration
 
         Raises ValueError for an unknown endpoint, or for an update or reconfiguration interval that is not positive.
         """
-        # `by_passes` assigns antennas as the contact plan does. Otherwise they are reassigned at each reconfiguration.
         if any(each is not None and each <= 0 for each in (update_interval_ns, reconfiguration_interval_ns)):
             raise ValueError("the update and reconfiguration intervals must be more than 0 ns")
         self.endpoints = tuple(endpoints)
@@ -99,9 +98,8 @@ class OrbitDelays(DelayMap):
         self._scheduled = bookings is not None or (by_passes and any(each.antennas for each in topology.stations))
         self._served: tuple[int, IntArray] = 0, np.empty((0, 4), dtype=np.int64)
         """A time, and the ground links until then as rows of (begin in ns, station, satellite, end in ns)."""
-        self.handover = Handover(
-            topology.with_unlimited_antennas() if self._scheduled else topology, choices, outages, isl_acquisition_ns
-        )
+        linkable = topology.with_unlimited_antennas() if self._scheduled else topology
+        self.handover = Handover(linkable, choices, outages, isl_acquisition_ns)
         self._now = (0, 0, 0)
         """The most recently queried step, as (`begin_ns`, `instant_ns`, end time)."""
         self._intervals: Cache[int, OrbitInterval] = Cache(limit=CACHED_STEPS)
