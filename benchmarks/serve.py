@@ -7,6 +7,7 @@ one, `python -m benchmarks.serve 8` measures only the latency, with real time sl
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import random
 import signal
@@ -80,16 +81,17 @@ def latencies_ms(rate_per_s: float, time_scale: float = 1) -> tuple[list[float],
     """
     rng = random.Random(1)
     times_s = sorted(rng.uniform(0, SPAN_S) for _ in range(round(rate_per_s * SPAN_S)))
+    # The client shares the cores with the nodes, and its own pauses would count as their latency.
+    transfers = [_sign(nonce) for nonce in range(len(times_s))]
+    gc.freeze()
 
     async def submit_all(url):
         async with _session() as session:
-            began_s = time.monotonic()
-
-            async def submit(nonce, at_s):
+            began_s, tasks = time.monotonic(), []
+            for at_s, transfer in zip(times_s, transfers, strict=True):
                 await asyncio.sleep(began_s + at_s * time_scale - time.monotonic())
-                return await _transfer_ms(session, url, nonce) / time_scale
-
-            return await asyncio.gather(*(submit(nonce, at_s) for nonce, at_s in enumerate(times_s)))
+                tasks.append(asyncio.create_task(_transfer_ms(session, url, transfer)))
+            return [taken_ms / time_scale for taken_ms in await asyncio.gather(*tasks)]
 
     arguments = "ledger", "--from", "berlin", "--set", f"mqtt.time_scale={time_scale}"
     with tempfile.TemporaryDirectory() as folder, served(Path(folder), *arguments) as chain:
@@ -108,7 +110,7 @@ def throughput() -> tuple[float, float]:
 
         async def client(url):
             while time.monotonic() < began_s + SPAN_S:
-                await _transfer_ms(session, url, next(nonces))
+                await _transfer_ms(session, url, _sign(next(nonces)))
 
         async with _session() as session:
             await asyncio.gather(*(client(urls[number % len(urls)]) for number in range(CLIENTS)))
@@ -129,9 +131,12 @@ def _session() -> aiohttp.ClientSession:
     return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
 
 
-async def _transfer_ms(session: aiohttp.ClientSession, url: str, nonce: int) -> float:
+def _sign(nonce: int) -> bytes:
+    return sign_transfer(account_key("alice"), address_of("bob"), 1, nonce)
+
+
+async def _transfer_ms(session: aiohttp.ClientSession, url: str, transaction: bytes) -> float:
     """Submit one transfer with `broadcast_tx_commit`, check that it succeeded, and return how long that took."""
-    transaction = sign_transfer(account_key("alice"), address_of("bob"), 1, nonce)
     began_s = time.monotonic()
     async with session.get(f"{url}/broadcast_tx_commit?tx=0x{transaction.hex()}") as response:
         answer = await response.json()

@@ -198,7 +198,10 @@ def _describe_stderr(stderr: bytes) -> str:
     """Format the end of a program's stderr as a clause on one line."""
     lines = [line for line in stderr.decode(errors="replace").splitlines() if line.strip()]
     # Indented lines are usually the frames of a stack trace, which would push out its message.
-    text = " | ".join([line for line in lines if not line[0].isspace()] or lines)
+    # Go and Java indent frames with a tab and begin with the innermost, which has the line that failed.
+    innermost = next((line for line in lines if line[0] == "\t"), None)
+    kept = [line.lstrip() for line in lines if not line[0].isspace() or line is innermost]
+    text = " | ".join(kept or lines)
     text = "".join(each if each.isprintable() else " " for each in text)
     return (
         f"its stderr ends: {'…' * (len(text) > _STDERR_SHOWN)}{text[-_STDERR_SHOWN:]}"

@@ -201,7 +201,8 @@ class RpcMethods:
         # Only one request waits for a transaction: the mempool refuses a second one as a duplicate.
         future = self._waiting[hashed] = asyncio.Future[tuple[int, Reply]]()
         try:
-            return await asyncio.wait_for(future, self._settings.commit_timeout_s)
+            async with asyncio.timeout(self._settings.commit_timeout_s):
+                return await future
         except TimeoutError:
             raise RpcError("timed out waiting for tx to be included in a block") from None
         finally:

@@ -18,6 +18,10 @@ FAILURES = {
     "junk": ('print("hi \\x1b[2J", flush=True); time.sleep(9)', r"printed 'hi \x1b[2J', which is not JSON"),
     "exit": ('sys.exit("out of ideas")', "exited with code 1; its stderr ends: out of ideas"),
     "exception": ("1 / 0", "| ZeroDivisionError: division by zero"),
+    "panic in Go": (
+        'sys.exit("panic: no\\nmain.f()\\n\\trules.go:7\\nmain.main()\\n\\tmain.go:9")',
+        "panic: no | main.f() | rules.go:7 | main.main()",
+    ),
     "signal": ("os.kill(os.getpid(), 9)", "was killed by signal 9; its stderr is empty"),
     "exit in mid-line": ('os.write(1, b"[{"); os._exit(3)', "exited with code 3 after the unfinished line '[{'"),
     "exit with a child left": ("os.fork() or time.sleep(99); os._exit(3)", "exited with code 3"),
