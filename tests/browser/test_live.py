@@ -51,3 +51,18 @@ def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: py
     context.close()
     assert messages == []
     assert requests == [view.address, f"{view.address}scenes"]
+
+
+@pytest.mark.validate
+def test_a_served_chain_has_no_duration_and_is_played_at_its_latest_block(browser: Browser) -> None:
+    world, watches = build_world(load_scenario("smoke", ["duration_s=3"])), []
+    simulate(world.scenario, sky=world, progress=lambda progress: watches.append(progress.watch))
+    with LiveView(world, open_ended=True) as view, browser.new_context(reduced_motion="reduce") as context:
+        view.show(watches[-1].ledger)
+        page = context.new_page()
+        page.goto(view.address, timeout=WAIT_MS)
+        expect(page.locator("#notice")).to_contain_text("The run is at")
+        expect(page.locator("body")).to_contain_text("satellites, live")
+        page.evaluate("view.showBlock(0); view.block_ms = view.life.axis.end_ms; view.playing = true")
+        shown = page.wait_for_function("() => view.life.block", timeout=WAIT_MS).json_value()
+        assert shown == page.evaluate("view.scene.final.lastIndexOf(1)") > 1

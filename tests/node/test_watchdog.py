@@ -82,12 +82,9 @@ async def test_a_node_whose_protocol_breaks_ends_with_one_sentence(deed: Callabl
 
 
 async def test_a_restart_may_take_longer_the_more_it_has_to_read(monkeypatch) -> None:
-    monkeypatch.setattr(MemoryStore, "recover", lambda _: dict.fromkeys(range(25_000)))
-    monkeypatch.setattr(Lazy, "start", lambda *_: time.sleep(60))
-    began_s = time.monotonic()
-    with pytest.raises(ProtocolError, match=r"on_start at 0.* has not returned within 0\.6 s"):
-        await live(lambda: None)
-    assert time.monotonic() - began_s >= 0.6
+    monkeypatch.setattr(MemoryStore, "recover", lambda _: range(10**9))
+    monkeypatch.setattr(Lazy, "start", lambda *_: time.sleep(0.4) or ())  # twice the limit of other handlers
+    await live(lambda: None)
 
 
 def test_the_patience_is_the_environments() -> None:

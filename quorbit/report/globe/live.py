@@ -221,7 +221,10 @@ class LiveView:
             reached_s = float(ledger.proposed_ns.max()) / 1e9
             if reached_s >= self._until_s and self._until_s < self._world.scenario.duration_s:
                 self._prepare_until(min(max(FIRST_PERIOD_S, 2 * reached_s), float(self._world.scenario.duration_s)))
-            self._server.publish(self._stage.scene(self._seen(ledger, disturbances)))
+            scene = self._stage.scene(self._seen(ledger, disturbances))
+            if self._open_ended:
+                scene = Scene(scene.manifest | {"open_ended": True}, scene.blob)
+            self._server.publish(scene)
         now_s = time.monotonic()
         self._next_s = now_s + max(LEAST_PAUSE_S, PAUSES * (now_s - self._began_s))
 

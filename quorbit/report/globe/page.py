@@ -106,7 +106,7 @@ def _header_notes(scene: Scene) -> Iterator[str]:
         parts.append(f"{about['satellites']:,} satellites")
     if about["alone"] and about["stations"]:
         parts.append(counted(about["stations"], "ground station"))
-    yield f"{', '.join(parts)}, {format_duration(about['duration_s'])}"
+    yield ", ".join([*parts, "live" if about.get("open_ended") else format_duration(about["duration_s"])])
     if about["satellites"]:
         yield "Dim satellites are in the Earth's shadow."
     if columns["followers"]["shape"][0]:

@@ -185,7 +185,10 @@ class View {
     if (this.mode === "block") {
       const { axis, quiet_ms: [begin_ms, end_ms] } = this.life, quiet = begin_ms < this.block_ms && this.block_ms < end_ms;
       const place = placeOf(axis, this.block_ms) + ((quiet ? QUIET_PACE : 1) * passed_ms) / (1e3 * BLOCK_S);
-      if (place > 1) this.step(1);
+      // A served chain makes blocks faster than they are played, so playback skips to its latest final block.
+      const latest = place > 1 && this.scene.open_ended ? this.scene.final.lastIndexOf(1) : -1;
+      if (latest >= 0) this.showBlock(latest);
+      else if (place > 1) this.step(1);
       else this.block_ms = msAt(axis, place);
     } else this.run_s = (this.run_s + ((passed_ms / 1e3) * this.scene.shown_s) / RUN_S) % this.scene.shown_s;
   }
