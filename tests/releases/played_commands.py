@@ -51,7 +51,7 @@ def check_program(*arguments):
     assert code == 0, out + err
 
 
-def check(command, expected):
+def check(command, expected, play=play):
     """Play a command; it must do what is expected of it."""
     code, out, err = play(command)
     said = f"{command}\n\nexit code {code}\n\n{out[:3000]}\n{err[:3000]}"

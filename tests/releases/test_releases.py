@@ -11,8 +11,9 @@ from pyarrow import parquet
 from scipy.stats import mannwhitneyu
 
 from quorbit import Result
+from tests.releases.forked_commands import command_server
 from tests.releases.outcomes import SEEDS, outcome
-from tests.releases.played_commands import check, check_program, parts_of, play
+from tests.releases.played_commands import check, check_program, parts_of
 
 RELEASES = Path(__file__).parent
 
@@ -35,6 +36,12 @@ def as_user(tmp_path, monkeypatch):
         monkeypatch.chdir(tmp_path)
 
     return enter
+
+
+@pytest.fixture(scope="module")
+def play():
+    with command_server() as run_command:
+        yield run_command
 
 
 # -- scenarios --------------------------------------------------------------------------------------------------------
@@ -85,10 +92,10 @@ def parts():
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("release", "steps"), [*parts()])
-def test_commands_do_what_they_did(release, steps, as_user):
+def test_commands_do_what_they_did(release, steps, as_user, play):
     as_user(release)
     for command, expected in steps:
-        check(command, expected)
+        check(command, expected, play)
 
 
 @pytest.mark.quick_cases(3)
@@ -160,33 +167,33 @@ def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_u
 
 @pytest.mark.validate
 @pytest.mark.parametrize("run", cases("stored/*/result.json"))
-def test_commands_take_a_stored_run(run, as_user):
+def test_commands_take_a_stored_run(run, as_user, play):
     as_user(run.parents[2])
     shutil.rmtree("started")
     folder = f"stored/{run.parent.name}"
     commands = ("report {}", "plot {}", "export {} blocks.csv", "export {} spans.trace.json", "compare {} {}")
     for command in commands:
-        check(f"quorbit {command.replace('{}', folder)}", [("exit", "0")])
+        check(f"quorbit {command.replace('{}', folder)}", [("exit", "0")], play)
     code, out, err = play(f"quorbit trace {folder}")
     assert out if code == 0 else (code == 2 and "protocol" in err), err
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("study", cases("stored/*/study.json"))
-def test_commands_take_a_stored_study(study, as_user):
+def test_commands_take_a_stored_study(study, as_user, play):
     as_user(study.parents[2])
     folder = f"stored/{study.parent.name}"
-    check(f"quorbit report {folder}", [("exit", "0"), ("file", f"{folder}/report.html")])
-    check(f"quorbit plot {folder} -o study.svg", [("exit", "0"), ("file", "study.svg")])
-    check("quorbit sweep study.toml --workers 1 --out anew", [("exit", "0"), ("out", "finality, ms")])
+    check(f"quorbit report {folder}", [("exit", "0"), ("file", f"{folder}/report.html")], play)
+    check(f"quorbit plot {folder} -o study.svg", [("exit", "0"), ("file", "study.svg")], play)
+    check("quorbit sweep study.toml --workers 1 --out anew", [("exit", "0"), ("out", "finality, ms")], play)
     assert {*parquet.read_schema(f"{folder}/runs.parquet").names} <= {*parquet.read_schema("anew/runs.parquet").names}
-    check(f"quorbit sweep study.toml --workers 1 --out {folder}", [("exit", "0"), ("out", "finality, ms")])
+    check(f"quorbit sweep study.toml --workers 1 --out {folder}", [("exit", "0"), ("out", "finality, ms")], play)
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("emulation", cases("stored/*/emulation.json"))
-def test_commands_take_a_stored_emulation(emulation, as_user):
+def test_commands_take_a_stored_emulation(emulation, as_user, play):
     as_user(emulation.parents[2])
     folder = f"stored/{emulation.parent.name}"
-    check(f"quorbit report {folder}", [("exit", "0"), ("file", f"{folder}/report.html")])
-    check(f"quorbit view {folder}", [("exit", "0"), ("file", f"{folder}/view.html")])
+    check(f"quorbit report {folder}", [("exit", "0"), ("file", f"{folder}/report.html")], play)
+    check(f"quorbit view {folder}", [("exit", "0"), ("file", f"{folder}/view.html")], play)
