@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import shipped_runs
 from tests.shared import element_sets
 
 pytest_plugins = ["tests.cpu_report"]
@@ -53,6 +52,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="session", autouse=True)
 def _shipped_runs(tmp_path_factory: pytest.TempPathFactory) -> None:
     """One folder for all processes that xdist has started."""
+    from tests import shipped_runs  # late, so that xdist starts its workers without importing Quorbit first
+
     own = tmp_path_factory.getbasetemp()
     shipped_runs.folder = own.parent if "PYTEST_XDIST_WORKER" in os.environ else own
 

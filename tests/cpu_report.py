@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 SLOWEST = 10
+SHORT_TEST_S = 0.1
 COLLECTION = "(start and collection)"
 
 
@@ -30,10 +31,10 @@ def running_children_cpu_s(pid: int) -> float:
     return total_s
 
 
-def used_cpu_s() -> float:
-    """Return the CPU time of this process and its descendants so far."""
+def descendants_cpu_s() -> float:
+    """Return the CPU time of this process's descendants so far, whether they have ended or not."""
     times = os.times()
-    return time.process_time() + times.children_user + times.children_system + running_children_cpu_s(os.getpid())
+    return times.children_user + times.children_system + running_children_cpu_s(os.getpid())
 
 
 class Meter:
@@ -42,10 +43,16 @@ class Meter:
     def __init__(self) -> None:
         self.counted_s = 0.0
         self.collection_s = 0.0
+        self.descendants_s = 0.0
+        self.taken_at_s = 0.0
 
     def take_s(self) -> float:
         """Return the CPU time since the last call. The total falls when a descendant is orphaned."""
-        before_s, self.counted_s = self.counted_s, used_cpu_s()
+        # Reading /proc would add a third to the thousands of short tests, which start no process.
+        if time.monotonic() - self.taken_at_s > SHORT_TEST_S:
+            self.descendants_s = descendants_cpu_s()
+        self.taken_at_s = time.monotonic()
+        before_s, self.counted_s = self.counted_s, time.process_time() + self.descendants_s
         return max(0.0, self.counted_s - before_s)
 
     def pytest_collection_finish(self) -> None:
