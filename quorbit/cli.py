@@ -14,6 +14,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -51,6 +52,7 @@ def _handle_ctrl_c() -> Iterator[None]:
         raise typer.Exit(INTERRUPTED) from None
 
 
+@cache
 def command(name: str) -> Any:
     """Import a command's module and build the Typer command from its function."""
     file = import_module(f"quorbit.commands.{FILES[name]}")

@@ -6,7 +6,7 @@ This module uses only the standard library, so that listing and tab completion d
 import tomllib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 from os.path import normpath
 from pathlib import Path, PurePosixPath
 
@@ -64,9 +64,14 @@ class Example:
 
 def example_names() -> list[str]:
     """Return the sorted names of all example scenarios, with those in subfolders last."""
+    return list(_find_example_names())
+
+
+@cache
+def _find_example_names() -> tuple[str, ...]:
     files = (file for file in FOLDER.rglob("*.toml") if not _is_study(file))
     names = (file.relative_to(FOLDER).with_suffix("").as_posix() for file in files)
-    return sorted(names, key=lambda name: ("/" in name, name))
+    return tuple(sorted(names, key=lambda name: ("/" in name, name)))
 
 
 @dataclass(frozen=True)

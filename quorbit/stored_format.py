@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from importlib.metadata import version
 from pathlib import Path
 from typing import Any
@@ -16,12 +17,18 @@ Migration = Callable[[dict[str, Any]], dict[str, Any]]
 """A function that converts a file's content from one format version to the next."""
 
 
+@cache
+def installed_version() -> str:
+    """Return the version of Quorbit, which is recorded in every file that it stores."""
+    return version("quorbit")  # cached, because it searches all installed packages
+
+
 class NewerFormatError(ValueError):
     """A file was written by a later release, whose format this one does not know."""
 
     def __init__(self, place: Path, writer: object) -> None:
         by = f"Quorbit {writer}" if writer else "a later release of Quorbit"
-        super().__init__(f"{place}: written by {by}, and this is {version('quorbit')}: update Quorbit to read it")
+        super().__init__(f"{place}: written by {by}, and this is {installed_version()}: update Quorbit to read it")
 
 
 class UnreadableRunError(ValueError):

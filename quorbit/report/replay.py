@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from importlib.metadata import version
 from typing import TYPE_CHECKING, Final
 
 from quorbit.launch.nodes_result import replay_result
@@ -12,6 +11,7 @@ from quorbit.node.protocol_registry import needs_import
 from quorbit.report.trace.transcript import ReplicaEvent, Transcript
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.check_protocol import load_scenario_protocol
+from quorbit.stored_format import installed_version
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.resource_estimate import check_needs
 from quorbit.world.run_settings import Setup
@@ -100,7 +100,7 @@ class RunReplayer:
         if repeated.partial and (until_ns is None or transcript.heard_ns <= until_ns):
             raise KeyboardInterrupt
         if not same_run(self.result, repeated):
-            then, now = self.result.quorbit, version("quorbit")
+            then, now = self.result.quorbit, installed_version()
             versions = "" if then == now else f" (it was {then}, this is {now})"
             self.doubt = (
                 "repeated, this is not the run that was stored: the protocol or Quorbit has changed since"

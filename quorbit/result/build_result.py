@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from importlib.metadata import version
 
 import msgspec
 import numpy as np
@@ -61,6 +60,7 @@ from quorbit.result.model import CheckOutcome, EffectCount, EngineMetrics, Fault
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.name_lookup import place_of
 from quorbit.scenario.quantities import seconds
+from quorbit.stored_format import installed_version
 from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.run_settings import Setup, protocol_parameters, view_ns_of
 
@@ -123,7 +123,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
     workload = replace(workload, censored=censorship(metrics, mempool, censored))
     workload = _with_confirmations(workload, setup, metrics, mempool)
     return Result(
-        quorbit=version("quorbit"),
+        quorbit=installed_version(),
         scenario=scenario,
         seed=scenario.seed,
         digest=watch.digest.hexdigest(),

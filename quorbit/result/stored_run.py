@@ -10,7 +10,6 @@ import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from hashlib import blake2b
-from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,7 +21,7 @@ from quorbit.measure.result_structs import ReportPart
 from quorbit.result.table_checks import find_layout_damage, find_value_damage, stored_committee_size
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
 from quorbit.scenario.bundle_files import SCENARIO_FILE, Portable
-from quorbit.stored_format import StoredFormat, UnreadableRunError
+from quorbit.stored_format import StoredFormat, UnreadableRunError, installed_version
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -119,7 +118,7 @@ class RunFiles(msgspec.Struct, frozen=True):
             text = json.dumps(content, indent=2, ensure_ascii=False, allow_nan=False)
         about = {
             "schema": self.format.name,
-            "quorbit": version("quorbit"),
+            "quorbit": installed_version(),
             "title": scenario.title,
             "question": scenario.question,
             "expectation": scenario.expectation,

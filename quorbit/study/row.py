@@ -6,7 +6,6 @@ import errno
 import math
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,7 +16,7 @@ from quorbit.node.contract import ProtocolError
 from quorbit.node.external.process import ProgramError, StartError
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
-from quorbit.stored_format import StoredFormat
+from quorbit.stored_format import StoredFormat, installed_version
 from quorbit.study.published_statistics import Probe
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
@@ -95,7 +94,7 @@ def append_rows(file: Path, rows: Sequence[Row]) -> None:
     """
     # A single write keeps processes from interleaving their rows. Each row starts with a newline, so a row truncated by
     # a killed process cannot corrupt the next one.
-    head = {"schema": ROW.name, "quorbit": version("quorbit")}
+    head = {"schema": ROW.name, "quorbit": installed_version()}
     lines = b"".join(b"\n" + msgspec.json.encode(head | msgspec.structs.asdict(row)) for row in rows) + b"\n"
     with file.open("ab", buffering=0) as stream:
         if stream.write(lines) < len(lines):

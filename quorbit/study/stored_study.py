@@ -10,14 +10,13 @@ import re
 import shutil
 from collections.abc import Mapping
 from hashlib import blake2b
-from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from quorbit.atomic_files import atomic_folder
-from quorbit.stored_format import NewerFormatError, StoredFormat
+from quorbit.stored_format import NewerFormatError, StoredFormat, installed_version
 from quorbit.study.design import VARIANT
 from quorbit.study.findings import Caveat, Findings
 from quorbit.study.tables import make_tables
@@ -146,7 +145,7 @@ def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[s
     from pyarrow import parquet
 
     digest = digest_of(runs.select(["key", "digest", "error"]).to_pydict())
-    about = {"schema": STUDY.name, "quorbit": version("quorbit"), "runs": digest}
+    about = {"schema": STUDY.name, "quorbit": installed_version(), "runs": digest}
     written = {**about, **study.to_dict(), **_layout_keys(study), **about}
     with atomic_folder(folder) as unfinished:
         (unfinished / STUDY_FILE).write_text(json.dumps(written, ensure_ascii=False), encoding="utf-8")

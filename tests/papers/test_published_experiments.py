@@ -69,7 +69,7 @@ def papers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder.mkdir()
     (folder / "delta.toml").write_text(SCENARIO)
     monkeypatch.setattr(example_menu, "PAPERS", folder)
-    monkeypatch.setattr(example_menu, "_MIXED", (folder,))
+    monkeypatch.setattr(example_menu, "_MIXED", (folder, *example_menu._MIXED))
     monkeypatch.chdir(tmp_path)
     return folder
 
