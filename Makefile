@@ -1,6 +1,6 @@
 # Two commands do all the set-up on a machine with Python 3.11+ and make:
 #   make demo    runs the demo study, prints its table and writes its report
-#   make test    runs the quick tests, in about five minutes on two cores; `make validate` runs all the others
+#   make test    runs the quick tests, in about four minutes on two cores; `make validate` runs all the others
 PYTHON ?= python3
 BIN := .venv/bin
 
@@ -20,7 +20,7 @@ test quick evidence validate mutants: export OPENBLAS_NUM_THREADS = 1
 # does can still make one fail, so that it is tried again, and named in the summary.
 IN_REAL_TIME := -m pytest --reruns 1 -rR --cpu-report tests/realtime
 
-# The budget is 380 CPU seconds for `quick` and 25 s for real time. Both print where their CPU time went.
+# The budget is 350 CPU seconds for `quick` and 30 s for real time. Both print where their CPU time went.
 test: quick
 	$(BIN)/python $(IN_REAL_TIME) -m "realtime and not validate"
 
@@ -67,7 +67,7 @@ docs: .venv/docs
 	@echo "build/site/index.html"
 
 .venv/docs: .venv/ready
-	$(BIN)/python -m pip install --quiet --group docs
+	$(BIN)/python -m pip install --quiet --no-compile --group docs
 	touch $@
 
 benchmarks: .venv/ready
@@ -87,7 +87,9 @@ RECENT := import sys; sys.exit(sys.version_info < (3, 11))
 	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
 	@# Otherwise setuptools warns of folders called quorbit in every folder that one works in.
 	PYTHONWARNINGS="ignore:Editable installation" \
-		$(BIN)/python -m pip install --quiet --editable ".[serve]" --group dev
+		$(BIN)/python -m pip install --quiet --no-compile --editable ".[serve]" --group dev
+	@# pip would compile on one core, and the libraries' own tests too. What fails here is compiled when it is imported.
+	@$(BIN)/python -m compileall -qq -j 0 -x '/site-packages/.*/tests/' .venv/lib || true
 	touch $@
 
 # The README's picture, from the demo; it needs Chromium.
