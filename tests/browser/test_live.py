@@ -19,7 +19,7 @@ def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: py
     monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 100)
     world = build_world(load_scenario("smoke", ["duration_s=3"]))
     seen, blocks = Event(), []
-    context = browser.new_context(reduced_motion="reduce")
+    context = browser.new_context(reduced_motion="reduce", device_scale_factor=0.25)
     context.set_default_timeout(WAIT_MS)
     page, messages, requests = context.new_page(), [], []
     page.on("console", lambda message: messages.append(message.text))
@@ -28,7 +28,7 @@ def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: py
     with LiveView(world) as view:
 
         def show(progress: Progress) -> None:
-            while progress.watch.ledger.blocks and not seen.is_set():  # the run waits until somebody has seen it
+            while progress.watch.ledger.blocks and not seen.wait(0.01):  # the run waits until the page shows it
                 if view.wants_scene():
                     view.show(progress.watch.ledger, progress.watch.recorder.disturbances)
 

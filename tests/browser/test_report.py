@@ -13,7 +13,6 @@ from quorbit.report.page.run_page import report_page
 from quorbit.result.model import Result
 from quorbit.study.study_page import study_page
 from tests.browser.pages import OpenPage
-from tests.cases import quickly
 from tests.report.test_names import study_of
 from tests.shipped_runs import demo, shipped_run
 
@@ -35,7 +34,7 @@ STUCK = {
 
 def _laboratory(**tables: object) -> Result:
     network = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
-    return simulate(make_scenario({**network, "duration_s": 1, **tables}))
+    return simulate(make_scenario({**network, "duration_s": 1, "compute": {"signatures": "modelled"}, **tables}))
 
 
 @cache
@@ -48,7 +47,8 @@ def page_of(name: str) -> str:
     return report_page(result_of(name), Path("runs/one"))
 
 
-@pytest.mark.parametrize("name", quickly(RUNS, "failed".__eq__))
+@pytest.mark.validate
+@pytest.mark.parametrize("name", RUNS)
 def test_a_report_opens_from_disk_and_asks_for_nothing(name: str, open_page: OpenPage) -> None:
     opened = open_page(page_of(name))
     opened.page.locator("footer").scroll_into_view_if_needed()
@@ -56,8 +56,9 @@ def test_a_report_opens_from_disk_and_asks_for_nothing(name: str, open_page: Ope
     assert opened.messages == []
 
 
-@pytest.mark.parametrize("name", quickly(RUNS, "failed".__eq__))
-def test_numbers_on_the_page_are_those_of_the_result(name: str, open_page: OpenPage) -> None:
+@pytest.mark.validate
+@pytest.mark.parametrize("name", RUNS)
+def test_without_javascript_a_page_has_its_numbers_and_figures(name: str, open_page: OpenPage) -> None:
     result, page = result_of(name), open_page(page_of(name), java_script_enabled=False).page
     checks = page.locator("section", has_text="Checks").last.locator("tr")
     assert checks.count() == len(result.safety.checks)
@@ -69,12 +70,6 @@ def test_numbers_on_the_page_are_those_of_the_result(name: str, open_page: OpenP
         assert figure == f"{finality.p50:.0f} ms"
     assert result.ok == (name != "failed")
     assert page.get_by_text("What led to the first violation").count() == (name == "failed")
-
-
-@pytest.mark.validate
-@pytest.mark.parametrize("name", RUNS)
-def test_figures_are_there_without_javascript(name: str, open_page: OpenPage) -> None:
-    page = open_page(page_of(name), java_script_enabled=False).page
     figures = page.locator("figure svg[role=img]")
     assert figures.count() >= 4
     for figure in figures.all():
