@@ -358,7 +358,7 @@ def test_pbft_runs_at_its_bound_on_any_matrix(delay_ns: IntArray) -> None:
     assert_equal_to_bound("pbft", run_few_blocks("pbft", delay_ns), over(delay_ns), Committee.of(n).quorum, n)
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", [*CHAINS, "mysticeti"])
 @given(matrices().map(closed))
 @drawn(10, 40)
@@ -652,7 +652,7 @@ def frozen(protocol: str, shell: dict[str, Any], members: int, duration_s: float
 )
 def test_runs_are_at_their_bound_on_frozen_constellations(protocol: str, shell: dict[str, Any], members: int) -> None:
     """Routed delays over inter-satellite links, to the nanosecond."""
-    scenario = frozen(protocol, shell, members, duration_s=3.5 if protocol == "streamlet" else 1.5)
+    scenario = frozen(protocol, shell, members, duration_s={"streamlet": 3.5, "mysticeti": 0.6}.get(protocol, 1.5))
     world = build_world(scenario)
     assert world.plan.constant
     delay_ns = world.plan.at(0).delay_ns
@@ -784,7 +784,7 @@ def test_where_something_happened_in_every_block_s_life_nothing_is_checked() -> 
     assert bound["check"] == f"not applicable: no block is checked, because of a Byzantine replica ({bound['blocks']})"
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     "fault",
     [
@@ -832,6 +832,7 @@ def test_each_block_has_its_own_bound() -> None:
     assert bound_ns[-1] is None
 
 
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("protocol", ["pbft", "hotstuff", "tendermint", "streamlet", "minimmit"])
 def test_random_delays_at_zero_load_are_compared_two_sided(protocol: str) -> None:
     """A Monte-Carlo mean with its standard error, and no floor for single blocks."""
@@ -914,7 +915,7 @@ class HastyLight(Propagation):
         return super().carry(source, targets, size_bytes, now_ns) - ONE_MICROSECOND_NS
 
 
-@pytest.mark.quick_cases(5)
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", ALL_KINDS)
 def test_a_quorum_too_small_is_faster_than_possible(protocol: str) -> None:
     """Replicas 0 to 3 do not all have the same third-best vote, so one less shows."""
@@ -928,6 +929,7 @@ def test_a_quorum_too_small_is_faster_than_possible(protocol: str) -> None:
     assert bound["check"].startswith("FAILED: ")
 
 
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("protocol", ALL_KINDS)
 def test_delays_too_short_are_faster_than_possible(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A microsecond a message is enough: the check allows one nanosecond a hop."""

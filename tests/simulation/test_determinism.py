@@ -2,13 +2,11 @@
 
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
 from quorbit.result.model import Result
-from tests.cases import validated
 from tests.laboratory import constant, run_matrix
 
 ROOT = Path(__file__).parents[2]
@@ -129,8 +127,6 @@ SCENARIOS = {
     **{f"{protocol}-laboratory": (protocol, SCENARIO) for protocol in PROTOCOLS + RELATED},
     **{f"{protocol}-orbit": (protocol, ORBIT) for protocol in PROTOCOLS},
 }
-FEW = ["pbft-laboratory", "hotstuff-orbit", "alpenglow-laboratory", "mysticeti-laboratory", "longest_chain-orbit"]
-"""Those that `make test` runs: one of each family."""
 
 RUN_ALL = """
 import sys
@@ -141,12 +137,12 @@ for file in sys.argv[1:]:
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("names", [FEW, *validated([[*SCENARIOS]])], ids=["few", "all"])
-def test_fresh_processes_agree_whatever_their_hash_seed(names: Sequence[str], tmp_path: Path) -> None:
+def test_fresh_processes_agree_whatever_their_hash_seed(tmp_path: Path) -> None:
     """Two processes, two values of PYTHONHASHSEED, one digest for each scenario.
 
     One process runs them forwards and the other backwards, so that what a run leaves behind in its process shows too.
     """
+    names = [*SCENARIOS]
     for name in names:
         protocol, scenario = SCENARIOS[name]
         mining = "parameters = { block_interval_s = 0.05, confirmations = 30 }" if protocol == "longest_chain" else ""
@@ -187,19 +183,21 @@ def test_the_same_run_twice_is_the_same(protocol: str) -> None:
     assert one.arrivals.equals(other.arrivals)
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_another_seed_is_another_digest(protocol: str) -> None:
     """Keys, workload and mining are drawn from the seed."""
     assert small_run(protocol, seed=1).digest != small_run(protocol, seed=2).digest
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_another_delay_is_another_digest(protocol: str) -> None:
     """One nanosecond is enough, although not a message more is sent."""
     assert small_run(protocol).digest != small_run(protocol, delay_ms=10.000001).digest
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_another_seed_draws_other_delays(protocol: str) -> None:
     """Random delays too come from the seed and from nothing else."""

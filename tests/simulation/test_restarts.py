@@ -43,7 +43,14 @@ def one_down_at_a_time(draw: st.DrawFn, n: int) -> list[dict[str, Any]]:
 
 
 def restart(
-    protocol: str, n: int, delay_ns: Any, faults: list[dict[str, Any]], sign_us: float, seed: int, **options: Any
+    protocol: str,
+    n: int,
+    delay_ns: Any,
+    faults: list[dict[str, Any]],
+    sign_us: float,
+    seed: int,
+    duration_s: float = DURATION_S,
+    **options: Any,
 ) -> Any:
     parameters = {"block_interval_s": 0.05, "confirmations": 8} if protocol == "longest_chain" else {}
     consensus: dict[str, Any] = {"parameters": parameters}
@@ -54,7 +61,7 @@ def restart(
     return run_matrix(
         protocol,
         delay_ns,
-        DURATION_S,
+        duration_s,
         seed=seed,
         consensus=consensus,
         fault=faults,
@@ -177,9 +184,9 @@ def test_replicas_that_forget_their_votes_vote_twice(protocol: str, mutant: Any)
     faults = [crash(i, 0.3 + i / 1000, 0.35) for i in range(4)]
     # Without transactions the second block of a view would be the same as the first.
     workload = {"transactions_per_s": 1000}
-    honest = restart(protocol, 4, constant(4, 10), faults, 0.0, 1, workload=workload)
+    honest = restart(protocol, 4, constant(4, 10), faults, 0.0, 1, 2.0, workload=workload)
     assert not failed(honest)
-    forgetful = restart(protocol, 4, constant(4, 10), faults, 0.0, 1, workload=workload, protocol_class=mutant)
+    forgetful = restart(protocol, 4, constant(4, 10), faults, 0.0, 1, 2.0, workload=workload, protocol_class=mutant)
     assert "no double vote" in failed(forgetful)
 
 

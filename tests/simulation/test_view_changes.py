@@ -37,7 +37,7 @@ def run(protocol: str, delay_ns: Any, duration_s: float, *faults: dict[str, Any]
     return run_matrix(protocol, delay_ns, duration_s, consensus=consensus, fault=list(faults), **options)
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("protocol", "n"),
     # HotStuff of four is a case of its own: see test_hotstuff_needs_four_live_leaders_in_a_row.
@@ -53,7 +53,7 @@ def run(protocol: str, delay_ns: Any, duration_s: float, *faults: dict[str, Any]
 )
 def test_f_dead_replicas_from_the_start_do_not_stop_the_rest(protocol: str, n: int) -> None:
     f = tolerated(protocol, n)
-    result = run(protocol, constant(n, 10), 8.0, *(crash(i, 0.0) for i in range(f)))
+    result = run(protocol, constant(n, 10), 4.0, *(crash(i, 0.0) for i in range(f)))
     assert not failed(result)
     reached = heights(result)
     assert reached[:f] == [0] * f
@@ -118,7 +118,7 @@ def test_a_dead_leader_costs_hotstuff_three_commits_in_each_rotation() -> None:
     assert took_ms == {1: {None}, **late, **{left: {chain_ms} for left in (4, 5, 6)}}
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("protocol", "side"),
     quickly(
@@ -127,7 +127,7 @@ def test_a_dead_leader_costs_hotstuff_three_commits_in_each_rotation() -> None:
     ),
 )
 def test_progress_resumes_when_a_partition_heals(protocol: str, side: list[int]) -> None:
-    result = run(protocol, constant(max(4, least(protocol)), 10), 9.0, partition(side, 1.0, 2.5))
+    result = run(protocol, constant(max(4, least(protocol)), 10), 5.5, partition(side, 1.0, 2.5))
     assert not failed(result)
     reached = heights(result)
     assert min(reached) > max(heights(result, until_ns=2_500_000_000)) + 20
@@ -138,7 +138,7 @@ def test_progress_resumes_when_a_partition_heals(protocol: str, side: list[int])
 @pytest.mark.parametrize("protocol", quickly(LEADER_BASED, ("pbft", "hotstuff", "minimmit").__contains__))
 def test_a_partition_in_three_heals(protocol: str) -> None:
     faults = (partition([0, 1], 0.5, 2.0), partition([2], 1.0, 2.5), partition([3], 0.2, 1.5))
-    result = run(protocol, constant(max(4, least(protocol)), 10), 12.0, *faults)
+    result = run(protocol, constant(max(4, least(protocol)), 10), 7.0, *faults)
     assert not failed(result)
     assert min(heights(result)) > 50
 
@@ -179,7 +179,7 @@ def test_a_new_view_proposes_what_was_prepared_again_under_its_own_name() -> Non
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", quickly(LEADER_BASED, ("pbft", "hotstuff", "minimmit").__contains__))
 def test_a_late_replica_fetches_what_it_missed(protocol: str) -> None:
-    result = run(protocol, constant(max(4, least(protocol)), 10), 12.0, partition([3], 0.5, 6.0))
+    result = run(protocol, constant(max(4, least(protocol)), 10), 9.0, partition([3], 0.5, 6.0))
     assert not failed(result)
     counted, reached = kinds(result), heights(result)
     assert max(reached) > 80

@@ -84,6 +84,8 @@ def fast_engines_for_small_runs(monkeypatch):
     monkeypatch.setattr(mining, "MIN_ARRIVALS", 0)
     monkeypatch.setattr(fixed_point, "ROUND_COST", 0)
     monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
+    # With store_and_forward, the prediction of forks would search ten days for contacts.
+    monkeypatch.setattr("quorbit.network.model.AHEAD_NS", 3600 * 10**9)
 
 
 def valid(tables, changes):

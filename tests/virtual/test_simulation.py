@@ -307,9 +307,13 @@ def test_the_result_is_a_value(tmp_path: Path) -> None:
     assert one.arrivals.equals(other.arrivals)
 
 
-@pytest.mark.parametrize(("n", "protocol"), [(1, "pbft"), (1, "hotstuff"), *validated([(4, "pbft")])])
-def test_a_network_without_any_delay_is_a_mistake_not_a_hang(n: int, protocol: str, monkeypatch) -> None:
+@pytest.mark.parametrize(
+    ("n", "protocol", "limit"),
+    [(4, "pbft", 2_000), *validated([(1, name, simulation._STANDSTILL) for name in ("pbft", "hotstuff")])],
+)
+def test_a_network_without_any_delay_is_a_mistake_not_a_hang(n: int, protocol: str, limit: int, monkeypatch) -> None:
     """Zero delay, zero CPU, zero interval: blocks without end at one instant."""
+    monkeypatch.setattr(simulation, "_STANDSTILL", limit)
     monkeypatch.setenv("QUORBIT_LIMITS", "off")  # the estimate of the run's cost would refuse it earlier
     tables = {
         **LABORATORY,

@@ -35,14 +35,13 @@ def opened(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
 def tables(folder: Path) -> dict[str, Any]:
     return {
         "duration_s": 1,
-        "consensus": {"protocol": "pbft"},
+        "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 100}},
         "committee": [{"on": "iss", "count": 1}],
         "shell": [{"name": "iss", "pattern": "elements", "file": str(folder / "iss.tle")}],
         "client": [{"at": "sat/iss/25544", "trace": str(folder / "trace.csv")}],
     }
 
 
-@pytest.mark.validate
 def test_a_run_reads_each_file_once(tmp_path: Path, opened: Counter[str]) -> None:
     (tmp_path / "iss.tle").write_text("\n".join(ISS))
     (tmp_path / "trace.csv").write_text("at_s,bytes\n0.1,200\n0.2,300\n")
