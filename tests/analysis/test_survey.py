@@ -239,6 +239,7 @@ def test_members_are_counted_every_minute_however_large_the_constellation(monkey
     assert (shadow["least_members"], shadow["most_members"]) == (min(dark), max(dark))
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     ("shell", "network", "constant"),
     [

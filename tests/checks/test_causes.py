@@ -50,7 +50,7 @@ def with_timeout(protocol, timeout_ms, **tables):
 
 
 @pytest.mark.parametrize("protocol", WITH_VIEWS)
-@pytest.mark.quick_cases(4)
+@pytest.mark.quick_cases(2)
 def test_a_timeout_below_the_round_trip_is_named_and_the_advice_works(protocol):
     short, advised = with_timeout(protocol, 5), with_timeout(protocol, 40)
     assert advised.consensus.committed_blocks > advised.consensus.view_changes == 0

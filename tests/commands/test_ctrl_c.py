@@ -45,7 +45,7 @@ def ended(program, words, folder):
     )
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     ("module", "words"),
     [

@@ -93,6 +93,7 @@ def naming_wrong_heights(protocol):
     return Misled
 
 
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("protocol", [*CHAINS, "starter"])
 def test_a_wrong_height_keeps_no_replica_from_catching_up(protocol):
     made = MyProtocol if protocol == "starter" else load_protocol(protocol)

@@ -145,6 +145,7 @@ def test_where_a_view_was_given_up_leaders_go_in_turn() -> None:
 # Runs
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", ["hotstuff", "hotstuff2", "jolteon"])
 def test_a_replica_that_is_down_costs_no_views_once_it_is_known(protocol: str) -> None:
     """HotStuff with one of four down commits nothing if replicas take turns: four in a row have to be alive."""

@@ -86,7 +86,7 @@ def test_a_certificate_proves_by_the_votes_of_its_signers() -> None:
     assert not proves(1, 1)
 
 
-@pytest.mark.quick_cases(5)
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", VOTING)
 def test_six_votes_of_14_stop_a_committee_and_two_replicas_do_not(protocol: str) -> None:
     """Each protocol bears two small replicas that are down. One that has six votes leaves a majority, which is enough
@@ -104,7 +104,7 @@ def test_six_votes_of_14_stop_a_committee_and_two_replicas_do_not(protocol: str)
     assert (committed(0) > 0) == load_protocol(protocol).facts.crashes_only
 
 
-@pytest.mark.quick_cases(9)
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", VOTING)
 def test_stakes_may_have_decimals_or_be_in_the_smallest_unit_that_there_is(protocol: str) -> None:
     """Blocks are final as soon as by the same stakes in whole coins: lamports are no billions of replicas."""

@@ -149,6 +149,7 @@ def test_shrinking_keeps_what_fails_and_drops_the_rest() -> None:
     assert shrink(tables, lambda candidate: False) == tables
 
 
+@pytest.mark.validate
 def test_fuzz_takes_time_instead_of_a_number(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -50,6 +50,7 @@ def script(protocol, steps, **settings):
     return Script(protocol=protocol, replicas=4, steps=tuple(map(Step.parse, steps)), **settings)
 
 
+@pytest.mark.quick_cases(6)
 @pytest.mark.parametrize("protocol", ALL)
 def test_a_correct_protocol_passes_and_recovers(protocol):
     results = play_steps(protocol, 1, 0, 2)

@@ -127,6 +127,7 @@ def told(blocks: list[tuple[int, Block]]) -> list[tuple[Any, ...]]:
     ]
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", QUICKLY)
 def test_a_schedule_is_played_as_a_run_plays_it(name: str) -> None:
     """Two implementations: hosts, wrappers, channels and clock on one side, the arena on the other."""
@@ -220,6 +221,7 @@ def test_an_aimed_schedule_is_played_as_a_run_plays_it(name: str, height: int) -
     assert seen["votes"]
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", ["jolteon", "simplex", "tendermint"])
 def test_what_the_copies_hold_back_is_late_in_a_run_too(name: str) -> None:
     where = Arena(load_protocol(name), Space(space_of(load_protocol(name)).committee, AIMED_ROUNDS, 3))

@@ -37,6 +37,7 @@ def test_a_run_that_stops_says_since_when() -> None:
     assert " Nothing new was committed for up to 3.01 s" in answer(result).text
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     "faults",
     [(), (cut_off(1, 1.5),), (cut_off(3.9),)],

@@ -93,7 +93,7 @@ def test_r3_one_call_a_round_takes_log2_n_plus_ln_n_rounds(n: int, runs: int, ex
     assert float(np.mean(rounds)) == pytest.approx(math.log2(n) + math.log(n) + 1.2, abs=0.5)
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("degree", "mean", "most"), [(4, 5.63, 8), (8, 3.59, 5), (16, 2.77, 4)])
 def test_r4_a_flood_over_equal_links_takes_the_hops_of_a_random_graph(degree: int, mean: float, most: int) -> None:
     """About ln n / ln(d - 1): 6.29, 3.55, 2.55."""

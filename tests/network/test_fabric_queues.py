@@ -65,6 +65,7 @@ def mean_wait_ns(came_ns: IntArray, service_ns: IntArray) -> float:
     return per_ns * square / 2 / (1 - per_ns * float(service_ns.mean()))
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("utilisation", [0.5, 0.7])
 def test_lindleys_recursion_gives_the_means_of_theory(utilisation):
     """What stands for theory below does so: M/M/1 and M/D/1 within 1 %."""
@@ -79,6 +80,7 @@ def test_lindleys_recursion_gives_the_means_of_theory(utilisation):
         assert mean_wait_ns(at_ns, service_ns) == pytest.approx(expected_ns, rel=0.01)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("utilisation", [0.5, 0.7, 0.95, 1.5])
 def test_waits_on_a_tandem_are_lindleys_to_the_nanosecond(utilisation):
     """Messages keep their sizes, so that waits at the second link hang on those at the first: no formula, but Lindley's
@@ -147,6 +149,7 @@ def test_md1_waits_on_a_link_and_on_a_tandem():
 # The rate of a link
 
 
+@pytest.mark.quick_cases(5)
 @pytest.mark.parametrize("ns_per_byte", [8.0, 0.08, 8 / 3, 0.32])
 @pytest.mark.parametrize("size", [16, 106, 250, 1500])
 def test_a_link_reaches_its_rate_and_never_exceeds_it(size, ns_per_byte):
@@ -290,6 +293,7 @@ def md1k_loss(utilisation: float, places: int) -> float:
     return float(1 - 1 / (shares[0] + utilisation))
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("utilisation", "places"), [(0.8, 2), (1.0, 4), (1.3, 3)])
 def test_md1k_loses_what_theory_says(utilisation, places):
     rng = np.random.default_rng(8)

@@ -32,6 +32,7 @@ def members(*some: int) -> IntArray:
     return np.array(some, dtype=np.int64)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("source", "target", "mean_ms"), [(0, 1, 30.0), (0, 2, 120.0), (2, 0, 80.0)])
 def test_latencies_are_pareto_with_the_mean_of_their_regions(source: int, target: int, mean_ms: float) -> None:
     """And 5 ms below it at least; an array of targets is drawn as single ones are."""

@@ -112,6 +112,7 @@ async def running(*links: MqttLink, to: Sequence[str] = ()) -> AsyncIterator[Non
     assert [type(error) for error in ended] == [asyncio.CancelledError] * len(links)
 
 
+@pytest.mark.quick_cases(1)
 async def test_messages_come_in_the_order_in_which_they_were_published(served: Served) -> None:
     heard = Heard()
     sender, receiver = MqttLink(served.address, print), MqttLink(served.address, heard)

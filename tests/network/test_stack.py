@@ -166,6 +166,7 @@ def test_each_fault_here_strikes_some_and_not_all(name: str) -> None:
     assert 0 < affected < sum(len(dues) for dues in carried)
 
 
+@pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("name", CASES)
 def test_a_description_survives_its_travel(name: str) -> None:
     conditions, _ = CASES[name]

@@ -138,7 +138,7 @@ def test_block_max_bytes_limits_the_number_of_batches_and_the_oldest_go_first():
     assert not pool.valid(LanePayload(0, 3, 2 * DIGEST_BYTES, ((0, 0, 3),)), GENESIS, 6), "not sealed yet"
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", WITH_LEADERS)
 def test_loss_and_a_restart_lose_no_transaction_and_repeat_none(protocol):
     faults = '[{kind="loss",rate=0.2,target="all",window_s=[0,1]},{kind="crash",target="replica/2",window_s=[0.3,0.9]}]'

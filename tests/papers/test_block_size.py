@@ -25,7 +25,7 @@ def beyond_propagation_ms(megabytes: int, gbps: float, *overrides: str) -> float
     return float(result.to_dict()["propagation"]["t100_ms"]["mean"] - antipode.delay_ns[0, HOPS] / 1e6)
 
 
-@pytest.mark.quick_cases(3)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     ("megabytes", "gbps", "expected_ms"),
     [(1, 1, 192), (1, 25, 7.68), (1, 100, 1.92), (16, 1, 3072), (16, 25, 122.88), (16, 100, 30.72)],

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import numpy as np
@@ -18,7 +18,7 @@ DELTA_NS = round(DELTA_MS * MS)
 COMMITTEES = (4, 7, 16, 31)
 LARGER_COMMITTEES = (6, 7, 16, 31)
 """In which Minimmit tolerates a fault."""
-BELOW_31 = (31).__gt__
+BELOW_16 = (16).__gt__
 """Those that `make test` runs."""
 BLOCKS = 12
 SLOW = {"consensus": {"delta_ms": 2 * DELTA_MS}}
@@ -29,6 +29,7 @@ def messages(result: Result) -> dict[str, int]:
     return {kind: count["messages"] for kind, count in result.to_dict()["network"]["by_kind"].items()}
 
 
+@cache
 def pbft(n: int) -> Result:
     """PBFT up to just before the primary commits block `BLOCKS` and proposes the next."""
     return run_matrix("pbft", constant(n, DELTA_MS), (3 * BLOCKS - 0.5) * DELTA_MS / 1e3)
@@ -38,32 +39,38 @@ CHAIN = {"hotstuff": 3, "jolteon": 2, "hotstuff2": 2}
 """How many blocks in a row are certified when the first is final: 2δ for each, and δ to tell."""
 
 
+@cache
 def chained(protocol: str, n: int) -> Result:
     """A chained protocol up to just after the votes for block `BLOCKS` have left."""
     return run_matrix(protocol, constant(n, DELTA_MS), (2 * (BLOCKS - 1) + 1.5) * DELTA_MS / 1e3)
 
 
-def tendermint(n: int, **tables: Any) -> Result:
+@cache
+def tendermint(n: int) -> Result:
     """Tendermint up to just before block `BLOCKS` is decided and the next proposed."""
-    return run_matrix("tendermint", constant(n, DELTA_MS), (3 * BLOCKS - 0.5) * DELTA_MS / 1e3, **tables)
+    return run_matrix("tendermint", constant(n, DELTA_MS), (3 * BLOCKS - 0.5) * DELTA_MS / 1e3)
 
 
+@cache
 def simplex(n: int) -> Result:
     """Simplex up to just before the votes to finalize block `BLOCKS` leave and the next proposal."""
     return run_matrix("simplex", constant(n, DELTA_MS), (2 * BLOCKS - 0.5) * DELTA_MS / 1e3)
 
 
+@cache
 def raft(n: int) -> Result:
     """Raft up to just before the leader commits block `BLOCKS` and proposes the next."""
     return run_matrix("raft", constant(n, DELTA_MS), (2 * BLOCKS - 0.5) * DELTA_MS / 1e3)
 
 
+@cache
 def streamlet(n: int) -> Result:
     """Streamlet with epochs of exactly 4δ, up to just before epoch `BLOCKS + 1`."""
     tables = SLOW | {"consensus": SLOW.get("consensus", {}) | {"timeout_ms": 4 * DELTA_MS}}
     return run_matrix("streamlet", constant(n, DELTA_MS), (4 * BLOCKS - 0.5) * DELTA_MS / 1e3, **tables)
 
 
+@cache
 def minimmit(n: int) -> Result:
     """Minimmit up to just before block `BLOCKS` is notarized and final, and the next proposed."""
     return run_matrix("minimmit", constant(n, DELTA_MS), (2 * BLOCKS - 0.5) * DELTA_MS / 1e3)
@@ -72,6 +79,7 @@ def minimmit(n: int) -> Result:
 SLOT_MS = 40.0
 
 
+@cache
 def alpenglow(n: int, dead: int = 0) -> Result:
     """Alpenglow with Δ = 2δ and slots of 4δ up to just before the block of slot `BLOCKS + 1`; the last `dead` replicas
     are."""
@@ -81,7 +89,7 @@ def alpenglow(n: int, dead: int = 0) -> Result:
     return run_matrix("alpenglow", constant(n, DELTA_MS), duration_s, consensus=consensus, fault=faults)
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_pbft_commits_at_exactly_three_delays(n: int) -> None:
     """OSDI 1999, section 4.2: pre-prepare, prepare, commit, at every replica; the next block follows at once."""
     seen = measured(pbft(n))
@@ -90,7 +98,7 @@ def test_pbft_commits_at_exactly_three_delays(n: int) -> None:
     assert seen.proposed_ns.tolist() == [3 * DELTA_NS * (height - 1) for height in seen.height.tolist()]
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_pbft_sends_2n2_n_1_messages_per_decision(n: int) -> None:
     """The primary sends a prepare too: n-1 pre-prepares, n(n-1) prepares and n(n-1) commits, nothing else."""
     sent = messages(pbft(n))
@@ -112,7 +120,7 @@ def test_pbft_checkpoints_are_counted_apart() -> None:
     assert sum(sent.values()) == BLOCKS * (2 * n * n - n - 1)
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_tendermint_decides_at_exactly_three_delays(n: int) -> None:
     """arXiv 1807.04938, algorithm 1: proposal, prevotes, precommits; the next height follows at once, led in turn."""
     seen = measured(tendermint(n))
@@ -123,7 +131,7 @@ def test_tendermint_decides_at_exactly_three_delays(n: int) -> None:
     assert seen.proposer.tolist() == [height % n for height in heights]
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_tendermint_sends_2n2_n_1_messages_per_decision(n: int) -> None:
     """n-1 proposals, n(n-1) prevotes and n(n-1) precommits, nothing else."""
     sent = messages(tendermint(n))
@@ -181,7 +189,7 @@ def test_a_failed_round_takes_what_it_takes_in_production(propose_ms: int, preco
 
 
 @pytest.mark.parametrize("protocol", CHAIN)
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_chains_grow_every_two_delays_and_are_final_after_five_or_seven(protocol: str, n: int) -> None:
     """Block b is proposed at 2δ(b-1) and committed δ after block b+3 is, or b+2; by the proposer of that at once."""
     chain = CHAIN[protocol]
@@ -196,7 +204,7 @@ def test_chains_grow_every_two_delays_and_are_final_after_five_or_seven(protocol
 
 
 @pytest.mark.parametrize(("protocol", "delays"), [("hotstuff", 7), ("jolteon", 5), ("hotstuff2", 5)])
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_finality_of_chains_is_whole_delays_as_a_median_and_less_by_a_share_as_a_mean(
     protocol: str, delays: int, n: int
 ) -> None:
@@ -209,13 +217,13 @@ def test_finality_of_chains_is_whole_delays_as_a_median_and_less_by_a_share_as_a
 
 
 @pytest.mark.parametrize("protocol", CHAIN)
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_chains_take_2n_2_messages_per_block(protocol: str, n: int) -> None:
     """One proposal to all others, and a vote of all but the next leader, whose own stays at home."""
     assert messages(chained(protocol, n)) == {"proposal": BLOCKS * (n - 1), "vote": BLOCKS * (n - 1)}
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_monadbft_expects_blocks_to_stay_after_three_delays_and_commits_them_after_five(n: int) -> None:
     """arXiv 2502.20692: a round each. Two leaders count the votes, and know δ before the others."""
     result = chained("monadbft", n)
@@ -235,7 +243,7 @@ def test_monadbft_expects_blocks_to_stay_after_three_delays_and_commits_them_aft
     assert consensus["speculations_undone"] == 0
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_monadbft_sends_4n_4_messages_per_block(n: int) -> None:
     """A proposal and a certificate to all others, and two votes of all but their own collectors."""
     sent = messages(run_matrix("monadbft", constant(n, DELTA_MS), (2 * BLOCKS + 0.5) * DELTA_MS / 1e3))
@@ -244,7 +252,7 @@ def test_monadbft_sends_4n_4_messages_per_block(n: int) -> None:
     assert sent == {"vote": BLOCKS * 2 * (n - 1) + 1, "advance": BLOCKS * (n - 1)}
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_mysticeti_proposes_n_blocks_every_delay_and_a_leaders_is_final_first(n: int) -> None:
     """arXiv 2310.14821: 3δ for the leader's block of a round, and 4δ for those that the next leader's stands on."""
     result = run_matrix("mysticeti", constant(n, DELTA_MS), (BLOCKS + 0.5) * DELTA_MS / 1e3)
@@ -271,7 +279,7 @@ def test_a_dead_leader_costs_mysticeti_two_deltas(n: int) -> None:
     assert [begun_ms[view] for view in (3, 4, 5)] == [20, 30 + wait_ms, 40 + wait_ms]
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 @pytest.mark.parametrize(
     ("parameters", "delays"),
     [
@@ -299,7 +307,7 @@ def test_autobahn_commits_a_batch_after_four_to_eight_delays(n: int, parameters:
     assert result.bound.ratio == result.bound.ratio_min == pytest.approx(delays / (delays - 1))
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_autobahn_sends_2n_2_messages_per_batch_and_3n_3_per_cut(n: int) -> None:
     """A batch and its acknowledgements; a proposal, the votes on it, and the decision."""
     sent = messages(run_matrix("autobahn", constant(n, DELTA_MS), (2 * BLOCKS - 0.5) * DELTA_MS / 1e3))
@@ -313,7 +321,7 @@ def test_autobahn_sends_2n_2_messages_per_batch_and_3n_3_per_cut(n: int) -> None
     }
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_simplex_proposes_every_two_delays_and_is_final_after_three(n: int) -> None:
     """ePrint 2023/463, section 1: an optimistic block time of 2δ and confirmation after 3δ, at every replica."""
     seen = measured(simplex(n))
@@ -323,7 +331,7 @@ def test_simplex_proposes_every_two_delays_and_is_final_after_three(n: int) -> N
     assert (seen.finality_ns == 3 * DELTA_NS).all()
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_simplex_sends_3n2_2n_1_messages_per_block(n: int) -> None:
     """n-1 proposals; n(n-1) votes to notarize, chains sent on and votes to finalize."""
     sent = messages(simplex(n))
@@ -337,7 +345,7 @@ def test_simplex_sends_3n2_2n_1_messages_per_block(n: int) -> None:
     assert sum(sent.values()) + 2 * each == BLOCKS * (3 * n * n - 2 * n - 1)
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_streamlet_proposes_every_epoch_and_is_final_two_delays_into_the_next(n: int) -> None:
     """ePrint 2020/088, section 3: the middle one of three is final when the third is notarized, at E + 2δ."""
     seen = measured(streamlet(n))
@@ -347,13 +355,13 @@ def test_streamlet_proposes_every_epoch_and_is_final_two_delays_into_the_next(n:
     assert (seen.finality_ns == (4 + 2) * DELTA_NS).all()
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_streamlet_sends_n2_1_messages_per_block(n: int) -> None:
     """n-1 proposals and n(n-1) votes; nothing is echoed while all know the same chain."""
     assert messages(streamlet(n)) == {"proposal": BLOCKS * (n - 1), "vote": BLOCKS * n * (n - 1)}
 
 
-@pytest.mark.parametrize("n", quickly(LARGER_COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(LARGER_COMMITTEES, BELOW_16))
 def test_minimmit_proposes_every_two_delays_when_the_block_before_is_final(n: int) -> None:
     """arXiv 2508.10862, section 1: two rounds to finality, the proposal and the votes, at every replica."""
     seen = measured(minimmit(n))
@@ -363,7 +371,7 @@ def test_minimmit_proposes_every_two_delays_when_the_block_before_is_final(n: in
     assert (seen.finality_ns == 2 * DELTA_NS).all()
 
 
-@pytest.mark.parametrize("n", quickly(LARGER_COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(LARGER_COMMITTEES, BELOW_16))
 def test_minimmit_sends_2n2_n_1_messages_per_block(n: int) -> None:
     """n-1 proposals; n(n-1) votes and notarizations sent on."""
     sent = messages(minimmit(n))
@@ -374,7 +382,7 @@ def test_minimmit_sends_2n2_n_1_messages_per_block(n: int) -> None:
 
 @pytest.mark.parametrize(
     ("n", "dead"),
-    [*((n, 0) for n in LARGER_COMMITTEES[:-1]), *validated([(31, 0)]), (10, 2), (11, 2), (20, 4), (10, 3), (20, 8)],
+    [(6, 0), (7, 0), (10, 2), (11, 2), (10, 3), *validated([(16, 0), (31, 0), (20, 4), (20, 8)])],
 )
 def test_alpenglow_is_final_after_two_delays_if_four_fifths_vote_and_else_after_three(n: int, dead: int) -> None:
     """White paper v1.1, section 2.5: min(δ80%, 2δ60%) after the block has come, at every replica."""
@@ -394,7 +402,7 @@ def test_alpenglow_is_final_after_two_delays_if_four_fifths_vote_and_else_after_
     assert Counter(took) == Counter({delays: BLOCKS * (n - dead), None: BLOCKS * dead})
 
 
-@pytest.mark.parametrize("n", quickly(LARGER_COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(LARGER_COMMITTEES, BELOW_16))
 def test_alpenglow_sends_4n2_3n_1_messages_per_block(n: int) -> None:
     """n-1 proposals; n(n-1) votes to notarize and to finalize, and the first certificate of either kind sent on."""
     sent = messages(alpenglow(n))
@@ -421,7 +429,7 @@ def test_a_dead_leader_costs_alpenglow_its_window_and_one_timeout(n: int) -> Non
     assert messages(result)["skip"] == 4 * (n - 1) ** 2
 
 
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_a_longest_chain_sends_each_block_to_all_and_is_final_with_the_last_confirmation(n: int) -> None:
     """n-1 messages a block; six confirmations count the block itself: it is final when the fifth above it arrives."""
     consensus = {"parameters": {"block_interval_s": 1.0, "confirmations": 6}}
@@ -437,7 +445,7 @@ def test_a_longest_chain_sends_each_block_to_all_and_is_final_with_the_last_conf
             assert arrived_ns.tolist() == [found_ns[height + 5], *[found_ns[height + 5] + DELTA_NS] * (n - 1)]
 
 
-@pytest.mark.parametrize("n", quickly((3, *COMMITTEES), BELOW_31))
+@pytest.mark.parametrize("n", quickly((3, *COMMITTEES), BELOW_16))
 def test_raft_commits_after_a_round_trip_and_tells_the_others_with_the_next_block(n: int) -> None:
     """Section 5.3 of its paper: a message to each follower, and its answer."""
     result = raft(n)
@@ -476,7 +484,7 @@ RUNS: dict[str, tuple[Callable[[int], Result], int]] = {
 
 
 @pytest.mark.parametrize("protocol", RUNS)
-@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_31))
+@pytest.mark.parametrize("n", quickly(COMMITTEES, BELOW_16))
 def test_the_result_says_that_nothing_was_lost_against_the_bound(protocol: str, n: int) -> None:
     """Bound and measurement are the same whole number of delays."""
     run, delays = RUNS[protocol]

@@ -98,6 +98,7 @@ def replayed_heights(result: Result, delay_ns: IntArray) -> list[int]:
     return heights
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("kind", "n", "x"), [("flat", 2, 4.0), ("flat", 20, 1.0), ("sphere", 20, 1.0)])
 def test_every_block_extends_the_longest_chain_its_miner_has_heard_of(kind: str, n: int, x: float) -> None:
     """Section 5 of the paper, block by block, from nothing but who mined when and how long blocks travel."""

@@ -76,6 +76,7 @@ def test_three_phases_equal_the_published_table(n: int) -> None:
     assert max(away) <= 3, away
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("n", BFT_SIMULATOR_PBFT)
 def test_three_phases_equal_bft_simulator(n: int) -> None:
     """BFT-Simulator's PBFT: the time at which n-f replicas have decided."""

@@ -125,6 +125,7 @@ def test_pbft_equals_bft_simulator(n: int) -> None:
     assert Estimate.of(seen.nth_ms(n - faulty(n))).away(BFT_SIMULATOR_PBFT[n]) <= 3
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("n", COMMITTEES)
 def test_pbft_equals_the_oracle(n: int) -> None:
     """The same four statistics from order statistics alone, with 2f+1 votes."""

@@ -52,6 +52,7 @@ def before(scenario):
     return json.loads((scenario.parents[1] / "outcomes.json").read_text(encoding="utf-8"))[scenario.stem]
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("scenario", cases("scenarios/*.toml", quick="_pbft"))
 def test_a_scenario_comes_to_what_it_came_to(scenario):
     """One run: what was drawn may lie as far beyond the earlier values as these are apart, and 2 % or 2 further."""
@@ -158,6 +159,7 @@ assert again.ok and again.consensus.committed_blocks == stored.consensus.committ
 """
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("protocol", cases("stored/*/protocol"))
 def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_user):
     as_user(protocol.parents[2])

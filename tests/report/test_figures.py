@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tomllib
 from collections import Counter
+from functools import cache
 from hashlib import sha256
 from itertools import pairwise
 from pathlib import Path
@@ -37,6 +38,7 @@ def laboratory(**tables: Any) -> Result:
         "committee": [{"on": "laboratory", "count": 4}],
         "network": {"model": "fixed", "delay_ms": 40.0},
         "consensus": {"protocol": "hotstuff", "delta_ms": 100},
+        "compute": {"signatures": "modelled"},
     }
     return simulate(make_scenario(scenario | tables))
 
@@ -67,18 +69,15 @@ HAS = {
 }
 
 
-@pytest.fixture(scope="module")
-def runs() -> dict[str, Result]:
-    """A run of each kind."""
-    return {name: run() for name, run in RUNS.items()}
+@cache
+def run_of(name: str) -> Result:
+    return RUNS[name]()
 
 
-@pytest.fixture(scope="module")
-def drawn(runs: dict[str, Result]) -> dict[str, dict[str, str]]:
-    """All figures of these runs as SVG."""
-    return {
-        name: {figure: figure_svg(result, figure) for figure in figures_of(result)} for name, result in runs.items()
-    }
+@cache
+def svgs_of(name: str) -> dict[str, str]:
+    """Draw all figures of a run as SVG."""
+    return {figure: figure_svg(run_of(name), figure) for figure in figures_of(run_of(name))}
 
 
 def curve(figure: Any, label: str) -> tuple[Any, Any]:
@@ -106,14 +105,13 @@ def test_names_are_no_formulas() -> None:
     assert "net/$_{0$" in figure_svg(simulate(make_scenario(scenario)), "messages")
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("name", RUNS)
-def test_every_run_has_the_figures_that_it_can_have(
-    runs: dict[str, Result], drawn: dict[str, dict[str, str]], name: str
-) -> None:
-    result = runs[name]
-    assert [*drawn[name]] == HAS[name]
+def test_every_run_has_the_figures_that_it_can_have(name: str) -> None:
+    result = run_of(name)
+    assert [*svgs_of(name)] == HAS[name]
     ids: list[str] = []
-    for figure, svg in drawn[name].items():
+    for figure, svg in svgs_of(name).items():
         root = ElementTree.fromstring(svg)
         text = {part.tag: part.text for part in root}
         assert text[f"{SVG}title"] == FIGURES[figure].title
@@ -127,8 +125,8 @@ def test_every_run_has_the_figures_that_it_can_have(
     assert len(ids) == len({*ids}), "figures in one page must not share ids"
 
 
-def test_finality_is_that_of_the_result(runs: dict[str, Result]) -> None:
-    result = runs["demo"]
+def test_finality_is_that_of_the_result() -> None:
+    result = run_of("demo")
     figure, consensus = result.plot.finality(), result.consensus
     measured = {
         "first": consensus.finality_first_ms,
@@ -143,8 +141,8 @@ def test_finality_is_that_of_the_result(runs: dict[str, Result]) -> None:
     assert reaches(figure, "lower bound", 1.0) < reaches(figure, "median", 1.0)
 
 
-def test_propagation_is_that_of_the_result_and_not_faster_than_light(runs: dict[str, Result]) -> None:
-    figure, spread = runs["demo"].plot.propagation(), runs["demo"].propagation
+def test_propagation_is_that_of_the_result_and_not_faster_than_light() -> None:
+    figure, spread = run_of("demo").plot.propagation(), run_of("demo").propagation
     for share, summary in ((0.5, spread.t50_ms), (0.9, spread.t90_ms), (1.0, spread.t100_ms)):
         assert summary is not None
         assert reaches(figure, "measured", share) == pytest.approx(summary.p50, abs=1e-5)
@@ -173,29 +171,31 @@ def marked_blocks(result: Result) -> Counter[str]:
     return marks
 
 
-def test_every_block_is_there_once(runs: dict[str, Result]) -> None:
+def test_every_block_is_there_once() -> None:
     for name in ("demo", "forks", "crash", "nothing final"):
-        result = runs[name]
+        result = run_of(name)
         marks = marked_blocks(result)
         assert marks.total() == len(result.blocks)
         assert marks["stale"] == result.consensus.stale_blocks
-    took_ms = runs["demo"].blocks["finality_ns"].drop_null().to_numpy() / 1e6
-    assert curve(runs["demo"].plot.blocks(), "final")[1] == pytest.approx(took_ms)
+    took_ms = run_of("demo").blocks["finality_ns"].drop_null().to_numpy() / 1e6
+    assert curve(run_of("demo").plot.blocks(), "final")[1] == pytest.approx(took_ms)
 
 
-def test_blocks_that_lost_to_a_rival_are_stale_whether_they_spread_or_not(runs: dict[str, Result]) -> None:
+def test_blocks_that_lost_to_a_rival_are_stale_whether_they_spread_or_not() -> None:
     """A longest chain's spread like all others; those that a vote has decided against never become final."""
-    assert marked_blocks(runs["forks"])["not final by the end"] == 5
+    assert marked_blocks(run_of("forks"))["not final by the end"] == 5
     double = {"kind": "byzantine", "target": "replica/3", "behaviour": "equivocate"}
     result = laboratory(fault=[double], consensus={"protocol": "tendermint", "delta_ms": 100})
     assert marked_blocks(result)["stale"] == result.consensus.stale_blocks > 1
     assert f"; {result.consensus.stale_blocks} went stale" in FIGURES["blocks"].summary(result)
 
 
-def test_faults_and_view_changes_are_marked(runs: dict[str, Result]) -> None:
-    axes = runs["crash"].plot.blocks().axes[0]
+def test_faults_and_view_changes_are_marked() -> None:
+    axes = run_of("crash").plot.blocks().axes[0]
     assert "crash" in [text.get_text() for text in axes.texts]
-    changes = runs["crash"].events.filter(runs["crash"].events["event"].to_numpy(zero_copy_only=False) == "view change")
+    changes = run_of("crash").events.filter(
+        run_of("crash").events["event"].to_numpy(zero_copy_only=False) == "view change"
+    )
     assert set(curve(axes.figure, "view change")[0]) == {at_ns / 1e9 for at_ns in changes["at_ns"].to_pylist()}
 
 
@@ -214,22 +214,22 @@ def test_names_of_faults_are_whole_and_cover_none() -> None:
     assert max(name.get_window_extent().x1 for name in names) <= figure.bbox.x1
 
 
-def test_the_tree_has_all_stale_blocks_beside_the_final_chain(runs: dict[str, Result]) -> None:
-    figure = runs["forks"].plot.forks(width_in=30)
-    assert len(curve(figure, "stale")[0]) == runs["forks"].consensus.stale_blocks > 2
+def test_the_tree_has_all_stale_blocks_beside_the_final_chain() -> None:
+    figure = run_of("forks").plot.forks(width_in=30)
+    assert len(curve(figure, "stale")[0]) == run_of("forks").consensus.stale_blocks > 2
     assert set(curve(figure, "final")[1]) == {0}
     assert 0 not in curve(figure, "stale")[1]
 
 
-def test_a_long_tree_shows_a_part_and_says_so(runs: dict[str, Result]) -> None:
-    axes = runs["forks"].plot.forks(width_in=4).axes[0]
+def test_a_long_tree_shows_a_part_and_says_so() -> None:
+    axes = run_of("forks").plot.forks(width_in=4).axes[0]
     begin, end = (round(each) for each in axes.get_xlim())
     assert axes.get_title() == f"{begin} to {end} s of 150 s, where forks are most frequent"
     assert len(curve(axes.figure, "stale")[0]) > 0
 
 
-def test_each_message_of_a_block_is_a_line(runs: dict[str, Result]) -> None:
-    result = runs["smoke"]
+def test_each_message_of_a_block_is_a_line() -> None:
+    result = run_of("smoke")
     messages = result.messages.to_pylist()
     figure = result.plot.messages(block=3)
     lines = {line.get_gid(): line.get_xdata() for line in figure.axes[0].get_lines()}
@@ -264,8 +264,8 @@ def test_a_time_without_blocks_is_named_and_no_fault_fills_it_with_colour() -> N
     assert any(text.get_text().startswith("no new block for 3.1") for text in axes.texts)
 
 
-def test_the_busiest_tenth_of_the_lasers_stands_out(runs: dict[str, Result]) -> None:
-    result = runs["demo"]
+def test_the_busiest_tenth_of_the_lasers_stands_out() -> None:
+    result = run_of("demo")
     chart = laser_map(result)
     assert chart is not None
     assert chart.megabytes.sum() == pytest.approx(result.network.link_bytes / 1e6)
@@ -293,10 +293,10 @@ def test_satellites_of_element_sets_stand_where_their_orbits_are(iridium_file) -
 
 
 @pytest.mark.validate
-def test_a_paper_column_holds_every_label(runs: dict[str, Result]) -> None:
+def test_a_paper_column_holds_every_label() -> None:
     """Nothing sticks out of the figure, and the labels of curves do not lie on each other."""
     for name in ("demo", "forks", "crash"):
-        result = runs[name]
+        result = run_of(name)
         for which in HAS[name]:
             figure = FIGURES[which].draw(result, width_in=3.5)
             inked, (width_in, height_in) = figure.get_tightbbox(), figure.get_size_inches()
@@ -337,17 +337,17 @@ def test_everything_that_is_read_stands_out_from_the_page(theme: int) -> None:
             assert (high + 0.05) / (low + 0.05) >= (3 if name.startswith("series") else 4.5), name  # WCAG: marks, text
 
 
-def test_no_colour_is_left_that_a_dark_page_would_not_change(drawn: dict[str, dict[str, str]]) -> None:
+def test_no_colour_is_left_that_a_dark_page_would_not_change() -> None:
     assert RULE in {light for light, _ in COLOURS.values()}
-    for svg in drawn["forks"].values():
+    for svg in svgs_of("forks").values():
         assert not re.findall(r"(?<!, )#[0-9a-f]{6}", svg)
         assert "<style" not in svg
         assert "<metadata" not in svg
 
 
-def test_the_page_of_the_demo_stays_small(runs: dict[str, Result], drawn: dict[str, dict[str, str]]) -> None:
-    assert sum(len(svg.encode()) for svg in drawn["demo"].values()) < 150_000
-    assert 1_000 < len(message_picker(runs["demo"])) < 30_000
+def test_the_page_of_the_demo_stays_small() -> None:
+    assert sum(len(svg.encode()) for svg in svgs_of("demo").values()) < 150_000
+    assert 1_000 < len(message_picker(run_of("demo"))) < 30_000
 
 
 DRAW = """
@@ -366,11 +366,9 @@ print(sha256(drawn.encode()).hexdigest())
 
 
 @pytest.mark.validate
-def test_the_same_run_gives_the_same_bytes_and_no_warning_without_a_home(
-    runs: dict[str, Result], drawn: dict[str, dict[str, str]], tmp_path: Path
-) -> None:
-    runs["smoke"].write(tmp_path)
-    here = "".join(drawn["smoke"].values()) + message_picker(runs["smoke"])
+def test_the_same_run_gives_the_same_bytes_and_no_warning_without_a_home(tmp_path: Path) -> None:
+    run_of("smoke").write(tmp_path)
+    here = "".join(svgs_of("smoke").values()) + message_picker(run_of("smoke"))
     homeless = dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "MPLCONFIGDIR"), os.devnull)
     done = subprocess.run(
         [sys.executable, "-c", DRAW, tmp_path],
@@ -383,20 +381,20 @@ def test_the_same_run_gives_the_same_bytes_and_no_warning_without_a_home(
 
 
 @pytest.mark.validate
-def test_notebooks_show_the_answer_a_table_and_a_figure(runs: dict[str, Result]) -> None:
-    html = runs["demo"]._repr_html_()
+def test_notebooks_show_the_answer_a_table_and_a_figure() -> None:
+    html = run_of("demo")._repr_html_()
     assert "A block is final after" in html
     assert "<td>Finality</td>" in html
     assert html.count("<img ") == 1
-    assert runs["demo"].plot.finality()._repr_png_()[0].startswith(b"\x89PNG")
-    assert dir(runs["demo"].plot) == sorted(HAS["demo"])
+    assert run_of("demo").plot.finality()._repr_png_()[0].startswith(b"\x89PNG")
+    assert dir(run_of("demo").plot) == sorted(HAS["demo"])
 
 
-def test_a_figure_that_a_run_has_not_is_one_sentence(runs: dict[str, Result]) -> None:
+def test_a_figure_that_a_run_has_not_is_one_sentence() -> None:
     with pytest.raises(ValueError, match="this run has no figure 'forks', only finality, propagation"):
-        runs["demo"].plot.forks()
+        run_of("demo").plot.forks()
     with pytest.raises(AttributeError, match="there is no figure 'final', only timeline, finality"):
-        runs["demo"].plot.final()
+        run_of("demo").plot.final()
 
 
 def test_light_is_drawn_for_the_replicas_that_were_there() -> None:

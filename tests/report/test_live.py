@@ -112,6 +112,7 @@ def test_a_snapshot_has_the_epochs_that_have_begun() -> None:
     assert seen.epochs_s == [epoch.began_s for epoch in result.epochs.schedule]
 
 
+@pytest.mark.validate
 def test_a_run_leaves_its_report_and_ctrl_c_keeps_what_was_measured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -85,7 +85,7 @@ def test_damage_is_named(run, sentence, large, monkeypatch, capsys):
     assert capsys.readouterr().err.count("\n") == 1
 
 
-@pytest.mark.quick_cases(4)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", COLUMNS)
 def test_every_missing_column_is_named(run, name):
     table = parquet.read_table(run / f"{name}.parquet")

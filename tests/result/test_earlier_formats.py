@@ -33,7 +33,7 @@ def test_there_is_a_folder_of_each_earlier_format():
     assert format_numbers("emulation.json") >= {1, 2, 3}
 
 
-@pytest.mark.quick_cases(8)
+@pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("folder", folders("result.json"))
 def test_a_run_has_all_columns_and_no_arrival_after_its_end_and_can_be_copied(folder, tmp_path):
     result = Result.read(folder)

@@ -71,12 +71,14 @@ NEEDS_VOTES = {"withhold_commit", "double_vote", "inflate_view", "flood"}
 
 
 PAIRS = [(name, each) for name in LED for each in VOTING if name != "mysticeti" or each not in NEEDS_VOTES]
+CHEAP = [name for name in LED if name not in ("alpenglow", "autobahn", "minimmit", "mysticeti", "simplex")]
+"""The protocols with the fewest messages."""
 
 
 @pytest.mark.parametrize(
     ("protocol", "behaviour"),
-    # `make test` deals the behaviours out to the protocols in turn.
-    quickly(PAIRS, lambda pair: VOTING.index(pair[1]) % len(LED) == LED.index(pair[0])),
+    # `make test` deals the behaviours out to the cheap protocols in turn.
+    quickly(PAIRS, lambda pair: CHEAP[VOTING.index(pair[1]) % len(CHEAP)] == pair[0]),
 )
 def test_f_adversaries_break_nothing_and_stop_nothing(protocol: str, behaviour: str) -> None:
     """Every check, among them that it did something, and that the others went on to the end."""

@@ -142,7 +142,7 @@ def test_the_nearest_replica_changes_as_satellites_pass() -> None:
     )
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", protocol_names())
 def test_every_protocol_orders_what_clients_send(protocol: str) -> None:
     consensus = {"parameters": {"block_interval_s": 0.2, "confirmations": 3}} if protocol == "longest_chain" else {}
@@ -165,7 +165,7 @@ def test_an_idle_leader_sees_what_arrives(tmp_path: Path, protocol: str) -> None
     assert result.to_dict()["workload"]["final"] == 1
 
 
-@pytest.mark.quick_cases(2)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("transaction_bytes", "protocol"), [(250, "hotstuff"), (3, "hotstuff"), (250, "tendermint")])
 def test_compact_blocks_refer_to_transactions_however_long_they_are(
     tmp_path: Path, transaction_bytes: int, protocol: str

@@ -77,6 +77,7 @@ def replayed(n: int, verify_ns: int, blocks: int) -> list[list[int]]:
     return [list(times) for times in zip(*(times[:blocks] for times in committed), strict=True)]
 
 
+@pytest.mark.quick_cases(6)
 @pytest.mark.parametrize("n", [4, 7])
 @pytest.mark.parametrize("verify_us", [0, 1, 130, 14_000, 35_000, 250_000])
 def test_pbft_with_a_cpu_is_a_replay_of_it_to_the_nanosecond(n: int, verify_us: int) -> None:

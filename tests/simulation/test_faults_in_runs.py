@@ -54,6 +54,7 @@ def test_loss_drops_its_share() -> None:
     assert effects(result)[0][1] == result.to_dict()["network"]["drops"]["fault_loss"] > 0
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("kind", "unheard"), [("outgoing_loss", [2]), ("incoming_loss", [0, 1, 3])])
 def test_loss_in_one_direction_at_its_highest_is_a_partition_in_one_direction(kind: str, unheard: list[int]) -> None:
     """A replica whose messages are all lost is not heard; one that receives none does not hear the others."""

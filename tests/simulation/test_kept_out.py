@@ -58,6 +58,7 @@ def broken(case: str, protocol: type[Pbft]) -> set[str]:
     )
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("case", CASES)
 def test_whoever_is_kept_out_commits_what_the_others_do(case: str) -> None:
     assert not broken(case, Pbft)

@@ -72,6 +72,7 @@ def run(network: dict[str, Any], count: int = 8, **tables: Any) -> Result:
     return simulate(scenario(network, count, **tables))
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", ["pbft", "hotstuff", "longest_chain"])
 @pytest.mark.parametrize("ground", [False, True])
 def test_unlimited_links_equal_latency_to_the_nanosecond(protocol: str, ground: bool) -> None:
@@ -245,7 +246,7 @@ def test_real_nodes_have_no_links_and_say_so() -> None:
     assert all("exists in virtual time only" in line for line in error.value.problems)
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.validate
 @pytest.mark.parametrize("dissemination", ["unicast", "gossip", *validated(["flood", "shreds"])])
 def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
     """Twice as long a run and twice as many messages leave no more behind: what the last of them need."""
@@ -323,6 +324,7 @@ def test_what_a_flood_cannot_reach_has_no_route() -> None:
         assert result.to_dict()["network"]["drops"]["no_route"] >= unreached > 10
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("dissemination", ["unicast", "gossip"])
 def test_leaders_send_less_of_compact_blocks(dissemination: str) -> None:
     workload = {"transactions_per_s": 2000, "block_max_bytes": 100_000}
@@ -335,6 +337,7 @@ def test_leaders_send_less_of_compact_blocks(dissemination: str) -> None:
     assert 0.02 < egress_kb[True] / egress_kb[False] < 0.06
 
 
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize(
     "way",
     [

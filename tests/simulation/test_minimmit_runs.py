@@ -45,6 +45,7 @@ EAGER = {"block_interval_ms": 0}
 # A dead leader
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("n", [6, 11])
 def test_a_dead_leader_costs_two_delta(n: int) -> None:
     """2Δ + δ until the next leader proposes, every time the dead one's turn comes."""
@@ -73,6 +74,7 @@ def test_a_dead_leader_costs_a_vote_and_a_chain_of_all_to_all(n: int) -> None:
     assert kinds(result) == {"nullify": each, "notarized": each, "proposal": n - 1, "notarize": n - 1}
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("n", "f"), [(6, 1), (11, 2)])
 def test_silent_replicas_cost_nothing_but_their_turns(n: int, f: int) -> None:
     """The n-f others are the quorum, and still final within 2δ."""

@@ -221,6 +221,7 @@ class UsurpingTendermint(Tendermint):
         return ReplicaId(3)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("protocol", "mutant"), [("hotstuff", Usurping), ("tendermint", UsurpingTendermint)])
 def test_a_wrong_leader_trips_validity(protocol: str, mutant: type[Replica]) -> None:
     assert run(protocol, mutant) == {"validity"}
@@ -411,6 +412,7 @@ def test_progress_where_none_is_expected_trips_progress() -> None:
     assert run("pbft", None, expect={"progress": False}) == {"progress"}
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     "fault",
     [

@@ -166,7 +166,7 @@ def troubles_of(protocol: type[MyProtocol], seed: int) -> set[str]:
     return failed(run_with_a_wicked_one(protocol, seed)) - OF_THE_WICKED_ONE
 
 
-@pytest.mark.quick_cases(5)
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("seed", range(8))
 def test_one_byzantine_of_four_breaks_nothing(seed: int) -> None:
     result = run_with_a_wicked_one(Wicked, seed)

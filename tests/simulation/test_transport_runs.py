@@ -176,6 +176,7 @@ def test_the_page_shows_the_share_of_the_transport(tmp_path):
     assert '<i class="transport"' in report_page(run(block_bytes=10**6, kind="tcp"), tmp_path)
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("lanes", ["one", "by_type"])
 def test_counted_votes_change_no_digest(lanes, monkeypatch):
     settings = {"n": 17, "duration_s": 1.5, "block_bytes": 30_000, "network": {"loss": 0.01}}

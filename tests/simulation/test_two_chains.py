@@ -107,6 +107,7 @@ def test_a_leader_dead_from_the_start_costs_one_timeout(protocol: str) -> None:
     assert kinds(result)["timeout"] == 6 * 6
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", ["jolteon", "hotstuff2", "monadbft"])
 def test_three_live_leaders_in_a_row_are_enough(protocol: str) -> None:
     """Of four replicas one may be dead, unlike in HotStuff: two leaders propose and a third makes the certificate."""
@@ -147,6 +148,7 @@ class WithoutLocks(HotStuff2):
         return True
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(("right", "wrong"), [(Jolteon, IgnoringReports), (HotStuff2, WithoutLocks)])
 def test_without_its_vote_rule_one_byzantine_leader_breaks_agreement(right: Any, wrong: Any) -> None:
     """Replica 1's absence gives replica 2 a view that begins by a timeout, after a commit."""

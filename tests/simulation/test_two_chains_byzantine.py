@@ -122,7 +122,7 @@ def run(protocol: type[ChainedReplica], seed: int) -> Result:
     )
 
 
-@pytest.mark.quick_cases(7)
+@pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", [Jolteon, HotStuff2])
 @pytest.mark.parametrize("seed", range(8))
 def test_one_byzantine_of_four_breaks_nothing(protocol: type[ChainedReplica], seed: int) -> None:

@@ -52,6 +52,7 @@ def change(folder, **keys):
     file.write_text(json.dumps({**json.loads(file.read_text()), **keys}))
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("stored", [DECEMBER, RELEASED])
 def test_studies_of_earlier_releases_have_a_page_and_a_chart(tmp_path, stored):
     shutil.copytree(stored, tmp_path / "study")
@@ -91,7 +92,8 @@ def test_what_a_later_release_wrote_stays_and_says_what_to_do(folder, capsys):
         read_row(msgspec.json.encode(later), folder)
 
 
-@pytest.mark.parametrize("content", ["", "{", "[]", "3", "{}", '{"variants": [{}]}', '{"variants": 3}', "\0\0"])
+@pytest.mark.quick_cases(7)
+@pytest.mark.parametrize("content", ["", "[]", "3", "{}", '{"variants": [{}]}', '{"variants": 3}', "\0\0", "{"])
 def test_a_broken_study_is_a_sentence_and_made_anew(folder, capsys, content):
     (folder / "study.json").write_text(content)
     for command in ("report", "plot"):
