@@ -48,10 +48,10 @@ class ChainServer:
         self._proofs: dict[int, FinalityProof] = {}
         self._retry_ns = retry_ns
         self._export_state = export_state
-        self._served: dict[tuple[ReplicaId, str], tuple[FinalityProof, int]] = {}
-        """For each peer and kind of request, the proof in the latest answer, and the time of that answer."""
-        self._unsent_until: dict[ReplicaId, int] = {}
-        """For each peer that gets blocks newest first, the position before the oldest block that it was sent."""
+        self._served: dict[tuple[ReplicaId, str], tuple[int, int, int]] = {}
+        """For each peer and kind of request, the epoch, the chain position and the time of the latest answer."""
+        self._unsent: dict[ReplicaId, range] = {}
+        """For each peer that gets blocks newest first, the positions of the requested blocks that it was not sent."""
         self._recent = deque[tuple[int, int]]()
         """For each proof of the last `retry_ns`, the time of its arrival and the newest proven position before it."""
 
@@ -111,9 +111,10 @@ class ChainServer:
             return
         if self.newest is None or request.position >= self.proven:
             return
-        sent, at_ns = self._served.get((peer, request.wants), (self.newest, -self._retry_ns))
-        repeated = sent.epoch == self.newest.epoch if request.wants == "state" else request.position < sent.position
-        continues = request.wants == "blocks" and request.position < request.until <= self._unsent_until.get(peer, 0)
+        epoch, position, at_ns = self._served.get((peer, request.wants), (0, 0, -self._retry_ns))
+        repeated = epoch == self.newest.epoch if request.wants == "state" else request.position < position
+        is_unsent = all(at in self._unsent.get(peer, ()) for at in (request.position + 1, request.until))
+        continues = request.wants == "blocks" and request.position < request.until and is_unsent
         if repeated and not continues and now_ns < at_ns + self._retry_ns:
             return
         message: Proven | None = Proven(self.newest)
@@ -122,9 +123,13 @@ class ChainServer:
         if not follows and (message is None or request.wants == "state"):
             last, state = self.entries[self.proven], self._export_state(self.proven, now_ns)
             message = None if state is None else StateSnapshot(self.newest, last.before, (last.block,), False, *state)
-        if message is not None:
-            self._served[peer, request.wants] = message.proof, now_ns
-            yield Send(peer, message)
+        if message is None:
+            return
+        # A later part of a download carries the newest proof, but not the blocks up to that proof.
+        is_later_part = isinstance(message, BlockRange) and request.position < request.until
+        position = max(position, request.until) if is_later_part else message.proof.position
+        self._served[peer, request.wants] = message.proof.epoch, position, now_ns
+        yield Send(peer, message)
 
     def _answer_with_blocks(self, peer: ReplicaId, request: SyncRequest, newest: FinalityProof) -> Proven | None:
         """Build the answer to a request for blocks, or return None if they are not stored here."""
@@ -135,7 +140,8 @@ class ChainServer:
         else:
             message = self._blocks_after(request.position, max_bytes)
             until = 0 if message is None else message.proof.position
-        self._unsent_until[peer] = until - len(message.blocks) if isinstance(message, BlockRange) else 0
+        oldest = until + 1 - len(message.blocks) if isinstance(message, BlockRange) else 0
+        self._unsent[peer] = range(request.position + 1, oldest)
         return message
 
     def _blocks_after(self, after: int, max_bytes: int) -> FinalBlocks | BlockRange | None:

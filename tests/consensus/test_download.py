@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from quorbit.consensus.epochs.chain_server import ChainServer, LogEntry
 from quorbit.consensus.epochs.download import Download
-from quorbit.consensus.epochs.messages import BlockRange, FinalityProof, chain_digests
+from quorbit.consensus.epochs.messages import BlockRange, FinalityProof, SyncRequest, chain_digests
 from quorbit.consensus.messages import GENESIS, MIN_ANSWER_BYTES, Block, Payload
 
 BLOCKS = tuple(Block(GENESIS.id, height, height, 0, Payload(0, 0, 0)) for height in range(1, 7))
@@ -33,3 +34,18 @@ def test_requests_grow_until_their_answers_queue():
         sizes.append(download.request(peer, 0, "blocks", 0).max_bytes // MIN_ANSWER_BYTES)
         download.adapt(peer, round_trip_ns, more=True)
     assert sizes == [1, 2, 4, 2, 1]
+
+
+def test_a_peer_gets_the_rest_of_a_download_at_once_but_no_block_twice_within_a_retry_timeout():
+    server = ChainServer(100, lambda *_: None)
+    for position, block in enumerate(BLOCKS, 1):
+        server.append(LogEntry(position, block, DIGESTS[position - 1], DIGESTS[position]))
+    for proof in (FinalityProof(0, 3, DIGESTS[3], (), ()), PROOF):
+        server.add_proof(proof, 0)
+
+    def heights(position, until):
+        answers = server.answer(1, SyncRequest(position, "blocks", 1, until), 0, follows=True)
+        return [block.height for answer in answers for block in answer.message.blocks]
+
+    assert [heights(0, 0), heights(0, 2), heights(0, 2), heights(0, 1)] == [[3], [2], [], [1]]
+    assert [heights(3, 0), heights(0, 2), heights(3, 5)] == [[6], [], [5]]

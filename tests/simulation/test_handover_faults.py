@@ -155,6 +155,14 @@ def test_a_voter_that_slept_through_the_end_gets_its_blocks_in_small_answers(tmp
     assert sum(sizes) == pytest.approx(1000 * 250, rel=0.15)
 
 
+def test_a_voter_that_has_fetched_the_blocks_up_to_one_proof_gets_the_later_ones_at_once(tmp_path):
+    # The lead time adds proofs before the last one. The second committee has no quorum without replica 3.
+    changes = {"fault": [crash([3], 0.05, 1.2), crash([2], 1.15)], "duration_s": 2.2} | PACED
+    result = run(tmp_path, [OLD], changes, length_s=1, lead_s=0.4)
+    restart_s, retry_s = 1.2, 0.1 + 10 * 0.04
+    assert result.epochs.schedule[2].began_s < restart_s + 2 * retry_s
+
+
 def test_a_follower_leaves_a_voter_that_sends_its_blocks_too_slowly(monkeypatch):
     push, held = ChainServer.push, {}
 
