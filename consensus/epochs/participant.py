@@ -22,6 +22,8 @@ same block. A proof includes an honest attestation, so it covers a prefix of the
 hosts commit such prefixes. By rule 5 all honest voters of the next epoch start from the same last block, and induction
 over the epochs gives one chain. Each block continues where the previous one ended, so no transaction is skipped or
 committed twice. A wrong timestamp can only move the cut, for all hosts alike. Rules 1 and 7 only drop messages.
+This argument covers the chain, but not an application's state: a proof does not cover the state in a snapshot. That
+state is correct only if no Byzantine host forges it, because any voter that lacks a proven block accepts a snapshot.
 
 **Liveness** assumes the same as the protocol does in each epoch, that honest clocks are right, and that an honest host
 with the proof stays reachable until the incoming voters have the state. The instance runs until a proof of its last
