@@ -196,7 +196,7 @@ def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
     facts, delta_ms = replica_class.facts, 40
     n, changes = rng.choice(SIZES[facts.resilience][:-1]), not (isinstance(facts.shape, Dag) or facts.by_plane)
     candidates, followers = (
-        n + rng.choice((0, rng.randint(1, n), n)) * changes,
+        n + rng.choice((0, rng.randint(1, n), 5 * n)) * changes,
         rng.choice((0, 0, 3) if changes else (3,)),
     )
     timeout_s = delta_ms / 1e3 * (facts.timeout_deltas or 4)
