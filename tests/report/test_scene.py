@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 import pytest
+from matplotlib.path import Path as Outline
 
 from quorbit import Result, load_scenario, simulate
 from quorbit.network.arrays import FloatArray
@@ -33,6 +34,14 @@ def column(made: Scene, name: str) -> npt.NDArray[Any]:
 def cities() -> Result:
     """Fifty cities that speak through satellites, whose links change after 15 s."""
     return simulate(load_scenario("ground_relay_pbft", CITIES))
+
+
+def test_every_continent_is_on_the_map() -> None:
+    made = scene_of(simulate(load_scenario("smoke", ["duration_s=0.5"])))
+    rings = np.split(column(made, "coast") / 10, np.cumsum(column(made, "coast_points"))[:-1])
+    land = [(13, 52), (20, 0), (105, 35), (-175, 67), (-100, 40), (-60, -10), (135, -25), (0, -80)]
+    inside = np.any([Outline(ring).contains_points([*land, (-30, 30), (-150, 0)]) for ring in rings], axis=0)
+    assert inside.tolist() == [True] * len(land) + [False, False]
 
 
 def test_columns_come_back_as_they_were() -> None:

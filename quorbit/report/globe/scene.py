@@ -419,5 +419,8 @@ def _crashes(run: SceneRun) -> Iterator[tuple[int, float, float]]:
 
 def _add_land(columns: PackedColumns) -> None:
     rings = json.loads(_LAND.read_text(encoding="utf-8"))["rings"]
-    columns.add("coast", np.concatenate([np.array(ring, dtype="i2") for ring in rings]).reshape(-1, 2))
-    columns.add_counts("coast_points", np.array([len(ring) // 2 for ring in rings]))
+    # Eurasia crosses the date line, so its longitudes run past the edge of the map. It is drawn on both sides.
+    shifted = (np.reshape(ring, (-1, 2)) + np.array([shift, 0]) for ring in rings for shift in (-3600, 0, 3600))
+    on_map = [ring for ring in shifted if (np.abs(ring[:, 0]) < 1800).any()]
+    columns.add("coast", np.concatenate(on_map).astype("i2"))
+    columns.add_counts("coast_points", np.array([len(ring) for ring in on_map]))
