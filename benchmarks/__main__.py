@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 
-from benchmarks import engine, geometry, globe, languages, links, nodes, schedules, sky, sweeps
+from benchmarks import contacts, engine, geometry, globe, languages, links, nodes, schedules, sky, sweeps
 from benchmarks.limits import HEADER, LIMITS
 
 
@@ -15,7 +15,7 @@ def main() -> int:
     """Run all benchmarks and print their rows. Return 1 if any figure is worse than its limit."""
     missed = 0
     print(HEADER)
-    for part in (geometry, sky, engine, languages, links, schedules, sweeps, nodes, globe):
+    for part in (geometry, sky, engine, languages, links, contacts, schedules, sweeps, nodes, globe):
         for key, measured in part.measure().items():
             limit = LIMITS[key]
             missed += not limit.reaches(measured, limit.limit)
