@@ -151,6 +151,7 @@ def test_a_copy_is_the_example_with_all_that_it_reads(
     assert copied.replace(str(tmp_path), str(FOLDER)) == shipped
 
 
+@pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", ["forks", "few_satellites", "claims/power", "papers/solana_live"])
 def test_a_copied_study_uses_the_copy_of_its_scenario(name, capsys):
     assert main(["scenarios", "--copy", name]) == 0

@@ -179,7 +179,7 @@ def test_nothing_breaks_a_protocol_and_much_happens(name: str) -> None:
 @pytest.mark.parametrize(
     ("mutant", "begin", "end", "sentence"),
     [
-        ("FastJolteon", 0, 400, "agreement: two blocks are final"),
+        *validated([("FastJolteon", 0, 400, "agreement: two blocks are final")]),
         *validated([("FastHotStuff2", 0, 1_000, "agreement: two blocks are final")]),
         ("FewerPbft", 0, 10, "certificates: one of view"),
         ("FewerHotStuff", 0, 10, "certificates: one of view"),

@@ -209,6 +209,7 @@ def test_the_parts_of_delay_add_up(flows):
 # Long links
 
 
+@pytest.mark.validate
 def test_a_link_of_100_ms_carries_its_full_rate():
     """1 Gbps, 1250-byte messages without a pause: 10 µs each, and every one 100 ms late, in order."""
     net = Net(HandMade(2, line((SECOND // 10, 8.0))))

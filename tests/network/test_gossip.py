@@ -244,6 +244,7 @@ def test_a_regular_graph_is_regular_and_mutual() -> None:
         assert all(member in peers[other] for member, some in enumerate(peers) for other in some)
 
 
+@pytest.mark.validate
 def test_regular_graphs_are_those_of_networkx() -> None:
     """Earlier releases had them from there, and a seed keeps its peers."""
     for count, degree, seeds in ((300, 17, 2), (40, 3, 40), (20, 8, 40), (12, 9, 40), (9, 6, 40)):

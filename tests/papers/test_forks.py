@@ -217,6 +217,7 @@ def interval(found: dict[str, Any]) -> dict[str, float]:
     return {"low": low, "high": high}
 
 
+@pytest.mark.validate
 def test_both_rates_are_reported_with_counts_intervals_and_predictions() -> None:
     """Value, interval, count, of how many, and what theory predicts of the delays."""
     result = many_delays(FEW_BLOCKS).to_dict()

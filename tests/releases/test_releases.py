@@ -99,8 +99,8 @@ def test_commands_do_what_they_did(release, steps, as_user, play):
         check(command, expected, play)
 
 
-@pytest.mark.quick_cases(3)
-@pytest.mark.parametrize("program", cases("programs/*.py", quick="keywords_and_reading"))
+@pytest.mark.validate
+@pytest.mark.parametrize("program", cases("programs/*.py"))
 def test_a_program_runs(program, as_user):
     as_user(program.parents[1])
     check_program(f"programs/{program.name}")

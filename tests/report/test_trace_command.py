@@ -113,6 +113,7 @@ def test_a_planted_bug_is_understood_from_the_trace_alone(hasty: Path, capsys: p
     assert DOCUMENT.read_text(encoding="utf-8") == expected
 
 
+@pytest.mark.validate
 def test_too_many_twins_are_told_apart_copy_by_copy() -> None:
     twins = {"kind": "byzantine", "behaviour": "twins", "target": ["replica/1", "replica/2"], "victims": ["replica/0"]}
     tendermint, network = {"protocol": "tendermint", "delta_ms": 50}, {"model": "fixed", "delay_ms": 20}

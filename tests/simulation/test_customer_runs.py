@@ -85,6 +85,7 @@ def test_the_nearest_replica_is_the_one_whose_contact_comes_first_and_is_not_out
     assert [network.nearest_replica(2, 2)(at_s * SECOND_NS) for at_s in (0, 22, 26)] == [1, 1, 0]
 
 
+@pytest.mark.validate
 def test_on_fibre_a_confirmation_takes_one_more_delay_than_the_commit():
     """All four replicas are at one site, so they commit within a few ms of each other."""
     sites = [{"name": name, "latitude_deg": 40.7, "longitude_deg": -74.0} for name in "abcd"]

@@ -100,6 +100,7 @@ def test_faults_that_overlap_add_up() -> None:
     assert min(heights(result)) > 20
 
 
+@pytest.mark.validate
 def test_a_faulty_run_repeats_exactly() -> None:
     faults = (
         crash(3, 0.4, 0.9),

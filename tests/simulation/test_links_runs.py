@@ -203,6 +203,7 @@ def test_messages_on_a_vanished_link(choice: str) -> None:
     assert "conservation" not in failed(result)
 
 
+@pytest.mark.validate
 def test_pbft_counts_are_the_same_as_latency_counts_them() -> None:
     """2n²-n-1 messages a decision, over as many links as their routes have hops."""
     n, decisions = 40, 1
@@ -287,6 +288,7 @@ def test_the_bound_is_for_direct_ways(network: dict[str, Any], check: str) -> No
     assert report["network"]["gossip"]["duplicates"] > 0
 
 
+@pytest.mark.validate
 def test_a_flood_is_counted_where_it_passes() -> None:
     """With a member on every satellite: what all have sent is what crossed the links, and it came for somebody."""
     count = PLANES * SATELLITES_PER_PLANE

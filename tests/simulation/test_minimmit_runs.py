@@ -169,6 +169,7 @@ class Hasty(Minimmit):
         self._finalizing = Tally(self._certificate_size)
 
 
+@pytest.mark.validate
 def test_finalizing_what_is_only_notarized_breaks_agreement() -> None:
     """Two blocks of one view may be notarized, so neither is final, and certificates may disagree."""
     sides = (0, 2), (3, 4, 5)

@@ -81,7 +81,7 @@ def test_a_dead_leader_costs_monadbft_one_timeout_and_no_block() -> None:
     assert not failed(result)
 
 
-@pytest.mark.quick_cases(1)
+@pytest.mark.validate
 @pytest.mark.parametrize(("protocol", "lost"), [("hotstuff", True), ("monadbft", False)])
 def test_tail_forking_takes_honest_blocks_from_hotstuff_and_none_from_monadbft(protocol: str, lost: bool) -> None:
     """The shipped attack: whoever leads after replica 2 hides the certificate of its blocks, and forks below them."""
