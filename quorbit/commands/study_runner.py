@@ -259,15 +259,16 @@ def _render(findings: "Findings") -> "RenderableType":
     from rich.console import Group
     from rich.table import Table
 
-    from quorbit.study.tables import make_tables
+    from quorbit.study.tables import make_tables, table_footnotes
 
+    tables = make_tables(findings)
     parts: list[RenderableType] = [findings.verdict]
-    for each in make_tables(findings):
+    for each in tables:
         table = Table(box=None)
         for index, name in enumerate(each.header):
             table.add_column(name, overflow="fold", justify="left" if index < each.names else "right")
         for cells in each.texts:
             table.add_row(*cells)
         parts += ["", *filter(None, [each.title]), table]
-    notes = findings.footnotes(unmarked=False)
+    notes = table_footnotes(findings, tables, unmarked=False)
     return Group(*parts, *(["", *notes] if notes else []))

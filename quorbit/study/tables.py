@@ -196,11 +196,16 @@ def as_latex(findings: Findings) -> str:
     return _join_tables(findings, latex_table)
 
 
-def _join_tables(findings: Findings, write: Callable[..., str]) -> str:
-    tables = make_tables(findings)
+def table_footnotes(findings: Findings, tables: Sequence[Table], *, unmarked: bool = True) -> list[str]:
+    """Return the footnotes whose symbols appear in a study's `tables`. `unmarked` adds those without a symbol."""
     used = {mark for each in tables for row in each.rows for cell in row for mark in cell.marks.split()}
     unused = set(findings.marks.values()) - used  # a table of knees leaves out the points that only the figure has
-    notes: Sequence[str] = [note for note in findings.footnotes() if note.split()[0] not in unused]
+    return [note for note in findings.footnotes(unmarked=unmarked) if note.split()[0] not in unused]
+
+
+def _join_tables(findings: Findings, write: Callable[..., str]) -> str:
+    tables = make_tables(findings)
+    notes = table_footnotes(findings, tables)
     return "\n".join(
         write(each.header, each.texts, names=each.names, title=each.title, notes=notes if each is tables[-1] else ())
         for each in tables
