@@ -249,7 +249,7 @@ def _draw_handover_load(rng: random.Random, tables: Tables, candidates: int) -> 
         # A handshake and a small block over a new connection must fit into Δ.
         transport = {"kind": rng.choice(("tcp", "quic"))}
         changed["network"] = {"model": "uniform", "delay_low_ms": 4, "delay_high_ms": 10, "transport": transport}
-        changed["workload"] = changed.get("workload", tables["workload"]) | {"block_max_bytes": 10_000}
+        changed["workload"] = (tables | changed)["workload"] | {"block_max_bytes": 10_000}
     return changed
 
 
@@ -262,7 +262,8 @@ def _draw_boundary_fault(rng: random.Random, hosts: int, length_s: float, timeou
     window_s = [round(begin_s, 3), round(min(begin_s + 0.002 + rng.expovariate(1 / length_s), 4 * length_s), 3)]
     target = [f"replica/{host}" for host in sorted(rng.sample(range(hosts), rng.randint(1, max(1, hosts // 2))))]
     kind = rng.choice(("crash", "crash", "partition", "loss", "slow"))
-    settings = {"loss": {"rate": 0.5}, "slow": {"delay_ms": round(1e3 * timeout_s * rng.uniform(0.2, 2))}}
+    delay_ms = round(1e3 * timeout_s * rng.uniform(0.2, 2))
+    settings: dict[str, Tables] = {"loss": {"rate": 0.5}, "slow": {"delay_ms": delay_ms}}
     return {"kind": kind, "target": target, "window_s": window_s, **settings.get(kind, {})}
 
 
