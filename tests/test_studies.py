@@ -72,3 +72,10 @@ def test_a_cell_is_what_its_runs_give() -> None:
         (measured,) = Comparison.of(rows, metric, sweep.over).estimates.values()
         mean, *_ = next(row for row in found if row[0] == "PBFT")[header.index("Over fibre")].split()
         assert mean == f"{measured.mean:,.{len(mean.partition('.')[2])}f}"
+
+
+def test_a_setting_of_a_named_variant_is_reported_under_that_name():
+    (named,) = variants_of([], {"Network": {"No lasers": ["shell.0.isl=none"]}})
+    (varied,) = variants_of(["shell.0.isl=none"])
+    assert named.settings[0].said == 'variant "No lasers": shell.0.isl=none'
+    assert varied.settings[0].said == "--vary shell.0.isl=none"

@@ -39,7 +39,8 @@ class Variant(NamedTuple):
     @property
     def settings(self) -> tuple[Setting, ...]:
         """This variant's values as overrides that can be applied to a scenario."""
-        return tuple(Setting.read(f"{key}={value}", "--vary") for key, value in self.values)
+        origin = f'variant "{self.name}":' if any(level not in self.values for level in self.levels) else "--vary"
+        return tuple(Setting.read(f"{key}={value}", origin) for key, value in self.values)
 
 
 def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyType({})) -> list[Variant]:
