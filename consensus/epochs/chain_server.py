@@ -86,6 +86,10 @@ class ChainServer:
             self._recent.popleft()
         return self._recent[0][1] if self._recent else self.proven
 
+    def overdue_proof(self, now_ns: int) -> FinalityProof | None:
+        """Return the newest proof of finality that is at least `retry_ns` old, or None if there is none."""
+        return self._proofs.get(self._overdue_until(now_ns))
+
     def push(self, after: int) -> Iterator[Effect]:
         """Yield one message that sends newly final blocks to all subscribed hosts.
 

@@ -34,7 +34,8 @@ Rule 1 keeps Byzantine leaders from ending an epoch early. Rule 7 keeps them fro
 timestamps: after one such commit the voters ignore the leader for long enough to replace it, even in PBFT. The rule
 cannot stop the chain, because it lapses while the chain stands still, so a locked block can still be proposed again.
 A peer that sends blocks slowly cannot hold a host back either, because the host regularly asks the other voters in turn
-for blocks that are overdue. No epoch is skipped, so a committee without a quorum stops the chain.
+for blocks that are overdue. A follower does so only if its newest block is old; without epochs, the voters in turn send
+it an old proof instead. No epoch is skipped, so a committee without a quorum stops the chain.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ ATTESTED_AHEAD: Final = 4096
 LEAD_STAGES: Final = 6
 """Number of blocks that are attested for incoming voters before an epoch's last block."""
 OVERDUE_RETRIES: Final = 8
-"""Number of retry timeouts between two requests for overdue blocks."""
+"""Number of retry timeouts between two requests for overdue blocks, or two reminders to followers."""
 _RETRY: Final = "sync"
 
 
@@ -433,11 +434,25 @@ class Participant:
             if self._instance is not None:
                 self._sends += server.push(before)
                 self._offer(proof, last=last)
+                if not self._stamps and self._now_ns >= self._overdue_asked_ns + OVERDUE_RETRIES * self._rules.retry_ns:
+                    self._remind_followers()
         if last:
             head.epoch, head.base, head.anchor, head.has_state = head.epoch + 1, head.position, head.block, False
             self._closed = False
             self._persist_head()
             self._enter_epoch({})
+
+    def _remind_followers(self) -> None:
+        """Send an old proof of finality to another voter's followers, so that those with a slow source notice it.
+
+        This is for runs without epochs, whose blocks have no timestamps. Successive calls rotate through the voters.
+        """
+        # One multicast replaces a request from each follower, which would need routes from all of them.
+        n, followers = len(self._seats), self._membership.followers
+        self._overdue_asked_ns, self._overdue_requests = self._now_ns, self._overdue_requests + 1
+        seat = (self._seats[self._me] + 1 + self._overdue_requests % max(1, n - 1)) % n
+        if (proof := self._server.overdue_proof(self._now_ns)) is not None and (share := followers[seat::n]):
+            self._sends.append(Multicast(Proven(proof), share))
 
     def _offer(self, proof: FinalityProof, *, last: bool) -> None:
         """Near the end of an epoch, send a `proof` that a block is final to the hosts involved in the change of
@@ -632,6 +647,9 @@ class Participant:
     @property
     def _relies_on_source(self) -> bool:
         """True if this host may depend on one peer for its blocks: it does not vote, or its epoch should be over."""
+        if self._instance is None and self._follows:
+            # A recent timestamp shows that the source keeps up. Without timestamps, the voters send reminders.
+            return self._stamps and self._now_ns > timestamp_ns(self._head.block) + self._rules.retry_ns
         if self._instance is None:
             return not self._needs_state
         return self._membership.scheduled_epoch(self._now_ns) > self._head.epoch

@@ -163,7 +163,8 @@ def test_a_voter_that_has_fetched_the_blocks_up_to_one_proof_gets_the_later_ones
     assert result.epochs.schedule[2].began_s < restart_s + 2 * retry_s
 
 
-def test_a_follower_leaves_a_voter_that_sends_its_blocks_too_slowly(monkeypatch):
+@pytest.mark.parametrize("epochs", [{}, {"consensus.epochs": {"length_s": 10, "count": 3}}])
+def test_a_follower_leaves_a_voter_that_sends_its_blocks_too_slowly(monkeypatch, epochs):
     push, held = ChainServer.push, {}
 
     def push_at_half_the_rate(self, after):
@@ -174,7 +175,7 @@ def test_a_follower_leaves_a_voter_that_sends_its_blocks_too_slowly(monkeypatch)
 
     monkeypatch.setattr(ChainServer, "push", push_at_half_the_rate)
     changes = {"committee.0.count": 3, "follower": [{"on": "laboratory", "count": 1}], "duration_s": 3.2}
-    changes |= {"consensus.protocol": "raft", "consensus.delta_ms": 20}
+    changes |= {"consensus.protocol": "raft", "consensus.delta_ms": 20} | epochs
     result = simulate(make_scenario(LABORATORY, set=changes))
     assert result.followers.finality_ms.max > 500
     assert result.followers.most_behind <= 3
