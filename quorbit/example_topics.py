@@ -47,8 +47,9 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         **dict.fromkeys(("claims/ground", "claims/propagation", "claims/ai_traffic", "claims/censorship"), 60),
         **dict.fromkeys(("claims/power", "claims/failures", "claims/radiation", "claims/radiation_pauses"), 120),
         "claims/starmind": 120,
-        **dict.fromkeys(("claims/europe", "claims/europe_risks", "claims/sunlit"), 120),
-        "claims/europe_drift": 300,
+        **dict.fromkeys(("claims/europe", "claims/europe_risks"), 60),
+        "claims/sunlit": 120,
+        "claims/europe_drift": 200,
         "claims/europe_epochs": 600,
     },
     "Published experiments": {
