@@ -20,7 +20,7 @@ test quick evidence validate mutants: export OPENBLAS_NUM_THREADS = 1
 # does can still make one fail, so that it is tried again, and named in the summary.
 IN_REAL_TIME := -m pytest --reruns 1 -rR --cpu-report tests/realtime
 
-# The budget is 350 CPU seconds for `quick` and 30 s for real time. Both print where their CPU time went.
+# The budget is 350 CPU seconds for `quick` and 20 s for real time. Both print where their CPU time went.
 test: quick
 	$(BIN)/python $(IN_REAL_TIME) -m "realtime and not validate"
 

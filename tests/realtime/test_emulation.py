@@ -129,6 +129,7 @@ SLOTS = {
 }
 
 
+@pytest.mark.validate
 def test_logs_tell_how_blocks_spread_and_when_they_are_final(tmp_path: Path) -> None:
     """By the time at which lines were printed, and by what they say themselves; both are that of the network."""
     result, world = emulated(in_orbit(3, 8, SLOTS, question="How long does a block take?"), tmp_path)

@@ -54,12 +54,24 @@ def test_partitions_losses_delays_and_lies_are_the_senders_business_on_nodes_too
     assert real["network"]["drops"]["fault_loss"] == counts[0][2]
 
 
-def test_a_late_run_is_invalid_and_says_what_to_change() -> None:
-    result = run_on_nodes(starlink("hotstuff", 4, 2, mqtt={"lateness_budget_ms": 0.001}))
-    assert result.ok
-    assert result.invalid is not None
-    assert "fewer replicas" in result.invalid
-    assert "mqtt.time_scale" in result.invalid
+@pytest.fixture(scope="module")
+def late_run():
+    """A run with modelled signatures, and with a lateness budget that no machine meets."""
+    tables = starlink("hotstuff", 4, 2, compute={"signatures": "modelled"}, mqtt={"lateness_budget_ms": 0.001})
+    return run_on_nodes(tables)
+
+
+def test_a_late_run_is_invalid_and_says_what_to_change(late_run) -> None:
+    assert late_run.ok
+    assert late_run.invalid is not None
+    assert "fewer replicas" in late_run.invalid
+    assert "mqtt.time_scale" in late_run.invalid
+
+
+def test_signatures_can_be_modelled_and_frames_are_signed_all_the_same(late_run) -> None:
+    real = late_run.to_dict()
+    assert failed_checks(real) == set()
+    assert real["consensus"]["committed_blocks"] > 3
 
 
 @pytest.mark.validate
@@ -72,12 +84,6 @@ def test_time_can_pass_more_slowly() -> None:
     allowed_ms = 7 * real["engine"]["lateness_ms"]["p50"] + 2
     finality = [report["consensus"]["finality_ms"]["p50"] for report in (real, ideal)]
     assert abs(finality[0] - finality[1]) < allowed_ms
-
-
-def test_signatures_can_be_modelled_and_frames_are_signed_all_the_same() -> None:
-    real = run_on_nodes(starlink("hotstuff", 4, 2, compute={"signatures": "modelled"})).to_dict()
-    assert failed_checks(real) == set()
-    assert real["consensus"]["committed_blocks"] > 3
 
 
 def failed_checks(report: dict[str, Any]) -> set[str]:
