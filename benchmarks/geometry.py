@@ -6,9 +6,8 @@ from time import process_time
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE, FloatArray
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE, FloatArray
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.isl import IslLimits, IslPolicy

@@ -9,12 +9,12 @@ import time
 import numpy as np
 
 from benchmarks.engine import run_command
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Entrance
 from quorbit.network.delivery.forwarding import HopByHop
 from quorbit.network.delivery.queued_links import Fabric
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.spreading.dissemination import Flood, Medium
 from quorbit.scenario import make_scenario
 from quorbit.world.build import build_world

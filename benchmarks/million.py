@@ -19,8 +19,7 @@ import numpy as np
 from benchmarks.sky import costs
 from quorbit import simulate
 from quorbit.analysis.block_propagation import arrivals, plan_from, times_ms
-from quorbit.network.arrays import FloatArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.scenario import load_scenario
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.network_keys import Walker

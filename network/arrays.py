@@ -21,6 +21,7 @@ NOWHERE: Final = -1
 """Sentinel index meaning no node, no edge or no member."""
 NO_PLANE: Final = -1
 """Sentinel plane number for a satellite that belongs to no recognised orbital plane."""
+SECOND_NS: Final = 1_000_000_000
 AFTER_ANY_RUN_NS: Final = 2**61
 """A time later than the end of any run, 73 years. Longer durations are cut to it, so that their sums fit 64 bits."""
 NEVER_NS: Final = 2**63 - 1

@@ -16,7 +16,7 @@ from typing import ClassVar, Final, Literal, NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import FAR_NS, NEVER_NS, UNREACHABLE, FloatArray, IntArray
+from quorbit.network.arrays import FAR_NS, NEVER_NS, SECOND_NS, UNREACHABLE, FloatArray, IntArray
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, Snapshot, boundaries_ns
 from quorbit.network.delivery.channel import Channel
@@ -35,7 +35,7 @@ from quorbit.network.routes.listed_contacts import ListedContacts
 from quorbit.network.routes.mesh import LinkClass, MeshSource, PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.precomputed_delays import Timetable
-from quorbit.network.space.constants import DAY_S, SECOND_NS
+from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.terrestrial import MILLISECOND_NS
 from quorbit.network.traffic_statistics import (
     ContactCounter,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorbit.consensus.epochs.messages import StateSnapshot
-from quorbit.node.batch_exchange import Acknowledgement, BatchRequest, FetchedBatch
+from quorbit.node.transactions.batch_exchange import Acknowledgement, BatchRequest, FetchedBatch
 from quorbit.node.wire import Envelope
 
 VOTES: Final = 0

@@ -38,11 +38,11 @@ from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import Command, CommandName
-from quorbit.node.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 from quorbit.node.protocol_registry import protocol_of
 from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.node.store import Archive
 from quorbit.node.trace_observers import Trace
+from quorbit.node.transactions.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 
 _BASE_RECURSION_LIMIT: Final = 1000
 _FRAMES_PER_ADVERSARY: Final = 10

@@ -7,8 +7,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import IntArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, IntArray
 
 OPEN_SECONDS = 600
 """Number of per-second counters kept open. Sends are never further out of order, and the limit keeps memory

@@ -10,10 +10,9 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.network.delay_map import DelayMap, Routes
 from quorbit.network.delivery.channel import Drop
-from quorbit.network.space.constants import SECOND_NS
 
 MAX_WINDOWS: Final = 120
 """Maximum number of time windows into which a run is divided."""

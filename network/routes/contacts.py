@@ -13,12 +13,11 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import FAR_NS, BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import FAR_NS, SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes.ground_schedule import GroundSchedule, GroundWindow, assign_antennas, keep_booked
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.routing_nodes import RoutingNodes
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, lengths_km, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
 from quorbit.network.space.passes import tracks_near_stations_km

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from heapq import heappop, heappush
 from typing import NamedTuple
 
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.space.ground import GroundStation
 
 

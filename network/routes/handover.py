@@ -14,11 +14,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
+from quorbit.network.arrays import NEVER_NS, SECOND_NS, BoolArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes.isl_cache import CACHED_STEPS, IslCache, Lasers
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.isl import NO_PAIRS, pairs_in, unique_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.space.passes import POSITIONS_PER_BLOCK

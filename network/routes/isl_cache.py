@@ -7,9 +7,8 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import IntArray
+from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.network.cache import Cache
-from quorbit.network.space.constants import SECOND_NS
 
 CACHED_STEPS: Final = 4
 """Number of recent steps that are cached. A caller whose clock ran ahead may step back by one update."""

@@ -20,7 +20,7 @@ from typing import ClassVar
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import DelayMap, Outage, Snapshot
 from quorbit.network.routes.contacts import ContactFinder, ContactPlan
@@ -32,7 +32,7 @@ from quorbit.network.routes.orbit_interval import LazyMesh, OrbitInterval, Orbit
 from quorbit.network.routes.routing import Graph
 from quorbit.network.routes.routing_nodes import Fibre, RoutingNodes
 from quorbit.network.routes.source_routes import SourceRoutes
-from quorbit.network.space.constants import DAY_S, SECOND_NS
+from quorbit.network.space.constants import DAY_S
 from quorbit.network.space.isl import crosses_planes, pairs_in
 from quorbit.network.space.links import LinkRates, Links, Topology
 

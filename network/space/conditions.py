@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 import numpy as np
 
-from quorbit.network.arrays import BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.key_declarations import FromOne
-from quorbit.network.space.constants import SECOND_NS
 
 if TYPE_CHECKING:
     from quorbit.network.space.constellation import (

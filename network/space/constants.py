@@ -6,7 +6,7 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import FloatArray, IntArray
+from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 
 SPEED_OF_LIGHT_KM_S: Final = 299_792.458
 """Speed of light in vacuum, exact by the SI definition of the metre. Used for all radio and laser links."""
@@ -23,7 +23,6 @@ EARTH_MEAN_RADIUS_KM: Final = 6_371.0088
 EARTH_TURNS_RAD_S: Final = 7.292115e-5
 """WGS84 angular velocity of the Earth (NIMA TR8350.2)."""
 
-SECOND_NS: Final = 1_000_000_000
 DAY_S: Final = 86_400.0
 
 

@@ -22,8 +22,8 @@ from quorbit.network.space.element_set import ParsedElements, epoch_of
 from quorbit.network.space.omm import read_omm
 from quorbit.network.space.omm_records import csv_records, json_records, kvn_records, xml_records
 from quorbit.network.space.tle import read_tle
-from quorbit.network.table_files import TableError, TableFile
-from quorbit.network.text_files import cached_by_file, read_text
+from quorbit.network.tables.table_files import TableError, TableFile
+from quorbit.network.tables.text_files import cached_by_file, read_text
 
 FORMS: Final = "TLE with two or three lines for each satellite, and OMM as CSV, JSON, XML or KVN"
 """The supported file formats, worded for error messages."""

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final, Literal
 import numpy as np
 
 from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray, dots
-from quorbit.network.pair_files import read_pair_rows
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.strides import Strides
 from quorbit.network.space.walker import WalkerShell
+from quorbit.network.tables.pair_files import read_pair_rows
 
 if TYPE_CHECKING:
     from scipy.spatial import cKDTree

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
-from quorbit.network.json_and_toml import NestingError, parse_json
 from quorbit.network.space.omm import NUMBERS, ORBIT, TEXTS, Record
-from quorbit.network.table_columns import DEGREES, Column, name_key
-from quorbit.network.table_files import TableFile
+from quorbit.network.tables.json_and_toml import NestingError, parse_json
+from quorbit.network.tables.table_columns import DEGREES, Column, name_key
+from quorbit.network.tables.table_files import TableFile
 
 _UNIT: Final = re.compile(r"\s*\[[^]]*\]$")
 _ALSO: Final[Mapping[str, tuple[str, ...]]] = {

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.network.space.radiation import ALSAT_PER_CM2_S, trapped_protons
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from quorbit.network.space.elements import read_elements
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.planes import MeanElements, OrbitalPlanes, recognise_planes
 from quorbit.network.space.walker import LOWEST_ALTITUDE_KM
-from quorbit.network.text_files import cached_by_file
+from quorbit.network.tables.text_files import cached_by_file
 
 STALE_EPOCH_DAYS: Final = 14.0
 """SGP4 elements drift by kilometres a day; beyond two weeks positions are only indicative."""

@@ -11,8 +11,6 @@ from collections.abc import Hashable, Mapping, Sequence
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
 from quorbit.network.mqtt.realtime import RealTimeClock
-from quorbit.node.client_intake import Batch, Request
-from quorbit.node.mempool_handover import Handover, Offer, Pull
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import ALL, UNDECODABLE, Frame, MessageFrame, Refusal, Refused, authenticate
 from quorbit.node.process.inbox import Inbox, ReceivedFrame
@@ -22,6 +20,8 @@ from quorbit.node.process.parcels import BatchParcel, GossipCopy, HandoverParcel
 from quorbit.node.process.replica_runner import Delivery, ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import check_address
+from quorbit.node.transactions.client_intake import Batch, Request
+from quorbit.node.transactions.mempool_handover import Handover, Offer, Pull
 from quorbit.node.wire import Envelope, decoder
 
 

@@ -8,13 +8,13 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Actions, Cargo
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Forwarding
-from quorbit.node.client_intake import Batch, Request
-from quorbit.node.mempool_handover import Handover, Offer, Pull
 from quorbit.node.process.frame_types import ALL
 from quorbit.node.process.node_gossip import NamedRumour
 from quorbit.node.process.parcels import BatchParcel, GossipCopy, HandoverParcel, Parcel, encode_parcel
 from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.trace_log import CopiesRecord, TraceRecord
+from quorbit.node.transactions.client_intake import Batch, Request
+from quorbit.node.transactions.mempool_handover import Handover, Offer, Pull
 from quorbit.node.wire import Envelope, encode
 
 

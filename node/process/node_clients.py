@@ -18,14 +18,14 @@ from quorbit.consensus.messages import Block, LanePayload
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Clock
-from quorbit.node.client_intake import Admission, Batch, Intake, Transaction
-from quorbit.node.client_mempools import Lane, Lanes, Ready
 from quorbit.node.host import Host
-from quorbit.node.mempool_handover import CommitteeIntake, Handover, Pull
 from quorbit.node.process.frame_types import Refusal, Refused
 from quorbit.node.process.parcels import LaneEntries
 from quorbit.node.process.trace_log import CommittedRecord, SharedRecord, TraceRecord, TransactionRecord
 from quorbit.node.trace_observers import Trace
+from quorbit.node.transactions.client_intake import Admission, Batch, Intake, Transaction
+from quorbit.node.transactions.client_mempools import Lane, Lanes, Ready
+from quorbit.node.transactions.mempool_handover import CommitteeIntake, Handover, Pull
 
 ARRIVAL: Final = Struct("<3q2i")
 """The encoding of a transaction's arrival: its due time, submission time, requested size, client and number."""

@@ -13,8 +13,8 @@ import msgspec
 from quorbit.network.cache import Cache
 from quorbit.network.spreading.dissemination import Medium
 from quorbit.network.spreading.gossip import Gossip, GossipRules, Rumour
-from quorbit.node.client_intake import Batch
 from quorbit.node.process.parcels import BatchParcel, GossipReceipt
+from quorbit.node.transactions.client_intake import Batch
 from quorbit.node.wire import Envelope, encode
 
 MAX_RUMOURS: Final = 4096

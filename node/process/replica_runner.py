@@ -20,7 +20,6 @@ from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.network.routes.precomputed_delays import RollingTimetable
 from quorbit.network.spreading.dissemination import Medium, Receiver
 from quorbit.network.transport.lanes import ByLane
-from quorbit.node.client_intake import Admission
 from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
 from quorbit.node.process.frame_types import ALL
@@ -37,6 +36,7 @@ from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.process.trace_log import ArrivalLog, BlockLog, TraceLog, record_decoder
 from quorbit.node.random_streams import python_random
 from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.transactions.client_intake import Admission
 
 RESEND_WINDOW_NS = 60_000_000_000
 """Wall time after its due time for which a message can be resent. A node gives up after a broker outage this long."""

@@ -9,12 +9,12 @@ from quorbit.network.cache import Cache
 from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.contract import Contract
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme, fingerprint
-from quorbit.node.mempool import Pool
 from quorbit.node.process.node_clients import ReplicatedLanes
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_gossip import MAX_RUMOURS, Rumours
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.signing import SIGNATURE_BYTES, SigningKey
+from quorbit.node.transactions.mempool import Pool
 
 _VERIFIED_PER_REPLICA = 128
 """Number of recent signatures of each replica whose verification a process remembers."""

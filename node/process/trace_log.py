@@ -16,8 +16,8 @@ from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.consensus.messages import Block, Message, UnsentProposal
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.network.arrays import IntArray
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.trace_observers import Execution, Observer, Trace
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.wire import Envelope
 
 SomeMessage = TypeVar("SomeMessage", bound=Message)

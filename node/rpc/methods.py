@@ -18,9 +18,9 @@ from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.history import AppliedBlock
 from quorbit.node.applications.interface import Reply, transaction_hash
 from quorbit.node.applications.protobuf import Fields
-from quorbit.node.client_intake import Admission
 from quorbit.node.rpc.json_rpc import BASE64, BOOLEAN, HEX, INTEGER, TEXT, Json, Method, RpcError
 from quorbit.node.rpc.settings import LOOPBACK, RpcSettings
+from quorbit.node.transactions.client_intake import Admission
 
 _NO_PROOFS: Final = "proofs are not supported; leave out prove"
 _ABSENT_HASHES: Final = ("last_commit", "data", "consensus", "last_results", "evidence")

@@ -9,9 +9,9 @@ from typing import Final
 import numpy as np
 
 from quorbit.analysis.network_statistics import Steps, unwatched
-from quorbit.network.arrays import UNREACHABLE, FloatArray, IntArray
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE, FloatArray, IntArray
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, SECOND_NS, propagation_ns
+from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, propagation_ns
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS
 from quorbit.scenario.name_lookup import ORBIT, place_of

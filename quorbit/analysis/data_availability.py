@@ -14,8 +14,7 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import NO_PLANE, NOWHERE, FloatArray, IntArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import NO_PLANE, NOWHERE, SECOND_NS, FloatArray, IntArray
 from quorbit.network.space.constellation import Constellation
 from quorbit.world.build import World
 from quorbit.world.fault_windows import outages_of

@@ -18,12 +18,11 @@ from quorbit.analysis.data_availability import Coding, columns_left, orbits_of
 from quorbit.analysis.network_statistics import Steps, unwatched
 from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import Committee
-from quorbit.network.arrays import NOWHERE, BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import NOWHERE, SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.mesh import MeshSource
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.walker import WalkerShell
 from quorbit.node.protocol_registry import protocol_of

@@ -4,9 +4,9 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.handover import ReconfigurationCounts
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.links import Topology
 
 MOST_UNSEEN: Final = 2000

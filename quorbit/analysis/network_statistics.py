@@ -10,9 +10,9 @@ import numpy as np
 from quorbit.analysis.condition_counts import condition_rows
 from quorbit.analysis.handover_counts import handover_rows
 from quorbit.analysis.station_coverage import station_rows, watched_s
-from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.delay_map import DelayMap, Snapshot
-from quorbit.network.space.constants import SECOND_NS, propagation_ns
+from quorbit.network.space.constants import propagation_ns
 from quorbit.scenario import Scenario
 from quorbit.world.build import World, build_world
 

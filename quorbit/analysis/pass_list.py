@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.routes.ground_schedule import GroundSchedule, GroundWindow
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.links import Topology
 from quorbit.network.space.passes import Pass, find_passes
-from quorbit.scenario.booking_files import AVAILABLE, BOOKED
-from quorbit.scenario.time_windows import format_timestamp, unix_ns
+from quorbit.scenario.files.booking_files import AVAILABLE, BOOKED
+from quorbit.scenario.files.time_windows import format_timestamp, unix_ns
 
 PASS_COLUMNS: Final = ("station", "satellite", "rise", "set", "max_elevation_deg")
 LINK_COLUMNS: Final = ("start", "end", "status")

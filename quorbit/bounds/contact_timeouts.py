@@ -6,39 +6,32 @@ The settings are the assumed maximum message delay Δ, the view timeout and the 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import replace
+from collections.abc import Callable, Mapping
 from math import floor
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, first_views, turns_needed
 from quorbit.consensus.replica import Dag, Lockstep, Lottery, ProtocolFacts, Replica
 from quorbit.consensus.types import View, round_robin
 from quorbit.measure.statistics import reached_at
-from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.network.model import DAY_NS
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.mistakes import Mistake
-from quorbit.time_units import format_duration
-from quorbit.world.build import World, short_delta_warning
+from quorbit.world.build import World
 from quorbit.world.contact_waits import (
-    always_linked,
     contacts_until,
     describe_disconnected_replicas,
-    early_end_warning,
     longest_wait_s,
     median_pass_s,
     wait_horizon_ns,
 )
-from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
+from quorbit.world.run_settings import committee_of, protocol_parameters
 
 if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
-    from quorbit.scenario.models import Consensus
+    pass
 
 SEARCH_BUDGET: Final = 30_000
 """Search budget for the slowest decision: the maximum of (proposals evaluated) × (replicas)."""
@@ -46,136 +39,13 @@ MAX_DECISION_STEPS: Final = 8
 """Maximum number of sequential message delays in one decision."""
 TIMEOUT_MARGIN: Final = 1.1
 """Safety factor: the initial view timeout is this multiple of the slowest decision found."""
-LATENESS_DIVISOR: Final = 100
-"""In store-and-forward networks, the default lateness budget of real nodes is Δ divided by this number."""
-SHORT_RUN_NS: Final = 600 * SECOND_NS
-"""About one pass in low orbit. Runs up to this length in which no message waits keep the normal defaults.
-
-Computing a day's contacts would cost more than such a run, and at one block per pass it would have no blocks.
-"""
 PACES: Final = ("block_interval_ms", "batch_interval_ms", "round_interval_ms")
 MINING_INTERVAL: Final = "block_interval_s"
 INTERVALS: Final = (*PACES, MINING_INTERVAL)
 """Names of the protocol parameters that set the time between blocks. A protocol has at most one of them."""
 
 
-def setup_of(world: World, protocol: type[Replica]) -> Setup:
-    """Build the `Setup` (the resolved settings) for running `protocol` on `world`.
-
-    In a store-and-forward network, timing settings that the scenario omits are derived from the times at which links
-    are up. Raises `ScenarioError` if the delay bound Δ must be derived but some replicas can never reach each other.
-    """
-    if world.network.contacts is None:
-        return Setup(world, protocol)
-    scenario, duration_ns = world.scenario, world.network.duration_ns
-    if duration_ns <= SHORT_RUN_NS and always_linked(world, duration_ns):
-        warnings = tuple(dict.fromkeys((*world.warnings, *short_delta_warning(scenario, world.plan))))
-        return Setup(replace(world, warnings=warnings), protocol)
-    consensus, found = scenario.consensus, derive_timing(world, protocol)
-    parameters = consensus.parameters | {key: value for key, value in found.items() if key in INTERVALS}
-    others = {key: value for key, value in found.items() if key not in INTERVALS}
-    consensus = consensus.model_copy(update={**others, "parameters": parameters})
-    warnings = (
-        *world.warnings,
-        *_warn_if_too_short(world, consensus.timeout_ms),
-        *early_end_warning(world),
-        *_warn_of_few_blocks(scenario, consensus, protocol),
-    )
-    warnings += tuple(_warn_of_lost_contacts(scenario, found))
-    mqtt = scenario.mqtt
-    if "lateness_budget_ms" not in mqtt.model_fields_set:
-        mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATENESS_DIVISOR})
-    scenario = scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt})
-    return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
-
-
-def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
-    """Yield a warning for each time setting that is too short for a network in which messages wait for links.
-
-    The settings are the run's duration, the assumed maximum message delay Δ, and the view timeout.
-    """
-    # Each must cover the longest time that a message waits. The run must also last at least one view timeout.
-    consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
-    longest_s = longest_wait_s(world)
-    if longest_s is None:
-        yield describe_disconnected_replicas(world)
-        return
-    if longest_s == 1:  # the second that is added for the route: no message waits
-        yield from short_delta_warning(world.scenario, world.plan)
-        return
-    if duration_s < longest_s:
-        yield (
-            f"duration_s = {duration_s:g} is short for this network: a message may wait for"
-            f" {format_duration(longest_s)}, and a decision takes several"
-        )
-    elif timeout_ms is not None and duration_s * 1e3 < timeout_ms:
-        yield (
-            f"duration_s = {duration_s:g} is short for this network: the first view lasts"
-            f" {format_duration(timeout_ms / 1e3)}, so that nothing becomes final if its leader fails"
-        )
-    if "delta_ms" in consensus.model_fields_set and consensus.delta_ms < longest_s * 1e3:
-        yield (
-            f"consensus.delta_ms = {consensus.delta_ms:g} is too short for this network: a message may wait for"
-            f" {format_duration(longest_s)}; omit it to derive Δ from the contacts"
-        )
-    if consensus.timeout_ms is not None and consensus.timeout_ms < longest_s * 1e3:
-        yield (
-            f"consensus.timeout_ms = {consensus.timeout_ms:g} is too short for this network: a message may wait for"
-            f" {format_duration(longest_s)}, and a round trip takes two;"
-            " omit it to derive it from the contacts"
-        )
-
-
-def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> Iterator[str]:
-    """Yield a warning if faults may delay messages beyond Δ, the maximum delay that the protocol assumes.
-
-    `found` has the timing settings that were derived automatically, from the network without faults. There is no
-    warning if the scenario sets Δ itself.
-    """
-    kinds = dict.fromkeys(each.kind for each in scenario.fault if bound_ignores(each.kind, each.behaviour, waits=True))
-    if kinds and "delta_ms" in found:
-        yield (
-            f"the bound and Δ = {format_duration(found['delta_ms'] / 1e3)} are those of the intact network: under its"
-            f" faults ({', '.join(kinds)}) messages may wait longer and views time out, whatever the protocol;"
-            " consensus.delta_ms and consensus.timeout_ms set longer times"
-        )
-
-
-def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
-    """Yield a warning if a longest-chain run is probably too short for its first block to get enough confirmations."""
-    interval_s = float(str(consensus.parameters.get(MINING_INTERVAL, 0)))
-    deep = getattr(protocol_parameters(scenario, protocol), "confirmations", 1)
-    if scenario.duration_s < deep * interval_s:
-        yield (
-            f"duration_s = {scenario.duration_s:g} is short for this chain: it has a block every"
-            f" {format_duration(interval_s)} on average, and the first is final after {deep} blocks"
-        )
-
-
-def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
-    """Return the JSON data that `quorbit sky` shows for a store-and-forward network.
-
-    The data has statistics of the contacts (periods in which a link is up) and the timing settings derived from them.
-    The delay bound `delta_s` is None if the scenario omits it and some replicas can never reach each other.
-    """
-    longest_s, plan = longest_wait_s(world), contacts_until(world, wait_horizon_ns(world))
-    consensus, delta_s = world.scenario.consensus, None
-    if longest_s is not None or "delta_ms" in consensus.model_fields_set:
-        consensus = setup_of(world, protocol).scenario.consensus
-        delta_s = consensus.delta_ms / 1e3
-    mining_s, interval_ms = consensus.parameters.get(MINING_INTERVAL), _interval_ms(consensus.parameters)
-    return {
-        "contacts_per_day": len(plan.contacts) / 2 / (plan.until_ns / DAY_NS),
-        "usual_pass_s": median_pass_s(world),
-        "longest_wait_s": longest_s,
-        "protocol": consensus.protocol,
-        "delta_s": delta_s,
-        "first_view_s": None if consensus.timeout_ms is None else consensus.timeout_ms / 1e3,
-        "block_interval_s": interval_ms / 1e3 if mining_s is None else mining_s,
-    }
-
-
-def _interval_ms(parameters: Mapping[str, object]) -> float:
+def paced_interval_ms(parameters: Mapping[str, object]) -> float:
     """Return the time between blocks that a protocol's parameters set, or 0 if they set none."""
     return float(str(next((parameters[pace] for pace in PACES if pace in parameters), 0)))
 
@@ -204,7 +74,7 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
     if consensus.timeout_ms is None and takes_time:
         slowest_s = None if longest_s is None else slowest_decision_s(world, protocol, facts, longest_s)
         if slowest_s is not None:
-            interval_ms = _interval_ms({**consensus.parameters, **found})
+            interval_ms = paced_interval_ms({**consensus.parameters, **found})
             found["timeout_ms"] = (floor(slowest_s * TIMEOUT_MARGIN + interval_ms / 1e3) + 1) * 1e3
     return found
 

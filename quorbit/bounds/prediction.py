@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
-from quorbit.bounds.contact_timeouts import setup_of
 from quorbit.bounds.dag import DagRounds
 from quorbit.bounds.earliest_arrival import earliest_arrivals
+from quorbit.bounds.run_setup import setup_of
 from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
 from quorbit.consensus.replica import Dag, LaneCuts, Lottery, ProtocolFacts, Shape
 from quorbit.consensus.types import Committee, View, round_robin

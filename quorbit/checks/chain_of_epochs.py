@@ -18,7 +18,7 @@ from quorbit.consensus.membership import Membership, epoch_of, timestamp_ns
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.network.arrays import IntArray
-from quorbit.node.mempool import Pool
+from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 
 _REPLICA_NUMBERS = re.compile(r"(?<=replica )\d+|(?<=replicas )\d+ and \d+")

@@ -14,7 +14,7 @@ from quorbit.world.missing_routes import describe_uncovered_stations
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
-    from quorbit.node.client_mempools import Lanes
+    from quorbit.node.transactions.client_mempools import Lanes
     from quorbit.world.fault_effects import FaultEffect
     from quorbit.world.run_settings import Setup
 

@@ -26,8 +26,8 @@ from quorbit.measure.message_recorder import Recorder, SeatedEnvelope
 from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
 from quorbit.node.keys import Notary
-from quorbit.node.mempool import Pool
 from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 from quorbit.world.run_settings import Setup
 

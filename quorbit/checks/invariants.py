@@ -21,8 +21,8 @@ from quorbit.network.arrays import IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.traffic_statistics import CopyCounts
 from quorbit.node.keys import Notary
-from quorbit.node.mempool import Pool
 from quorbit.node.trace_observers import Observer
+from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 from quorbit.time_units import format_duration
 

@@ -34,11 +34,11 @@ from quorbit.measure.followers import FollowerRecord
 from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
 from quorbit.network.arrays import NEVER_NS
-from quorbit.node.batches import BatchedLanes
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.keys import Notary
-from quorbit.node.mempool import Pool
 from quorbit.node.trace_observers import Observer
+from quorbit.node.transactions.batches import BatchedLanes
+from quorbit.node.transactions.client_mempools import Lanes
+from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import can_aggregate
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.run_settings import Setup, protocol_parameters

@@ -20,7 +20,7 @@ from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE
 from quorbit.network.routes.contact_graph import ContactGraph
-from quorbit.node.client_mempools import Lanes
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
 from quorbit.world.run_settings import epoch_length_ns, view_ns_of
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.measure.network_load import NetworkMetrics
     from quorbit.measure.throughput import WorkloadMetrics
-    from quorbit.node.mempool import Pool
+    from quorbit.node.transactions.mempool import Pool
     from quorbit.world.fault_effects import FaultEffect
     from quorbit.world.run_settings import Setup
 

@@ -9,9 +9,9 @@ from quorbit.consensus.membership import Membership, epoch_of
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
-from quorbit.node.client_mempools import Lanes, end_of
-from quorbit.node.mempool_handover import HANDOVER, offer_interval_ns
 from quorbit.node.trace_observers import Observer
+from quorbit.node.transactions.client_mempools import Lanes, end_of
+from quorbit.node.transactions.mempool_handover import HANDOVER, offer_interval_ns
 
 ALLOWED_INTERVALS: Final = 3
 """Number of intervals between offers after which a transaction must have reached a voter. One passes before the offer,

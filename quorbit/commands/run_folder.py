@@ -38,7 +38,7 @@ def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
     HASH has eight digits and identifies the run's inputs.
     """
     # The hash covers the resolved scenario, the files that it refers to, the code that it names, and the bus.
-    from quorbit.scenario.bundle_files import input_files
+    from quorbit.scenario.files.bundle_files import input_files
 
     contents = [file.read_bytes() for file in input_files(scenario)]
     digest = blake2b(digest_size=4)
@@ -105,7 +105,7 @@ def load_run_protocol(result: "Result") -> None:
     from quorbit.node.external.command import command_of
     from quorbit.node.protocol_registry import file_to_import, needs_import
     from quorbit.scenario import ScenarioError
-    from quorbit.scenario.check_protocol import load_scenario_protocol
+    from quorbit.scenario.checks.protocol import load_scenario_protocol
 
     name, folder = result.scenario.consensus.protocol, result.scenario.consensus.protocol_folder
     if (command := command_of(name)) is not None:

@@ -199,7 +199,7 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
 
 
 def _contacts(world: "World") -> dict[str, object]:
-    from quorbit.bounds.contact_timeouts import contact_row
+    from quorbit.bounds.run_setup import contact_row
     from quorbit.node.protocol_registry import protocol_of
 
     consensus = world.scenario.consensus

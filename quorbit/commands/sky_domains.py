@@ -14,7 +14,7 @@ from quorbit.commands.terminal import print_json, print_line, print_table, warn
 from quorbit.escaping import command_line
 from quorbit.report.number_format import number
 from quorbit.scenario import Scenario
-from quorbit.scenario.check_protocol import is_lottery
+from quorbit.scenario.checks.protocol import is_lottery
 from quorbit.world.build import World, build_world
 from quorbit.world.contact_waits import snapshot_option_warning
 

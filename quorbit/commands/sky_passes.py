@@ -13,8 +13,9 @@ from quorbit.bounds.contact_timeouts import timing_span_ns
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.terminal import print_line, report_write_errors, warn
 from quorbit.escaping import write_csv
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.routes.contacts import ContactPlan
-from quorbit.network.space.constants import DAY_S, SECOND_NS
+from quorbit.network.space.constants import DAY_S
 from quorbit.report.exports.ion_plan import ion_commands
 from quorbit.scenario import Scenario
 from quorbit.scenario.quantities import seconds

@@ -32,8 +32,8 @@ from quorbit.emulate.placeholders import PREFIX_BITS, places_in, started_at
 from quorbit.emulate.program_logs import ProgramLogs
 from quorbit.emulate.requirements import check_members_run, unused_keys
 from quorbit.emulate.running_emulations import claimed, delete_earlier
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.clock import VirtualClock
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, fabric_usage
 from quorbit.result.build_result import fault_report
 from quorbit.result.columns import links_table, loads_table

@@ -19,8 +19,7 @@ import numpy as np
 from quorbit.emulate.log_events import LoggedEvent
 from quorbit.measure.result_structs import ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
-from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 
 if TYPE_CHECKING:
     from pyarrow import Table

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from quorbit.scenario.check_programs import check_program
+from quorbit.scenario.checks.programs import check_program
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.world.features import Feature, features_of

@@ -22,7 +22,7 @@ from quorbit.network.spreading import DISSEMINATIONS, delays_needed
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.scenario.check_protocol import is_lottery
+from quorbit.scenario.checks.protocol import is_lottery
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 from quorbit.scenario.toml_line_numbers import KeyPath

@@ -13,8 +13,8 @@ from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_size, faulty_replicas
 from quorbit.network.arrays import IntArray
-from quorbit.node.mempool_handover import offer_interval_ns
 from quorbit.node.trace_observers import Observer
+from quorbit.node.transactions.mempool_handover import offer_interval_ns
 from quorbit.node.watchdog import patience_s
 from quorbit.node.wire import Envelope
 from quorbit.result.model import Result

@@ -18,13 +18,13 @@ from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel_stack import ChannelStack, channels
 from quorbit.network.delivery.forwarding import Direct
 from quorbit.node.applications.execution import TransactionGenerator
-from quorbit.node.client_intake import Intake, Transaction
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.connection_lanes import TRANSACTIONS
 from quorbit.node.process.node_clients import ARRIVAL, ClientConfig
 from quorbit.node.process.node_counters import NodeCounters
 from quorbit.node.process.trace_log import CarriedRecord, TraceRecord, TransactionRecord
 from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.transactions.client_intake import Intake, Transaction
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.virtual.client_streams import build_clients, build_lanes
 from quorbit.world.run_settings import Setup
 

@@ -32,7 +32,7 @@ from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.node.contract import TRACEBACK
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.watchdog import TIMEOUT_VARIABLE
-from quorbit.scenario.bundle_files import Portable
+from quorbit.scenario.files.bundle_files import Portable
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario

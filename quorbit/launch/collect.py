@@ -15,7 +15,6 @@ from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_ledger import Ledger
 from quorbit.network.bus import Directions
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.process.frame_types import UNDECODABLE, Piece
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, decode_counters
@@ -35,6 +34,7 @@ from quorbit.node.process.trace_log import (
     TransactionRecord,
 )
 from quorbit.node.trace_observers import Trace
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.wire import Envelope
 
 MOST_BYTES = 1 << 30

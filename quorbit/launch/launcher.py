@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from quorbit.atomic_files import scratch_folder
-from quorbit.bounds.contact_timeouts import setup_of
+from quorbit.bounds.run_setup import setup_of
 from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
 from quorbit.launch.brokers import LOOPBACK, Broker

@@ -26,9 +26,7 @@ from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, with_endpoint_bytes
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
-from quorbit.node.mempool import Pool
 from quorbit.node.process.frame_types import UNDECODABLE
 from quorbit.node.process.node_counters import Lateness, NodeCounters, total
 from quorbit.node.process.shared_parts import domain
@@ -45,6 +43,8 @@ from quorbit.node.process.trace_log import (
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.transactions.client_mempools import Lanes
+from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 from quorbit.result.build_result import EngineReport, build_result
 from quorbit.world.fault_effects import fault_effects

@@ -24,7 +24,7 @@ from quorbit.launch.node_process import LocalProcess, NodeSpec
 from quorbit.network.mqtt.broker_address import CA_FILE, BrokerAddress
 from quorbit.node.process.sqlite_store import TraceChunk, read_trace
 from quorbit.node.signing import SigningKey
-from quorbit.scenario.bundle_files import PROTOCOL_FOLDER, Portable
+from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, Portable
 
 LEASE_S: Final = 15.0
 """Time without a call after which a worker considers the launcher dead, and the launcher a worker."""

@@ -11,7 +11,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import LESS, MORE, AtMost, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import BoolArray, IntArray
-from quorbit.node.mempool import Pool
+from quorbit.node.transactions.mempool import Pool
 
 
 class Censorship(ReportPart, frozen=True, kw_only=True):

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from quorbit.consensus.types import Committee
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.network.model import NetworkModel
-    from quorbit.node.client_mempools import Lanes
+    from quorbit.node.transactions.client_mempools import Lanes
 
 
 def confirmation_times_ns(

@@ -16,8 +16,8 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import IntArray
-from quorbit.node.mempool_handover import HANDOVER
 from quorbit.node.trace_observers import Observer
+from quorbit.node.transactions.mempool_handover import HANDOVER
 from quorbit.node.wire import Envelope
 from quorbit.scenario.name_lookup import plane_of
 

@@ -36,7 +36,7 @@ from quorbit.measure.result_structs import (
 from quorbit.measure.reversals import MinerRevenue, ReversalRate
 from quorbit.measure.statistics import MS, Rate, Summary, proportion, reached_at, summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, FloatArray, IntArray
-from quorbit.node.mempool import FullBlocks, Pool
+from quorbit.node.transactions.mempool import FullBlocks, Pool
 
 ROSENFELD14 = Source("Rosenfeld, Analysis of hashrate-based double-spending, 2014")
 EYAL14 = Source("Eyal and Sirer, Majority is not enough, FC 2014")

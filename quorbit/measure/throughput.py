@@ -28,7 +28,7 @@ from quorbit.measure.result_structs import (
 )
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.arrays import FloatArray
-from quorbit.node.mempool import FullBlocks, Pool
+from quorbit.node.transactions.mempool import FullBlocks, Pool
 from quorbit.time_units import three_digits
 
 FULL = "mempool_full"

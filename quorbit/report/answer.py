@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.statistics import MS
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS
 from quorbit.report.number_format import (
     counted,
     describe_rate,

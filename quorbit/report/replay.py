@@ -10,7 +10,7 @@ from quorbit.node.applications.registry import application_needs_import, load_ap
 from quorbit.node.protocol_registry import needs_import
 from quorbit.report.trace.transcript import ReplicaEvent, Transcript
 from quorbit.scenario import Scenario, ScenarioError
-from quorbit.scenario.check_protocol import load_scenario_protocol
+from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.stored_format import installed_version
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.resource_estimate import check_needs

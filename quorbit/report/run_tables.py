@@ -14,7 +14,7 @@ from rich.text import Text
 from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
-from quorbit.node.client_intake import KINDS
+from quorbit.node.transactions.client_intake import KINDS
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import (
     counted,

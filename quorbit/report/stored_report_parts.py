@@ -23,7 +23,7 @@ from quorbit.report.finality_breakdown import split_finality
 from quorbit.report.replay import loaded_protocol
 from quorbit.report.trace.excerpts import Excerpt, around_failure
 from quorbit.scenario import ScenarioError
-from quorbit.scenario.bundle_files import PROTOCOL_FOLDER
+from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:

@@ -42,10 +42,10 @@ from quorbit.measure.statistics import MS, summary
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
 from quorbit.network.arrays import BoolArray
 from quorbit.network.traffic_statistics import NetworkUsage
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.cpu import Work
 from quorbit.node.external.protocol import why_inapplicable
-from quorbit.node.mempool import Pool
+from quorbit.node.transactions.client_mempools import Lanes
+from quorbit.node.transactions.mempool import Pool
 from quorbit.result.columns import (
     arrivals_table,
     blocks_table,

@@ -20,7 +20,7 @@ from quorbit.escaping import command_line
 from quorbit.measure.result_structs import ReportPart
 from quorbit.result.table_checks import find_layout_damage, find_value_damage, stored_committee_size
 from quorbit.scenario import Scenario, ScenarioError, stored_scenario
-from quorbit.scenario.bundle_files import SCENARIO_FILE, Portable
+from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
 from quorbit.stored_format import StoredFormat, UnreadableRunError, installed_version
 
 if TYPE_CHECKING:

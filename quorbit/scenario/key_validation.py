@@ -14,7 +14,7 @@ from typing import Annotated, Any, TypeVar, Union, get_args, get_origin, get_typ
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.scenario.base import Table
-from quorbit.scenario.check_protocol import parameters_of
+from quorbit.scenario.checks.protocol import parameters_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Consensus, Scenario
 from quorbit.scenario.network_keys import PATTERNS, Elements, WalkerDelta, WalkerStar, pattern_of

@@ -8,20 +8,21 @@ from pathlib import Path
 from typing import TypeGuard
 
 from quorbit.example_menu import Example, example_names, shipped_study
-from quorbit.network.json_and_toml import NestingError, parse_toml
-from quorbit.network.table_files import TableError
-from quorbit.network.text_files import read_text
+from quorbit.network.tables.json_and_toml import NestingError, parse_toml
+from quorbit.network.tables.table_files import TableError
+from quorbit.network.tables.text_files import read_text
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
-from quorbit.scenario.check_protocol import convert_integer_parameters, fill_in_code_folders, try_load_protocol
+from quorbit.scenario.checks.crosscheck import cross_check
+from quorbit.scenario.checks.protocol import convert_integer_parameters, fill_in_code_folders, try_load_protocol
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
-from quorbit.scenario.contact_files import read_contacts
-from quorbit.scenario.crosscheck import cross_check
-from quorbit.scenario.data_files import read_stations
 from quorbit.scenario.exclusive_keys import convert_duration, drop_replaced_keys, fill_in_block_size
+from quorbit.scenario.files.contact_files import read_contacts
+from quorbit.scenario.files.data_files import read_stations
+from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
@@ -31,7 +32,6 @@ from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import did_you_mean, existing_file
-from quorbit.scenario.time_windows import datetime_of
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)

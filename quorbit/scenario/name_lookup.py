@@ -11,12 +11,12 @@ import numpy as np
 
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.space.elements import median_epoch, read_elements
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
-from quorbit.scenario.contact_files import read_contacts
-from quorbit.scenario.data_files import DelayMatrix, read_regions
 from quorbit.scenario.epoch_keys import DEFAULT_VOTERS, Follower
+from quorbit.scenario.files.contact_files import read_contacts
+from quorbit.scenario.files.data_files import DelayMatrix, read_regions
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.network_keys import Elements, Shell, Walker
 from quorbit.scenario.place_names import PlaceNames

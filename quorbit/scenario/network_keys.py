@@ -18,7 +18,7 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.access_presets import ACCESS_PRESETS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.broadcast_keys import RULES_TABLES, CompactTable
-from quorbit.scenario.data_files import DelayMatrix, read_delays, read_rtts
+from quorbit.scenario.files.data_files import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import (
     ENDING,

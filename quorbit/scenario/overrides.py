@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorbit.network.json_and_toml import MAX_DEPTH, NestingError, check_nesting, parse_toml
+from quorbit.network.tables.json_and_toml import MAX_DEPTH, NestingError, check_nesting, parse_toml
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.toml_line_numbers import KeyPath
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from decimal import Decimal, InvalidOperation
 from typing import Final
 
-from quorbit.network.json_and_toml import MAX_DIGITS
+from quorbit.network.tables.json_and_toml import MAX_DIGITS
 
 MAX_VALUES: Final = 10_000
 """Greatest number of values in one text."""

@@ -16,7 +16,7 @@ from distributed import Client, Future, KilledWorker, as_completed
 from quorbit.atomic_files import scratch_folder
 from quorbit.node.external.process import stop_programs
 from quorbit.scenario import Scenario, ScenarioError, load_scenario
-from quorbit.scenario.bundle_files import Portable
+from quorbit.scenario.files.bundle_files import Portable
 from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 import numpy as np
 
 from quorbit.scenario import Scenario
-from quorbit.scenario.check_protocol import is_lottery
+from quorbit.scenario.checks.protocol import is_lottery
 from quorbit.study.caveats import Caveats, Runs, find_caveats
 from quorbit.study.design import Design
 from quorbit.study.findings import Point

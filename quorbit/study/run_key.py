@@ -9,9 +9,9 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-from quorbit.network.text_files import cached_by_file
+from quorbit.network.tables.text_files import cached_by_file
 from quorbit.scenario import Scenario
-from quorbit.scenario.bundle_files import input_files
+from quorbit.scenario.files.bundle_files import input_files
 
 _DECIDE: Final = ("numpy", "scipy", "sgp4", "skyfield")
 """Packages whose versions can change the last bits of a result."""

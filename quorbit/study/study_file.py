@@ -12,8 +12,8 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from quorbit.example_menu import shipped_study
-from quorbit.network.json_and_toml import parse_toml
-from quorbit.network.text_files import read_text
+from quorbit.network.tables.json_and_toml import parse_toml
+from quorbit.network.tables.text_files import read_text
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design import VARIANT
 from quorbit.study.findings import AxisScale

@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from quorbit.network.json_and_toml import parse_toml
+from quorbit.network.tables.json_and_toml import parse_toml
 from quorbit.scenario import Scenario, ScenarioError, load_scenario
 from quorbit.scenario.overrides import Setting
 from quorbit.study.study_file import Study

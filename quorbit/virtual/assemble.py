@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorbit.bounds.contact_timeouts import setup_of
+from quorbit.bounds.run_setup import setup_of
 from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.tally import Tally, brought_one_by_one
@@ -20,11 +20,11 @@ from quorbit.node.contract import Contract
 from quorbit.node.cpu import UncachedProcessor
 from quorbit.node.host import Host
 from quorbit.node.keys import Ed25519, Modelled, Notary
-from quorbit.node.mempool import Pool
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.store import MemoryArchive, MemoryStore, NoStore
 from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.transactions.mempool import Pool
 from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
 from quorbit.virtual.client_streams import build_clients, build_intake, build_lanes
 from quorbit.virtual.messaging import Messaging, build_messaging

@@ -11,15 +11,15 @@ from quorbit.consensus.membership import Membership
 from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.clock import Clock
 from quorbit.network.model import NetworkModel
-from quorbit.node.batch_exchange import BatchExchange, Dealer
-from quorbit.node.batches import BatchedLanes
-from quorbit.node.client_intake import ChooseReplica, Intake, Stream
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.host import Host
-from quorbit.node.mempool_handover import CommitteeIntake
 from quorbit.node.random_streams import numpy_random, python_random
 from quorbit.node.trace_observers import Trace
-from quorbit.scenario.data_files import Transactions
+from quorbit.node.transactions.batch_exchange import BatchExchange, Dealer
+from quorbit.node.transactions.batches import BatchedLanes
+from quorbit.node.transactions.client_intake import ChooseReplica, Intake, Stream
+from quorbit.node.transactions.client_mempools import Lanes
+from quorbit.node.transactions.mempool_handover import CommitteeIntake
+from quorbit.scenario.files.data_files import Transactions
 from quorbit.world.client_settings import Submission, SubmissionRules
 from quorbit.world.run_settings import Setup
 

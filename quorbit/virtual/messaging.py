@@ -21,10 +21,10 @@ from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium
 from quorbit.network.transport.connections import TransportAccount
 from quorbit.network.transport.lanes import ByLane
-from quorbit.node.client_intake import Intake
 from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
 from quorbit.node.random_streams import python_random
+from quorbit.node.transactions.client_intake import Intake
 from quorbit.node.wire import Envelope
 from quorbit.virtual.batched_votes.ballots import Ballots, CountingDirect
 from quorbit.world.messaging_rules import CompactBlocks, MessagingRules

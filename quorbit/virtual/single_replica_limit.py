@@ -9,7 +9,7 @@ from typing import Final
 
 from quorbit.bounds.contact_timeouts import INTERVALS
 from quorbit.measure.block_ledger import Ledger
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.time_units import format_duration, three_digits
 from quorbit.world.resource_estimate import LIMITS_VARIABLE

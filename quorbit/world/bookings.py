@@ -8,18 +8,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
 from quorbit.network.routes.ground_schedule import GroundWindow
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.elements import read_elements
 from quorbit.network.space.ground import GroundStation
-from quorbit.network.table_files import TableError
-from quorbit.scenario.booking_files import read_bookings
+from quorbit.network.tables.table_files import TableError
+from quorbit.scenario.files.booking_files import read_bookings
+from quorbit.scenario.files.time_windows import check_overlaps, format_timestamp, unix_ns, warning_on_lines
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import place_key
 from quorbit.scenario.quantities import seconds, unknown_name_message
-from quorbit.scenario.time_windows import check_overlaps, format_timestamp, unix_ns, warning_on_lines
 
 if TYPE_CHECKING:
     from quorbit.network.routes.orbit_delays import OrbitDelays

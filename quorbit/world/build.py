@@ -13,24 +13,23 @@ import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.membership import Membership
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.delay_map import Among, DelayMap, Outage
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
 from quorbit.network.routes.handover import Handover
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.isl import pairs_in, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading import delays_needed
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.spreading.gossip import Gossip, GossipRules
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
-from quorbit.scenario.check_protocol import load_scenario_protocol
-from quorbit.scenario.contact_files import read_contacts
+from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames

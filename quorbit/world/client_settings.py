@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from quorbit.consensus.replica import Dag, ProtocolFacts
 from quorbit.node.applications.registry import ApplicationConfig
-from quorbit.node.batch_exchange import BatchRules
-from quorbit.scenario.data_files import Transactions, read_transactions
+from quorbit.node.transactions.batch_exchange import BatchRules
+from quorbit.scenario.files.data_files import Transactions, read_transactions
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.quantities import milliseconds
 

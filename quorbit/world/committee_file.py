@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from quorbit.network.table_files import TableError, TableFile
+from quorbit.network.tables.table_files import TableError, TableFile
 from quorbit.scenario.place_names import PlaceNames, place_key
 
 _ENDPOINT: Final = re.compile(r"\b(sat|gs|net|lab)/|^\w+(/\d+)+$", re.IGNORECASE)

@@ -11,16 +11,15 @@ import numpy as np
 
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.types import ReplicaId
-from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
+from quorbit.network.arrays import NEVER_NS, SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.routes.mesh import MeshSource
 from quorbit.network.space.conditions import Shadow, windows
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation, positions_itrs_km
 from quorbit.network.space.links import Topology
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.node.random_streams import sample_indices
-from quorbit.scenario.check_epochs import EPOCHS
+from quorbit.scenario.checks.epochs import EPOCHS
 from quorbit.scenario.epoch_keys import Epochs
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import ContactPlan
 from quorbit.network.routes.slowest_delivery import longest_delivery_ns
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
 

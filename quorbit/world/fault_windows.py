@@ -12,11 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.network.arrays import IntArray
+from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.faults import Window
 from quorbit.network.space.conditions import LOOKED_BACK_S, SAMPLE_S, windows
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.random_crashes import Hazard, constant_hazard, radiation_hazards
 from quorbit.node.random_streams import python_random

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.pair_files import read_pair_rows
 from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S
 from quorbit.network.space.terrestrial import MILLISECOND_NS, great_circle_km
 from quorbit.network.spreading.gossip import GossipRules
-from quorbit.scenario.contact_files import read_contacts
-from quorbit.scenario.data_files import read_region_table, read_rtts, read_transactions
+from quorbit.network.tables.pair_files import read_pair_rows
+from quorbit.scenario.files.contact_files import read_contacts
+from quorbit.scenario.files.data_files import read_region_table, read_rtts, read_transactions
 from quorbit.scenario.load import station_warnings
 from quorbit.scenario.name_lookup import Places
 from quorbit.world.network_objects import stations_of, terrestrial_delays_ns

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import Gossip, GossipRules, regular_peers
 from quorbit.node.random_streams import python_random
-from quorbit.scenario.data_files import read_peers
+from quorbit.scenario.files.data_files import read_peers
 from quorbit.scenario.mistakes import Mistake
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE, IntArray
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.delay_map import DelayMap, DelayStep, MatrixDelays, Outage
 from quorbit.network.delivery.delay_models import MODELS, Draws
 from quorbit.network.delivery.internet import InternetRules
@@ -16,7 +16,6 @@ from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.listed_contacts import ListedContacts
 from quorbit.network.routes.orbit_delays import OrbitDelays, OrbitDelaysBySender
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS, Fibre
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.gsl import GslPolicy
@@ -27,11 +26,11 @@ from quorbit.network.space.walker import WalkerShell
 from quorbit.node.random_streams import numpy_random
 from quorbit.scenario import Elements, Scenario, WalkerDelta, WalkerStar
 from quorbit.scenario import Shell as ShellTable
-from quorbit.scenario.contact_files import read_contacts
-from quorbit.scenario.data_files import read_regions, read_rtts
+from quorbit.scenario.files.contact_files import read_contacts
+from quorbit.scenario.files.data_files import read_regions, read_rtts
+from quorbit.scenario.files.time_windows import unix_ns
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, milliseconds, seconds
-from quorbit.scenario.time_windows import unix_ns
 from quorbit.world.bookings import bookings_of
 from quorbit.world.replica_placement import region_indices
 

@@ -28,8 +28,8 @@ from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
 from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.scenario import Scenario
-from quorbit.scenario.check_epochs import EPOCHS
-from quorbit.scenario.check_protocol import PARAMETERS, load_scenario_protocol
+from quorbit.scenario.checks.epochs import EPOCHS
+from quorbit.scenario.checks.protocol import PARAMETERS, load_scenario_protocol
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker

@@ -12,10 +12,9 @@ import pytest
 from quorbit.analysis import condition_counts
 from quorbit.analysis.network_statistics import RouteHistory, route_histories, survey
 from quorbit.analysis.station_coverage import station_rows, why_uncounted
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.space.conditions import Shadow
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import Scenario, load_scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world

@@ -12,10 +12,9 @@ from hypothesis import strategies as st
 
 from quorbit.bounds.earliest_arrival import PlanArrivals, shortest_delays_ns
 from quorbit.bounds.zero_load import FAR
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.scenario import Scenario, make_scenario
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world

@@ -34,7 +34,7 @@ from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.consensus.types import round_robin
 from quorbit.network.arrays import IntArray
 from quorbit.node.keys import Modelled, Notary
-from quorbit.node.mempool import Mempool
+from quorbit.node.transactions.mempool import Mempool
 from quorbit.node.wire import Envelope
 from quorbit.protocol import (
     GENESIS,

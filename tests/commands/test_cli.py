@@ -23,7 +23,7 @@ from quorbit.launch.launcher import NodesProgress
 from quorbit.launch.launcher_channel import NodeStatus
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import BftParameters
-from quorbit.scenario.data_files import read_delays
+from quorbit.scenario.files.data_files import read_delays
 
 ROOT = Path(__file__).parents[2]
 SMOKE = str(ROOT / "scenarios/smoke.toml")

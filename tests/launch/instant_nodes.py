@@ -7,7 +7,7 @@ from heapq import heappop, heappush
 from itertools import count
 from pathlib import Path
 
-from quorbit.bounds.contact_timeouts import setup_of
+from quorbit.bounds.run_setup import setup_of
 from quorbit.launch.collect import ReportAssembler
 from quorbit.launch.grouping import Grouping
 from quorbit.launch.node_configs import node_configs

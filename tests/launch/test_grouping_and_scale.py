@@ -8,7 +8,7 @@ from functools import cache
 
 import pytest
 
-from quorbit.bounds.contact_timeouts import setup_of
+from quorbit.bounds.run_setup import setup_of
 from quorbit.launch import time_scale
 from quorbit.launch.grouping import MAX_KILLED, group_replicas
 from quorbit.launch.launcher import _with_time_scale

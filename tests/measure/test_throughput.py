@@ -11,7 +11,7 @@ from quorbit.consensus.protocols.longest_chain import Mined
 from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics, workload_warnings
-from quorbit.node.mempool import Mempool
+from quorbit.node.transactions.mempool import Mempool
 from quorbit.protocol import GENESIS, Block, Height, Payload, ReplicaId, View
 from tests.laboratory import MS
 

@@ -7,8 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.network.arrays import IntArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, IntArray
 from tests.network.meshes import HandMade, Net, both_ways, line
 
 HUGE = 10**9

@@ -11,10 +11,10 @@ import pytest
 from skyfield.api import EarthSatellite, wgs84
 from skyfield.framelib import itrs
 
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing_nodes import RoutingNodes
-from quorbit.network.space.constants import SECOND_NS, SPEED_OF_LIGHT_KM_S, propagation_ns
+from quorbit.network.space.constants import SPEED_OF_LIGHT_KM_S, propagation_ns
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.elements import read_elements
 from quorbit.network.space.frames import itrs_from_teme, time_scale

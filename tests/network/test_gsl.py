@@ -12,9 +12,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from skyfield.api import EarthSatellite, load, wgs84
 
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, SECOND_NS
+from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.gsl import LONGEST_PASS_S, GroundSegment, GslPolicy

@@ -12,13 +12,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorbit.network.arrays import NEVER_NS
+from quorbit.network.arrays import NEVER_NS, SECOND_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes import isl_cache
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.precomputed_delays import Timetable
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.gsl import GslPolicy

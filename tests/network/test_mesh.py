@@ -7,11 +7,10 @@ from datetime import UTC, datetime
 import numpy as np
 import pytest
 
-from quorbit.network.arrays import NOWHERE, UNREACHABLE
+from quorbit.network.arrays import NOWHERE, SECOND_NS, UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.routes.mesh import LinkClass, PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.isl import IslPolicy

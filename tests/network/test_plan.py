@@ -8,12 +8,12 @@ import networkx as nx
 import numpy as np
 import pytest
 
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.routes.mesh import LinkClass
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.network.routes.routing_nodes import Fibre
-from quorbit.network.space.constants import SECOND_NS, propagation_ns
+from quorbit.network.space.constants import propagation_ns
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.isl import IslPolicy

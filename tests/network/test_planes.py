@@ -11,11 +11,10 @@ import pytest
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
-from quorbit.network.arrays import NO_PLANE
+from quorbit.network.arrays import NO_PLANE, SECOND_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell, Shell
 from quorbit.network.space.isl import IslPolicy
 from quorbit.network.space.links import LinkRules, Topology

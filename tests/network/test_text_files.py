@@ -4,7 +4,7 @@ from unicodedata import normalize
 
 import pytest
 
-from quorbit.network.text_files import read_text
+from quorbit.network.tables.text_files import read_text
 
 WRITTEN = "name,latitude_deg\nMálaga,36.72\n"
 

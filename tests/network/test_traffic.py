@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import numpy as np
 
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.bus import Directions
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Propagation
 from quorbit.network.delivery.traffic import Traffic
-from quorbit.network.space.constants import SECOND_NS
 
 DELAY_NS = np.array([[0, 30, 10, 10], [5, 0, 5, 5], [1, 2, 0, UNREACHABLE], [7, 7, 7, 0]])
 NAMES = ["a", "b", "c", "d"]

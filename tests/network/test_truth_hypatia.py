@@ -14,9 +14,8 @@ import numpy as np
 import pytest
 from sgp4.api import WGS72, Satrec
 
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.gsl import GslPolicy

@@ -10,11 +10,17 @@ from quorbit import make_scenario, simulate
 from quorbit.consensus.messages import GENESIS, LanePayload
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.launch.supported_on_nodes import check_for_nodes
-from quorbit.node.batch_exchange import FETCH_WINDOW, Acknowledgement, BatchRequest, FetchedBatch, SealedBatch
-from quorbit.node.batches import DIGEST_BYTES, BatchedLanes
 from quorbit.node.connection_lanes import BLOCKS, VOTES, lane_of
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.node.trace_observers import Observer
+from quorbit.node.transactions.batch_exchange import (
+    FETCH_WINDOW,
+    Acknowledgement,
+    BatchRequest,
+    FetchedBatch,
+    SealedBatch,
+)
+from quorbit.node.transactions.batches import DIGEST_BYTES, BatchedLanes
 from quorbit.scenario import ScenarioError
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world

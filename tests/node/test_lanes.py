@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.consensus.messages import LanePayload
-from quorbit.node.client_mempools import KnownRanges, Lanes, end_of
+from quorbit.node.transactions.client_mempools import KnownRanges, Lanes, end_of
 from quorbit.protocol import GENESIS, AnyPayload, Block, Height, ReplicaId, View
 
 EVERYTHING = 10**9

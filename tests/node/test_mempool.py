@@ -6,7 +6,7 @@ import tracemalloc
 import numpy as np
 import pytest
 
-from quorbit.node.mempool import Mempool
+from quorbit.node.transactions.mempool import Mempool
 from quorbit.protocol import GENESIS, Block, Height, Payload, ReplicaId, View
 
 

@@ -15,7 +15,6 @@ from quorbit.cli import main
 from quorbit.consensus.messages import GENESIS
 from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
-from quorbit.node.client_intake import Admission
 from quorbit.node.handler_timeout import OverdueError
 from quorbit.node.rpc import http_server
 from quorbit.node.rpc.json_rpc import RpcError
@@ -23,6 +22,7 @@ from quorbit.node.rpc.methods import RpcMethods, format_time
 from quorbit.node.rpc.settings import ClientRoute, RpcSettings
 from quorbit.node.store import MemoryArchive
 from quorbit.node.trace_observers import Trace
+from quorbit.node.transactions.client_intake import Admission
 from tests.node.served_chain import CHAIN, child_with
 
 PAYMENT = sign_transfer(account_key("alice"), address_of("bob"), 5, 0)

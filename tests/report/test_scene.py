@@ -10,8 +10,7 @@ import pytest
 from matplotlib.path import Path as Outline
 
 from quorbit import Result, load_scenario, simulate
-from quorbit.network.arrays import FloatArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.report.figures import timeline
 from quorbit.report.globe import drawn_network, scene
 from quorbit.report.globe.packed_columns import PackedColumns, unpack

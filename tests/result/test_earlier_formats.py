@@ -14,7 +14,7 @@ from quorbit.measure.statistics import wilson
 from quorbit.result.columns import COLUMNS
 from quorbit.result.model import FILES, TABLES
 
-HERE = Path(__file__).parent / "stored"
+HERE = Path(__file__).parents[1] / "releases" / "between"
 RELEASES = Path(__file__).parents[1] / "releases"
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.scenario.data_files import read_delays, read_rtts
+from quorbit.scenario.files.data_files import read_delays, read_rtts
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.shared import shared

@@ -10,7 +10,7 @@ import pytest
 
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.scenario import Scenario, ScenarioError, load_scenario, make_scenario
-from quorbit.scenario.data_files import read_regions
+from quorbit.scenario.files.data_files import read_regions
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.run_settings import conditions_of

@@ -3,7 +3,7 @@
 import pytest
 
 from quorbit.cli import main
-from quorbit.scenario import data_files
+from quorbit.scenario.files import data_files
 
 LABORATORY = '[[committee]]\non = "laboratory"\ncount = 2\n'
 MATRIX = LABORATORY + '[network]\nmodel = "matrix"\nfile = "data"\n'

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.scenario.booking_files import read_bookings
-from quorbit.scenario.data_files import (
+from quorbit.scenario.files.booking_files import read_bookings
+from quorbit.scenario.files.data_files import (
     TableError,
     read_delays,
     read_peers,

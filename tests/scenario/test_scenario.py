@@ -23,7 +23,7 @@ from quorbit.scenario import (
     load_scenario,
     make_scenario,
 )
-from quorbit.scenario.data_files import TableError, read_delays, read_rtts
+from quorbit.scenario.files.data_files import TableError, read_delays, read_rtts
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.overrides import FILE_KEYS
 from quorbit.scenario.reference import scenario_markdown, scenario_schema

@@ -7,9 +7,9 @@ import pytest
 
 from quorbit.analysis.station_coverage import station_rows
 from quorbit.cli import main
-from quorbit.network.pair_files import read_pair_rows
+from quorbit.network.tables.pair_files import read_pair_rows
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.scenario.data_files import (
+from quorbit.scenario.files.data_files import (
     TableError,
     read_delays,
     read_peers,

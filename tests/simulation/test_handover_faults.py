@@ -14,7 +14,7 @@ from quorbit.consensus.epochs.messages import StateSnapshot
 from quorbit.consensus.epochs.participant import Participant
 from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.fuzz.trial import attempt
-from quorbit.node.mempool_handover import CommitteeIntake
+from quorbit.node.transactions.mempool_handover import CommitteeIntake
 from quorbit.world.build import build_world
 
 LABORATORY = {

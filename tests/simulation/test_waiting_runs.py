@@ -10,8 +10,9 @@ import numpy as np
 import pytest
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.contact_timeouts import PACES, TIMEOUT_MARGIN, _search_longest_ns, setup_of
+from quorbit.bounds.contact_timeouts import PACES, TIMEOUT_MARGIN, _search_longest_ns
 from quorbit.bounds.prediction import scenario_bound
+from quorbit.bounds.run_setup import setup_of
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, rank
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import IntArray

@@ -8,18 +8,18 @@ import numpy as np
 import pytest
 from skyfield.api import EarthSatellite, load, wgs84
 
-from quorbit.bounds.contact_timeouts import setup_of
+from quorbit.bounds.run_setup import setup_of
 from quorbit.cli import main
 from quorbit.network.routes.ground_schedule import GroundWindow, assign_antennas
 from quorbit.network.routes.handover import Handover, ReconfigurationSchedule
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.space.passes import find_passes
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
-from quorbit.scenario.booking_files import read_bookings
-from quorbit.scenario.contact_files import read_contacts
-from quorbit.scenario.time_windows import parse_timestamp_ns, unix_ns
+from quorbit.scenario.files.booking_files import read_bookings
+from quorbit.scenario.files.contact_files import read_contacts
+from quorbit.scenario.files.time_windows import parse_timestamp_ns, unix_ns
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s

@@ -13,11 +13,10 @@ import pytest
 from quorbit.analysis.handover_counts import turns_until
 from quorbit.analysis.link_graph import link_graph
 from quorbit.analysis.network_statistics import survey
-from quorbit.network.arrays import UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE
 from quorbit.network.delay_map import MatrixDelays
 from quorbit.network.routes.handover import Handover
 from quorbit.network.routes.orbit_delays import OrbitDelays
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.gsl import GslPolicy
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario

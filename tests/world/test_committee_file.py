@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.world.committee_file import read_committees
 

@@ -15,9 +15,9 @@ from quorbit.cli import main
 from quorbit.network.routes.contact_graph import ContactDelays
 from quorbit.network.routes.contacts import Contact, ContactPlan
 from quorbit.network.routes.slowest_delivery import longest_delivery_ns
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.scenario.contact_files import read_contacts
+from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import stored_scenario
 from quorbit.study.run_key import run_key
 from quorbit.virtual.simulation import simulate

@@ -37,10 +37,10 @@ from quorbit.node.contract import Contract
 from quorbit.node.cpu import Cpu
 from quorbit.node.host import Host, Timer
 from quorbit.node.keys import Modelled, Notary
-from quorbit.node.mempool import Pool
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.store import MemoryStore
 from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 
 DELTA_NS: Final = 100_000_000

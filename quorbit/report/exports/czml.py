@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 
 from quorbit.escaping import czml_reference
-from quorbit.network.arrays import FloatArray, IntArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, FloatArray, IntArray
 from quorbit.network.space.constellation import Constellation
 from quorbit.report.globe.scene import load_window_ns
 from quorbit.report.number_format import megabytes

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.routes.contacts import ContactPlan
-from quorbit.network.space.constants import SECOND_NS
 
 UNLIMITED_BYTES_PER_S: Final = 10**15
 """The rate that is written for a link without a limit, because ION needs a finite one."""

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import count, groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS
 from quorbit.report.number_format import counted_in, format_targets
 
 if TYPE_CHECKING:

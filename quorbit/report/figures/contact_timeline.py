@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from matplotlib.patches import Patch
 
+from quorbit.network.arrays import SECOND_NS
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.store_and_forward import IdleRoutes, StoreAndForwardRules
 from quorbit.network.routes.contact_graph import Leg, route_to
 from quorbit.network.routes.contacts import ContactPlan
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.report.figures.canvas import (
     DIM,
     FINAL,

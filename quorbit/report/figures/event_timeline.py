@@ -9,8 +9,7 @@ import numpy as np
 
 from quorbit.emulate.event_times import later_rows, rows_in
 from quorbit.measure.statistics import MS
-from quorbit.network.arrays import FloatArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.report.figures.canvas import (
     DIM,
     FINAL,

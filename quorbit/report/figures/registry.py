@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import numpy as np
 
-from quorbit.bounds.contact_timeouts import SHORT_RUN_NS
+from quorbit.bounds.run_setup import SHORT_RUN_NS
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import FULL_IN, HALF_IN
 from quorbit.report.figures.contact_timeline import timeline, timeline_summary

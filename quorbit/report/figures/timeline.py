@@ -11,8 +11,7 @@ from matplotlib.lines import Line2D
 
 from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import MS
-from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.report.figures.block_times import block_times, is_mined, times_to_reach_shares
 from quorbit.report.figures.canvas import (
     DIM,

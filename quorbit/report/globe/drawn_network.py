@@ -10,10 +10,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.network.arrays import BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import DelayMap
 from quorbit.network.routes.mesh import LinkClass, Mesh, MeshSource
-from quorbit.network.space.constants import SECOND_NS, propagation_ns
+from quorbit.network.space.constants import propagation_ns
 from quorbit.network.space.endpoint_names import Endpoints
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.world.build import World

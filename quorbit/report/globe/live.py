@@ -24,7 +24,7 @@ import pyarrow as pa
 
 from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_ledger import NOT_YET, Ledger
-from quorbit.network.space.constants import SECOND_NS
+from quorbit.network.arrays import SECOND_NS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.globe.page import render_scene_page
 from quorbit.report.globe.scene import MOST_ARRIVALS, Scene, SceneBuilder, SceneRun, scene_of, shown_s, why_no_globe

@@ -17,9 +17,8 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.consensus.replica import NUMBERED, ViewNames
-from quorbit.network.arrays import NO_PLANE, BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.network.model import NetworkModel
-from quorbit.network.space.constants import SECOND_NS
 from quorbit.network.space.frames import Epoch
 from quorbit.network.space.sunlight import sun_itrs_km
 from quorbit.network.space.terrestrial import MILLISECOND_NS

@@ -30,11 +30,19 @@ from typing import Final, NamedTuple
 from quorbit.consensus.messages import Block, Payload
 from quorbit.consensus.types import Committee
 from quorbit.network.clock import Clock
-from quorbit.node.batches import DIGEST_BYTES, BatchedLanes
-from quorbit.node.client_intake import ACKNOWLEDGEMENT, BATCH, BATCH_BYTES, REMINDER, REQUEST, Intake, Parcel
 from quorbit.node.host import Host
-from quorbit.node.mempool import Mempool
 from quorbit.node.trace_observers import Trace
+from quorbit.node.transactions.batches import DIGEST_BYTES, BatchedLanes
+from quorbit.node.transactions.client_intake import (
+    ACKNOWLEDGEMENT,
+    BATCH,
+    BATCH_BYTES,
+    REMINDER,
+    REQUEST,
+    Intake,
+    Parcel,
+)
+from quorbit.node.transactions.mempool import Mempool
 from quorbit.node.wire import Envelope, parts_of
 
 FETCH_WINDOW: Final = 64

@@ -7,7 +7,7 @@ from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.network.key_declarations import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.scenario.check_protocol import facts_of, is_lottery
+from quorbit.scenario.checks.protocol import facts_of, is_lottery
 from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
 from quorbit.scenario.mistakes import Mistake, until_unreadable
 from quorbit.scenario.models import Fault

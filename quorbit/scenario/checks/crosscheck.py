@@ -16,19 +16,19 @@ from quorbit.network.space.isl import STRIDES
 from quorbit.network.space.walker import HIGHEST_SUN_SYNCHRONOUS_KM, MOST_EPOCH_DAYS
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.gossip import GossipRules
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
-from quorbit.scenario.check_application import check_application
-from quorbit.scenario.check_clients import check_batches, check_client, check_workload
-from quorbit.scenario.check_committee import check_committee_table, check_matrix_size
-from quorbit.scenario.check_contacts import check_bookings, check_contact_file, check_station
-from quorbit.scenario.check_epochs import check_epochs, check_follower, check_membership
-from quorbit.scenario.check_faults import check_fault
-from quorbit.scenario.check_programs import check_program
-from quorbit.scenario.check_protocol import check_leaders, check_protocol, check_quorum, check_reversals
+from quorbit.scenario.checks.application import check_application
+from quorbit.scenario.checks.clients import check_batches, check_client, check_workload
+from quorbit.scenario.checks.committee import check_committee_table, check_matrix_size
+from quorbit.scenario.checks.contacts import check_bookings, check_contact_file, check_station
+from quorbit.scenario.checks.epochs import check_epochs, check_follower, check_membership
+from quorbit.scenario.checks.faults import check_fault
+from quorbit.scenario.checks.programs import check_program
+from quorbit.scenario.checks.protocol import check_leaders, check_protocol, check_quorum, check_reversals
 from quorbit.scenario.compute import VERIFICATION_KEYS
-from quorbit.scenario.data_files import read_peers, read_regions, read_rtts
+from quorbit.scenario.files.data_files import read_peers, read_regions, read_rtts
 from quorbit.scenario.mistakes import ABSENT, Mistake, until_unreadable
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import PLACES, Places

@@ -8,7 +8,7 @@ from quorbit.node.applications.abci import parse_address
 from quorbit.node.applications.interface import Application
 from quorbit.node.applications.registry import ABCI, APPLICATIONS, load_application
 from quorbit.scenario.application import ApplicationTable, expand_abci_placeholders
-from quorbit.scenario.check_protocol import check_parameters, facts_of
+from quorbit.scenario.checks.protocol import check_parameters, facts_of
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import did_you_mean

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorbit.network.space.constants import SECOND_NS
-from quorbit.network.table_files import TableError
+from quorbit.network.arrays import SECOND_NS
+from quorbit.network.tables.table_files import TableError
+from quorbit.scenario.files.time_windows import LAST_UNIX_S, check_overlaps, parse_timestamp_ns, warning_on_lines
 from quorbit.scenario.quantities import MAX_TIME_S
-from quorbit.scenario.time_windows import LAST_UNIX_S, check_overlaps, parse_timestamp_ns, warning_on_lines
 
 LOWEST_BYTES_PER_S: Final = 1.25e-4
 """The lowest rate of a link, as for the rates in a scenario: a bit in 1,000 seconds."""

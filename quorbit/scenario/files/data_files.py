@@ -17,8 +17,8 @@ import numpy as np
 
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delivery.internet import MS_OFF_THE_MEAN, Regions
-from quorbit.network.pair_files import read_pair_rows
-from quorbit.network.table_columns import (
+from quorbit.network.tables.pair_files import read_pair_rows
+from quorbit.network.tables.table_columns import (
     BYTES,
     DEGREES,
     DEGREES_EAST,
@@ -32,12 +32,12 @@ from quorbit.network.table_columns import (
     Layout,
     Units,
 )
-from quorbit.network.table_files import Row, TableError, TableFile, is_error
-from quorbit.network.text_files import cached_by_file
-from quorbit.network.written_numbers import UnclearNumberError
-from quorbit.scenario.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
-from quorbit.scenario.delay_matrices import parse_delay_matrix
-from quorbit.scenario.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
+from quorbit.network.tables.table_files import Row, TableError, TableFile, is_error
+from quorbit.network.tables.text_files import cached_by_file
+from quorbit.network.tables.written_numbers import UnclearNumberError
+from quorbit.scenario.files.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
+from quorbit.scenario.files.delay_matrices import parse_delay_matrix
+from quorbit.scenario.files.delay_rows import MAX_DELAY_MS, TabledDelays, parse_delay_rows
 from quorbit.scenario.place_names import SUMMARY_LABELS, place_key
 from quorbit.scenario.quantities import MAX_TIME_S
 

@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from math import isinf
 
-from quorbit.network.table_files import TableError
-from quorbit.scenario.booking_files import read_bookings
-from quorbit.scenario.contact_files import read_contacts
+from quorbit.network.tables.table_files import TableError
+from quorbit.scenario.files.booking_files import read_bookings
+from quorbit.scenario.files.contact_files import read_contacts
+from quorbit.scenario.files.time_windows import format_timestamp, unix_ns
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.quantities import seconds, unknown_name_message
-from quorbit.scenario.time_windows import format_timestamp, unix_ns
 from quorbit.scenario.toml_line_numbers import KeyPath
 
 

@@ -5,10 +5,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorbit.network.table_columns import MILLISECONDS, name_key
-from quorbit.network.table_files import Row, TableError, TableFile
-from quorbit.network.table_formats import FORMATS
-from quorbit.scenario.delay_rows import NS_PER_MS, TabledDelays, parse_delay_ns
+from quorbit.network.tables.table_columns import MILLISECONDS, name_key
+from quorbit.network.tables.table_files import Row, TableError, TableFile
+from quorbit.network.tables.table_formats import FORMATS
+from quorbit.scenario.files.delay_rows import NS_PER_MS, TabledDelays, parse_delay_ns
 from quorbit.scenario.place_names import SUMMARY_LABELS, first_spellings, place_key
 
 _ONE_WAY: Final = re.compile(r"\b((one|1) ?way|owd)\b")

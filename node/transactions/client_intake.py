@@ -19,9 +19,9 @@ from quorbit.network.delivery.channel import Drop
 from quorbit.network.spreading.dissemination import Receiver
 from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.applications.interface import Reply, transaction_hash
-from quorbit.node.client_mempools import Lanes
 from quorbit.node.host import Host
 from quorbit.node.trace_observers import Trace
+from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.wire import Envelope
 
 Stream = Iterator[tuple[int, int]]

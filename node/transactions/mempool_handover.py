@@ -25,7 +25,7 @@ from quorbit.consensus.messages import Block
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Multicasts
-from quorbit.node.client_intake import BATCH_BYTES, REQUEST_BYTES, Batch, Intake
+from quorbit.node.transactions.client_intake import BATCH_BYTES, REQUEST_BYTES, Batch, Intake
 from quorbit.node.wire import Envelope
 
 HANDOVER: Final = "transaction_handover"

@@ -11,9 +11,9 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
-from quorbit.network.space.constants import SECOND_NS
-from quorbit.network.table_columns import SECONDS, Column, Header
-from quorbit.network.table_files import TableError, TableFile
+from quorbit.network.arrays import SECOND_NS
+from quorbit.network.tables.table_columns import SECONDS, Column, Header
+from quorbit.network.tables.table_files import TableError, TableFile
 from quorbit.scenario.quantities import MAX_TIME_S
 
 # STK calls a UTC date "UTCG", and seconds since the start of its scenario "EpSec".

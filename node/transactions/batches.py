@@ -15,7 +15,7 @@ from typing import Final
 
 from quorbit.consensus.messages import AnyPayload, Block, LanePayload, Span
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.client_mempools import Lanes
+from quorbit.node.transactions.client_mempools import Lanes
 
 DIGEST_BYTES: Final = 32
 """Size of the hash by which a block or a request names one batch."""

@@ -10,11 +10,11 @@ from itertools import chain
 from typing import Final, TypeAlias
 
 from quorbit.network.arrays import UNREACHABLE
-from quorbit.network.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
-from quorbit.network.table_files import SOURCE, TARGET, TableError, TableFile, is_error
+from quorbit.network.tables.table_columns import MILLISECONDS, SECONDS, Column, Header, Layout, name_key
+from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
+from quorbit.scenario.files.time_windows import LAST_UNIX_S, parse_timestamp_ns
 from quorbit.scenario.place_names import first_spellings
 from quorbit.scenario.quantities import MAX_TIME_S
-from quorbit.scenario.time_windows import LAST_UNIX_S, parse_timestamp_ns
 
 _SPREADS: Final = {"std": None, "p90": math.log(10), "p95": math.log(20), "p99": math.log(100)}
 """Supported columns for the spread of delays. Each percentile maps to its value in an exponential distribution with

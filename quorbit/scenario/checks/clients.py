@@ -5,11 +5,11 @@ from pathlib import Path
 
 from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.replica import Dag, Lottery
-from quorbit.network.table_files import TableError
-from quorbit.node.batches import DIGEST_BYTES
+from quorbit.network.tables.table_files import TableError
+from quorbit.node.transactions.batches import DIGEST_BYTES
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.check_protocol import facts_of
-from quorbit.scenario.data_files import Transactions, read_rtts, read_transactions
+from quorbit.scenario.checks.protocol import facts_of
+from quorbit.scenario.files.data_files import Transactions, read_rtts, read_transactions
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import did_you_mean

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 
 import numpy as np
 
-from quorbit.network.json_and_toml import NestingError, parse_json
+from quorbit.network.tables.json_and_toml import NestingError, parse_json
 
 Row: TypeAlias = tuple[int, list[str]]
 """A line number, from 1, and the cells on that line without surrounding spaces."""

@@ -15,11 +15,11 @@ from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import Final
 
-from quorbit.network.table_columns import Column, Header, Layout, Match, Units, name_key
-from quorbit.network.table_formats import FORMATS, FormatError, convert_table
-from quorbit.network.table_formats import Row as Row
-from quorbit.network.text_files import read_text
-from quorbit.network.written_numbers import UnclearNumberError, WrittenNumbers
+from quorbit.network.tables.table_columns import Column, Header, Layout, Match, Units, name_key
+from quorbit.network.tables.table_formats import FORMATS, FormatError, convert_table
+from quorbit.network.tables.table_formats import Row as Row
+from quorbit.network.tables.text_files import read_text
+from quorbit.network.tables.written_numbers import UnclearNumberError, WrittenNumbers
 
 _SEPARATORS: Final = "\t;,|"
 _SAMPLE: Final = 50

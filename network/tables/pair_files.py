@@ -8,8 +8,8 @@ from itertools import dropwhile
 from pathlib import Path
 from typing import Final
 
-from quorbit.network.table_files import SOURCE, TARGET, Row, TableFile, is_error
-from quorbit.network.text_files import cached_by_file
+from quorbit.network.tables.table_files import SOURCE, TARGET, Row, TableFile, is_error
+from quorbit.network.tables.text_files import cached_by_file
 
 _ENDS: Final = ("sat", "satellite", "node", "peer", "replica", "")
 _COLUMNS: Final = tuple(

@@ -11,15 +11,22 @@ from pathlib import Path
 from typing import Final
 
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_MBPS
-from quorbit.network.table_columns import MEGABITS, MILLISECONDS, SECONDS, Column, Header
-from quorbit.network.table_files import SOURCE, TARGET, TableError, TableFile, is_error
-from quorbit.network.table_formats import ION_COMMAND, JSON_START
-from quorbit.network.text_files import cached_by_file, read_text
-from quorbit.scenario.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked, plain_name
-from quorbit.scenario.delay_rows import NS_PER_MS, parse_delay_ns
-from quorbit.scenario.ion_plans import LOWEST_BYTES_PER_S, ListedContact, parse_ion_plan
+from quorbit.network.tables.table_columns import MEGABITS, MILLISECONDS, SECONDS, Column, Header
+from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
+from quorbit.network.tables.table_formats import ION_COMMAND, JSON_START
+from quorbit.network.tables.text_files import cached_by_file, read_text
+from quorbit.scenario.files.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked, plain_name
+from quorbit.scenario.files.delay_rows import NS_PER_MS, parse_delay_ns
+from quorbit.scenario.files.ion_plans import LOWEST_BYTES_PER_S, ListedContact, parse_ion_plan
+from quorbit.scenario.files.time_windows import (
+    END,
+    START,
+    WindowReader,
+    check_overlaps,
+    check_time_zone,
+    warning_on_lines,
+)
 from quorbit.scenario.place_names import first_spellings
-from quorbit.scenario.time_windows import END, START, WindowReader, check_overlaps, check_time_zone, warning_on_lines
 
 MAX_NODES: Final = 5_000
 """Maximum number of nodes in a contact plan. At this size the matrix of waits between nodes takes 200 MB."""

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.replica import Dag, Lottery
-from quorbit.scenario.check_committee import check_centre, check_committee_table
-from quorbit.scenario.check_protocol import facts_of
+from quorbit.scenario.checks.committee import check_centre, check_committee_table
+from quorbit.scenario.checks.protocol import facts_of
 from quorbit.scenario.epoch_keys import Epochs, Follower
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places, as_committee_table, shells_of

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorbit.network.table_columns import DEGREES, Column, Header, name_key
-from quorbit.network.table_files import Row, TableError, TableFile, is_error
-from quorbit.network.text_files import cached_by_file
-from quorbit.scenario.time_windows import END, START, WindowReader, check_time_zone
+from quorbit.network.tables.table_columns import DEGREES, Column, Header, name_key
+from quorbit.network.tables.table_files import Row, TableError, TableFile, is_error
+from quorbit.network.tables.text_files import cached_by_file
+from quorbit.scenario.files.time_windows import END, START, WindowReader, check_time_zone
 
 BOOKED, AVAILABLE = "booked", "available"
 """The values of the column `status` that `quorbit sky --passes` writes."""

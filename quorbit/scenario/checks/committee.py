@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from quorbit.network.table_files import TableError
+from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.cities import suggest_city
-from quorbit.scenario.data_files import DelayMatrix, read_rtts
+from quorbit.scenario.files.data_files import DelayMatrix, read_rtts
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import CommitteeTable
 from quorbit.scenario.name_lookup import (

@@ -1,0 +1,1 @@
+"""Checks of a scenario that involve several keys or tables. `crosscheck` runs them all."""

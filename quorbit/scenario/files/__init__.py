@@ -1,0 +1,1 @@
+"""Readers of the data files that a scenario names: stations, delays, bookings and contact plans."""
