@@ -44,10 +44,7 @@ _FETCH = "fetch"
 
 @dataclass(slots=True)
 class _Missing:
-    """The record of a block that cannot join the block tree yet, because it or an ancestor has not arrived.
-
-    The record holds the messages and child blocks that wait for the block.
-    """
+    """A block that cannot join the tree yet, with the messages and child blocks that wait for it."""
 
     named_by: dict[ReplicaId, Height]
     """The replicas that have referred to the block or sent it, each with the height that it claims."""
@@ -65,10 +62,7 @@ class _Missing:
         return list(dict.fromkeys((*self.named_by.values(), *(Height(child.height - 1) for child in self.children))))
 
     def add(self, sender: ReplicaId, message: Message) -> None:
-        """Buffer `message` until the missing block arrives.
-
-        If the buffer is full, the oldest message of the sender with the most buffered messages is evicted.
-        """
+        """Buffer `message`. If the buffer is full, evict the oldest message of the sender with the most."""
         if len(self.messages) >= MISSING_LIMIT:
             count = Counter(other for other, _ in self.messages)
             heaviest = max(count, key=lambda other: (count[other], other == sender))

@@ -47,10 +47,7 @@ class Request:
     """
 
     def __init__(self, seat: Seat, source: ReplicaId, due_ns: int) -> None:
-        """Start a fetch of missing data. The first request will go to the peer `source` at the time `due_ns`.
-
-        `seat` holds the settings of the fetching replica.
-        """
+        """Start a fetch of missing data. The first request will go to the peer `source` at the time `due_ns`."""
         self.due_ns = due_ns
         self.max_bytes = MIN_ANSWER_BYTES
         self.unanswered = 0
@@ -76,10 +73,7 @@ class Request:
         return self.unanswered >= ROUNDS * self._seat.committee.n
 
     def add_source(self, peer: ReplicaId) -> None:
-        """Record that `peer` claims to have the missing data, so that a retry prefers that peer.
-
-        Each peer gets this preference only once.
-        """
+        """Record that `peer` claims to have the data, so that a retry prefers it, once."""
         if peer not in self._sources:
             self._sources[peer], self.unanswered = True, 0
 

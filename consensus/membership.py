@@ -17,8 +17,7 @@ _NO_STAMP = (0, 0)
 
 
 class Membership(msgspec.Struct, frozen=True, dict=True):
-    """A run's schedule of committees: which hosts vote in each epoch, and which hosts follow the chain
-    without voting."""
+    """Which hosts vote in each epoch, and which follow the chain without voting."""
 
     hosts: int
     """Number of hosts. The voters of the first epoch have the lowest numbers, in the order of their seats."""
@@ -36,7 +35,6 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def follower_set(self) -> frozenset[ReplicaId]:
-        """The hosts that follow the chain without voting, as a set for fast lookups."""
         return frozenset(self.followers)
 
     @cached_property
@@ -49,10 +47,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
         return terms
 
     def begin_ns(self, epoch: int) -> int:
-        """Return the time at which `epoch` is scheduled to start.
-
-        The actual start can be later, because the previous committee must first hand over the chain.
-        """
+        """Return the scheduled start of `epoch`. The handover can make the actual start later."""
         return epoch * (self.length_ns or 0)
 
     def end_ns(self, epoch: int) -> int | None:

@@ -100,10 +100,7 @@ _NO_CONTENT = Content(0, ())
 
 
 def content_of(payload: AnyPayload) -> Content:
-    """Return the actual bytes of the transactions in a block's `payload`.
-
-    The result is empty in runs that model only transaction sizes, because no application executes them.
-    """
+    """Return the bytes of the transactions in `payload`; empty in runs that model only their sizes."""
     return payload.content if isinstance(payload, LanePayload) and isinstance(payload.content, Content) else _NO_CONTENT
 
 

@@ -45,10 +45,7 @@ _VIEW, _PROPOSE = "view", "propose"
 
 
 class Nullify(Message, frozen=True, array_like=True, tag=True):
-    """A signed vote to skip `view` without a block.
-
-    A replica that casts this vote never also votes to finalize a block of that view.
-    """
+    """A vote to skip `view`. A replica that casts it never also votes to finalize a block of that view."""
 
     # Simplex calls this a vote for the dummy block.
 
@@ -68,10 +65,7 @@ class Nullification(Certificate, frozen=True, array_like=True):
 
 
 class Chain(msgspec.Struct, frozen=True, array_like=True):
-    """A proof of how far consensus has got: the newest notarized block, and the views skipped since.
-
-    It holds one certificate for that block and one for each skipped view.
-    """
+    """A proof of progress: the certificates of the newest notarized block and of each view skipped since."""
 
     # In Chan and Pass (ePrint 2023/463, section 2) a chain has one entry per view: a block, or the dummy block ⊥ for a
     # skipped view.
@@ -126,8 +120,7 @@ class Propose(Message, frozen=True, array_like=True, tag=True):
 
 
 class Notarized(Message, frozen=True, array_like=True, tag=True):
-    """A message in which a replica relays the notarized chain that let it enter a new view (Simplex, section 2, step
-    4)."""
+    """The notarized chain that let the sender enter a new view (Simplex, section 2, step 4)."""
 
     chain: Chain
 
@@ -392,9 +385,7 @@ class NullifyTally(Votes[View, bytes]):
         return None if votes is None else Nullification(vote.view, tuple(votes), tuple(votes.values()))
 
     def voters(self, view: View) -> set[ReplicaId]:
-        """Return the replicas that voted to nullify `view`."""
         return set(self._votes.get(view, ()))
 
     def forget_views(self, below: View) -> None:
-        """Drop the votes of all views before `below`."""
         self._keep(lambda view: view >= below)

@@ -48,8 +48,7 @@ class StateMachine(Protocol):
 
 
 class MakeMember(Protocol):
-    """The type of a factory that creates a replica for running `protocol` among `members`, a subset of the
-    committee."""
+    """A factory of replicas that run `protocol` among `members`, a subset of the committee."""
 
     def __call__(self, protocol: type[Replica], seat: Seat, members: Sequence[ReplicaId]) -> StateMachine: ...
 

@@ -35,7 +35,6 @@ class Storage:
     """
 
     def create_chain(self) -> FinalChain:
-        """Create an empty list of final blocks."""
         return []
 
     def create_map(self, value_type: Any, entries_per_height: int = 1) -> GrowingMap[Any, Any]:

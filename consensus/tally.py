@@ -121,11 +121,7 @@ class Ballot:
     __slots__ = ("_stakes", "count", "votes")
 
     def __init__(self, first: Vote | None = None, stakes: Sequence[int] | None = None) -> None:
-        """Create an empty vote counter for one phase of one view.
-
-        The vote `first` is not counted here; the caller must still `add` it. `stakes` gives each replica's voting
-        weight, which is 1 by default.
-        """
+        """Create an empty counter: the caller must still `add` the vote `first`. Stakes are 1 by default."""
         self.votes: dict[ReplicaId, Vote] = {}
         self.count: dict[BlockId, int] = {}
         self._stakes = stakes
@@ -155,7 +151,6 @@ class Ballot:
         return QuorumCertificate(of.view, signers, signatures, of.phase, of.height, of.block)
 
     def all_votes(self) -> dict[ReplicaId, Vote]:
-        """Return all votes received so far, by sender."""
         return self.votes
 
 
@@ -178,10 +173,7 @@ class MakeTally(Protocol):
 
 
 class MakeBallots(Protocol):
-    """The type of a function that returns a factory of vote counters (`Ballot`).
-
-    A replica calls that factory with the first vote of each phase.
-    """
+    """The type of a function that returns a factory of vote counters (`Ballot`)."""
 
     # This is the type of `Seat.ballots`.
 

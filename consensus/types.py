@@ -108,10 +108,7 @@ class Committee:
 
 
 def representative_weights(weights: tuple[float, ...], planes: Planes) -> tuple[float, ...]:
-    """Return the voting weights for a committee in which only the first replica of each orbital plane votes.
-
-    Those replicas keep their entry in `weights`, and all others get 0.
-    """
+    """Return `weights` with 0 for all but the first replica of each orbital plane."""
     first = {plane[0] for plane in planes}
     return tuple(weight if replica in first else 0.0 for replica, weight in enumerate(weights))
 
@@ -139,5 +136,4 @@ def round_robin(committee: Committee, view: View) -> ReplicaId:
 
 @lru_cache(maxsize=8)
 def _cumulative_stakes(stakes: tuple[int, ...]) -> tuple[int, ...]:
-    """Return the cumulative sums of `stakes`."""
     return tuple(accumulate(stakes))

@@ -97,10 +97,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _assignment(given: argparse.Namespace) -> NodeAssignment:
-    """Build the node's settings (broker, run, replicas, keys, stores) from the parsed command-line arguments.
-
-    Reads the key and password files. Raises `ValueError` for bad input.
-    """
+    """Build the node's settings, and read the key and password files. Raises `ValueError` for bad input."""
     if min(given.replica) < 0:
         raise ValueError(f"--replica {min(given.replica)}: must be 0 or more")
     if len(set(given.replica)) < len(given.replica):

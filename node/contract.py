@@ -59,8 +59,7 @@ class ProtocolError(Exception):
 
 
 def format_protocol_error(error: ProtocolError, environment: Mapping[str, str]) -> str:
-    """Format `error` for the terminal, preceded by the full traceback if `QUORBIT_TRACEBACK` is set in
-    `environment`."""
+    """Format `error` for the terminal, after the full traceback if `QUORBIT_TRACEBACK` is set."""
     cause = error.__cause__
     if cause is None or not environment.get(TRACEBACK):
         return str(error)
@@ -68,25 +67,14 @@ def format_protocol_error(error: ProtocolError, environment: Mapping[str, str]) 
 
 
 class BreachError(Exception):
-    """A replica emitted an invalid effect (an action for its host to carry out).
-
-    The error text is a phrase such as "emitted X, which …", for use in a `ProtocolError`.
-    """
+    """A replica emitted an invalid effect. The text is a phrase such as "emitted X, which …"."""
 
 
 class Contract:
-    """Validates the effects (requested actions) that a protocol's replicas return, and builds the errors for
-    violations.
-
-    All hosts in a process share one instance.
-    """
+    """Validates the effects of a protocol's replicas, and builds the errors. A process's hosts share one."""
 
     def __init__(self, name: str, protocol: type[Replica], n: int, membership: Membership | None = None) -> None:
-        """Set up the validation of what the replicas of `protocol` emit, in a run with `n` hosts.
-
-        `name` is the protocol's name in error messages. `membership` says who votes in each epoch; it is None in a run
-        without epochs or followers.
-        """
+        """Set up the validation for `n` hosts. `membership` is None in a run without epochs or followers."""
         # With epochs or followers, hosts wrap the protocol's messages, so other message types are valid.
         self.n = n
         self.voters = n if membership is None else len(membership.committees[0])
@@ -112,11 +100,7 @@ class Contract:
         return ProtocolError(f"protocol {self._name}, replica {me}, {handler} at {format_seconds(now_ns)} s: {fault}")
 
     def place(self, called: Sequence[FrameSummary], verb: str) -> str:
-        """Return text for an error message that says where in the protocol's source file a failure occurred.
-
-        `called` is the call stack. If it ends in another file, that location is added after `verb`, as in "raised at
-        helper.py:3".
-        """
+        """Say where in the protocol's source file a failure occurred; see `describe_location`."""
         return describe_location(self._file, called, verb)
 
 
@@ -140,7 +124,6 @@ def format_seconds(time_ns: int) -> str:
 
 
 def error_text(error: BaseException) -> str:
-    """Format an exception's type and message on one line."""
     text = " ".join(str(error).split())
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 

@@ -70,14 +70,10 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def takes_time(self) -> bool:
-        """True if any computation takes time."""
         return bool(self.sign_ns or self.verifies or self.hash_ps_per_byte or self.execute_ns)
 
     def verifying_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
-        """Return the CPU time to verify the signatures of a message.
-
-        Only those in `unseen` need verifying; the others were verified recently.
-        """
+        """Return the CPU time to verify the signatures of a message that are in `unseen`."""
         if self.verification == "aggregate":
             return self._aggregates_ns(envelope, unseen)
         if self.verification == "batch" and len(unseen) > 1:
@@ -120,7 +116,6 @@ class Work(msgspec.Struct, kw_only=True):
 
     @property
     def busy_ns(self) -> int:
-        """Time that the CPU has worked."""
         return self.sign_ns + self.verify_ns + self.hash_ns + self.execute_ns - self.undone_ns
 
     def __add__(self, other: Work) -> Work:
@@ -175,10 +170,7 @@ class Processor:
         """Number of signatures verified since the cache last evicted its older half."""
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Spend CPU time on verifying and hashing a received message, and return the time at which that ends.
-
-        The message arrived at `due_ns`, and the CPU starts on it at `now_ns`.
-        """
+        """Verify and hash a message, which arrived at `due_ns`, and return the time at which that ends."""
         self._messages += 1
         queued_ns = now_ns - due_ns
         if queued_ns:
@@ -227,8 +219,7 @@ class Processor:
         return SIGNATURE_CACHE_SIZE + 1 - self._new
 
     def _remember(self, verified: int) -> None:
-        """Note that `verified` signatures were added to the signature cache, and evict old ones if the cache is now
-        full."""
+        """Count `verified` new signatures in the cache, and evict old ones if it is full."""
         self._new += verified
         # The cache has two halves. When the newer half is full, the older half is evicted.
         if self._new > SIGNATURE_CACHE_SIZE:
@@ -242,10 +233,7 @@ class Processor:
         return self._hash(envelope.size_bytes, now_ns) if self.hashes else now_ns
 
     def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
-        """Spend CPU time on hashing `size_bytes` of incoming transactions, and return the time at which that ends.
-
-        The transactions arrived at `due_ns`, and the CPU starts on them at `now_ns`.
-        """
+        """Hash incoming transactions, which arrived at `due_ns`, and return the time at which that ends."""
         self._messages += 1
         if now_ns > due_ns:
             self._queue(now_ns - due_ns)
@@ -296,10 +284,7 @@ class Processor:
 
 
 class UncachedProcessor(Processor):
-    """A modelled CPU without a cache of verified signatures, which saves memory.
-
-    It is for followers (hosts that do not vote), because they see each signature only once.
-    """
+    """A CPU without a cache of signatures, to save memory: followers see each signature only once."""
 
     __slots__ = ()
 

@@ -100,11 +100,7 @@ def short_repr(value: object) -> str:
 
 
 def _fault_in_answers(message: Message) -> str | None:
-    """Test that a protocol's `message` implements the `Message` interface correctly, by calling its methods.
-
-    Returns None if all is well. Otherwise returns part of an error message, which names the first method that raised an
-    exception or returned the wrong type.
-    """
+    """Call the methods of `message`. Return an error phrase for the first that misbehaves, or None."""
     wanted: dict[str, tuple[Callable[[], object], type | UnionType]] = {
         "kind": (lambda: message.kind, str),
         "payload_bytes": (lambda: message.payload_bytes, int),
@@ -147,10 +143,7 @@ def _fault_in_block(block: object) -> str | None:
 
 
 def _fault_in_copy(value: msgspec.Struct) -> str | None:
-    """Check that `value` is unchanged after being encoded and decoded again.
-
-    Returns None if it is. Otherwise returns a phrase for an error message, such as "which is read back as …".
-    """
+    """Return None if `value` survives encoding and decoding, else a phrase such as "which is read back as …"."""
     try:
         copy = msgspec.msgpack.decode(msgspec.msgpack.encode(value), type=type(value))
     except Exception as error:  # msgspec's, or whatever a __post_init__ raises
@@ -159,10 +152,7 @@ def _fault_in_copy(value: msgspec.Struct) -> str | None:
 
 
 def _describe_error(error: Exception, kind: type[msgspec.Struct]) -> str:
-    """Reword a msgspec validation error so that it names the field of the struct type `kind`.
-
-    msgspec itself gives only a position: "Expected `int`, got `float` - at `$[3]`".
-    """
+    """Reword a msgspec validation error so that it names the field of the struct type `kind`."""
     found = re.fullmatch(r"Expected `(.+)`, got `(.+)` - at `\$\.?(\w*)(?:\[(\d+)\])?(.*)`", str(error))
     if found is None:
         return str(error)

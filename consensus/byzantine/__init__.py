@@ -155,10 +155,6 @@ def _wrap(
 def wrap_in_partitions(
     make: Callable[[Seat], StateMachine], rounds: Rounds, twin: ReplicaId
 ) -> Callable[[Seat], StateMachine]:
-    """Return a function that builds an honest replica that hears only its own side of a network partition.
-
-    `make` builds the replica, and `rounds` gives the partition in each round. `twin` is the faulty replica, which runs
-    as two copies.
-    """
+    """Return a function that builds an honest replica that hears only its own side of a network partition."""
     # Messages from across the partition are dropped. Those from `twin` pass: its copies filter what they send.
     return lambda seat: PartitionedReplica(make(seat), RoundTracker(rounds, seat.me), twin)

@@ -127,10 +127,7 @@ class Fork(Byzantine):
         )
 
     def _proofs(self, message: Message, below: Block) -> dict[str, object]:
-        """Choose the certificates that make the proposal `message` appear to extend `below`, an older block.
-
-        Returns the message's fields to replace, as a dictionary from field name to new value.
-        """
+        """Return the new values of the fields that make the proposal `message` appear to extend `below`."""
         changes: dict[str, object] = {}
         if "justify" in message.__struct_fields__:
             changes["justify"] = self._proof(below, getattr(message, "justify", None))
@@ -143,17 +140,11 @@ class Fork(Byzantine):
         return changes
 
     def _proof(self, below: Block, newest: QuorumCertificate | None) -> QuorumCertificate | None:
-        """Return the certificate with which this adversary justifies a fork from the old block `below`.
-
-        If it knows no certificate for that block, it uses `newest`, the certificate from the honest proposal.
-        """
+        """Return the certificate that justifies a fork from `below`, or `newest` if none is known."""
         return self._certificates.get(below.id, newest)
 
     def _shortened(self, chain: Chain, below: Block) -> Chain:
-        """Forge a proof that the old block `below` is still the latest certified block, to justify a fork from it.
-
-        `chain` is the genuine proof. It is returned unchanged if this adversary lacks the certificates for the forgery.
-        """
+        """Forge a proof that `below` is the latest certified block; without the certificates, return `chain`."""
         proof = self._proof(below, chain.notarization)
         if proof is None or self._dummy is None:
             return chain
@@ -181,10 +172,7 @@ class Fork(Byzantine):
 
 
 def _as_fresh_proposal(message: Message) -> Message:
-    """Turn MonadBFT's repeated proposal of an old block into an ordinary proposal, which an adversary can edit.
-
-    Any other message is returned unchanged.
-    """
+    """Turn MonadBFT's repeated proposal into an ordinary one; return any other message unchanged."""
     if not isinstance(message, Reproposal) or (tip := message.timeout_certificate.tip) is None:
         return message
     block = msgspec.structs.replace(tip.block, view=message.view)
@@ -192,10 +180,7 @@ def _as_fresh_proposal(message: Message) -> Message:
 
 
 class ForkBelowLocks(Fork):
-    """An adversary that tries to make honest replicas abandon the blocks on which they are locked.
-
-    As leader, it ignores those blocks and builds on the last block that it has committed.
-    """
+    """An adversary that tries to make honest replicas abandon the blocks on which they are locked."""
 
     name = "deep_fork"
     does = "proposes on its last final block, with that block's certificate where there is one"
@@ -216,10 +201,7 @@ class ForkBelowLocks(Fork):
 
 
 class BorrowedCertificate(ForkBelowLocks):
-    """An adversary that disguises a fork as an honest proposal.
-
-    Its block extends its last committed block, but copies the height and certificate of the honest proposal.
-    """
+    """An adversary whose fork from its last committed block copies the honest proposal's height and certificate."""
 
     name = "borrowed_certificate"
     does = "proposes on its last final block, with the height and the certificate of a newer one"

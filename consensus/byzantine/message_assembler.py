@@ -26,8 +26,7 @@ MAX_COPIES = 1024
 
 
 class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """One attack that the `assembler` adversary repeats: the type of message to build, its recipients and its
-    timing."""
+    """One attack that the `assembler` adversary repeats: a type of message, its recipients and its timing."""
 
     says: str
     """The name of the message type, such as `Timeout`."""
@@ -49,10 +48,7 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
 
     @classmethod
     def read(cls, text: str) -> Habit:
-        """Parse an attack rule: a message type and its options, as in "Timeout to=leader late=0.5".
-
-        Raises `ValueError` if the text is invalid.
-        """
+        """Parse an attack rule, such as "Timeout to=leader late=0.5". Raises `ValueError` if it is invalid."""
         says, *others = text.split() or [""]
         if wrong := [each for each in others if each.count("=") != 1]:
             raise ValueError(f"{wrong[0]!r} is not of the form name=value")
@@ -66,10 +62,7 @@ class Habit(Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
 
     @classmethod
     def drawn(cls, rng: Random, messages: Sequence[type[Message]]) -> Habit:
-        """Draw a random attack that forges messages of one of the types in `messages`.
-
-        Types that carry certificates or blocks are more likely to be drawn.
-        """
+        """Draw a random attack that forges messages of one of the types in `messages`."""
         said = [kind for kind in messages if kind not in (Fetch, Ancestors)]
         proving = [kind for kind in said if structs_within(*fields(kind).values())]
         copies, invents = rng.choice([*[(1, False)] * 12, (1, True), (1, True), (100, True), (MAX_COPIES, False)])
@@ -131,10 +124,7 @@ class Assembler(Byzantine):
         return effects
 
     def _allowed_recipients(self, kind: str) -> frozenset[int]:
-        """Return the replicas to which this adversary still sends its honest messages of the type `kind`.
-
-        The set is drawn once per type: all replicas, a random subset, or no other replica.
-        """
+        """Return the replicas that still get this adversary's honest messages of `kind`, drawn once per type."""
         if kind not in self._recipients_by_kind:
             seed, everybody = self.habits[0].manners if self.habits else 0, range(self.n)
             rng = Random(f"{seed}/{kind}")
@@ -170,8 +160,7 @@ class Assembler(Byzantine):
         return True
 
     def _run_habit(self, habit: Habit) -> Iterator[Effect]:
-        """Build and send the message of the attack `habit`, if enough signatures and blocks were received to
-        build it."""
+        """Build and send the attack's message, if enough signatures and blocks were received."""
         self._choice_rng.seed(habit.coins)
         view = self._choose_view()
         try:
@@ -188,11 +177,6 @@ class Assembler(Byzantine):
         return self._part.seat.leaders(self._part.seat.committee, View(view))
 
     def _choose_view(self) -> View:
-        """Pick a random view for a forged message.
-
-        The current view is the most likely. The alternatives are the previous view, the next view, and views that this
-        replica leads.
-        """
         view, turns = self._heard.view, self.n * self._part.protocol.facts.views_per_turn
         own = [each for each in range(max(0, view - turns), view + turns) if self._leader(each) == self.me] or [view]
         return View(self._choice_rng.choice([view, view, view, view + 1, max(0, view - 1), own[0], own[-1]]))
@@ -248,11 +232,7 @@ class Assembler(Byzantine):
         return Block(parent.id, Height(parent.height + 1), view, self.me, payload)
 
     def _build_certificate(self, kind: type[Certificate], name: str, views: range) -> Certificate:
-        """Build a random certificate for a forged message, from the signatures collected so far.
-
-        The certificate has the type `kind` and belongs to one of `views`. `name` is the message field that will hold
-        it.
-        """
+        """Build a random certificate of one of `views` from the collected signatures, for the field `name`."""
         # Favour the two newest certificates, and the voting phases that peers have used in that field.
         known = sorted((each for each in self._heard.proofs(kind) if each[0] in views), key=lambda each: each[0])
         phases = self._heard.phases.get(name, ())
@@ -261,11 +241,7 @@ class Assembler(Byzantine):
         return make(self._choice_rng)
 
     def _build_tuple(self, item: Any, name: str, view: View, beside: dict[str, Any]) -> tuple[Any, ...]:
-        """Forge the value of a tuple field, such as a list of certificates, for a message in `view`.
-
-        The field is called `name`, and its elements have the type `item`. `beside` holds the message's other fields
-        that are already built.
-        """
+        """Forge the value of a tuple field, such as a list of certificates, for a message in `view`."""
         # Certificates: one for each of the views just before `view`. Messages: those that a quorum sent in `view`.
         # Anything else: the tuple last received in a field called `name`.
         if isinstance(item, type) and issubclass(item, Certificate):
@@ -282,8 +258,7 @@ class Assembler(Byzantine):
         return known if isinstance(known, tuple) else ()
 
     def _with_random_ids(self, value: Any) -> Any:
-        """Return a copy of `value` with its block ids replaced by random bytes, except inside certificates and
-        payloads."""
+        """Return a copy of `value` with random block ids, except inside certificates and payloads."""
         if isinstance(value, bytes):
             return self._id_rng.randbytes(len(value) or 32)
         if isinstance(value, tuple):

@@ -74,10 +74,7 @@ class SecretMiner(Byzantine, ABC):
 
     @abstractmethod
     def on_public_block(self, lead: int) -> Iterable[Effect]:
-        """Return the attacker's reaction to a new block of the public chain, as effects.
-
-        `lead` is the number of blocks by which the attacker was ahead before that block.
-        """
+        """React to a new public block, before which the attacker was `lead` blocks ahead."""
 
     def on_own_block(self) -> Iterable[Effect]:
         """Return the attacker's actions after it may have mined a block. By default there are none."""
@@ -128,10 +125,7 @@ class SelfishMining(SecretMiner):
 
 
 class PrivateAttack(SecretMiner):
-    """A double-spending miner: it lets a payment be confirmed, then publishes a longer secret chain without it.
-
-    This is the attack of Nakamoto 2008, section 11.
-    """
+    """A double-spending miner that publishes a longer secret chain without its payment (Nakamoto 2008, section 11)."""
 
     name = "private_attack"
     does = "mines a secret branch until the public one is confirmed and shorter, then publishes it; gives up far behind"
@@ -143,11 +137,7 @@ class PrivateAttack(SecretMiner):
         """The height at which the secret branch forks from the public chain."""
 
     def should_give_up(self) -> bool:
-        """Decide whether to abandon the secret branch; if so, discard the branch and return True.
-
-        The attacker gives up when it is more than `confirmations` blocks behind the public chain, or when the fault is
-        not active.
-        """
+        """Discard the secret branch and return True if it is too far behind, or the fault is not active."""
         if self.active and -self.lead <= self._confirmations:
             return False
         self.secret.clear()

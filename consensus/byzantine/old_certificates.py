@@ -34,10 +34,7 @@ class OldCertificate(ForkBelowLocks):
 
 
 class OldTimeout(Fork):
-    """An adversary that justifies its proposal with a timeout certificate from an old view.
-
-    It proposes a block that would have been valid directly after that old timeout.
-    """
+    """An adversary that justifies its proposal with a timeout certificate from an old view."""
 
     name = "old_timeout"
     does = (

@@ -28,8 +28,7 @@ Shares = dict[ReplicaId, tuple[Any, ...]]
 
 
 class Provable(NamedTuple):
-    """A certificate that the adversary can use: either one that it received, or one that it has enough
-    signatures for."""
+    """A certificate that the adversary has received, or has enough signatures for."""
 
     view: View
     phase: str
@@ -40,10 +39,7 @@ class Provable(NamedTuple):
 
 @cache
 def fields(kind: type[Struct]) -> dict[str, Any]:
-    """Return the fields of the struct type `kind` as a dictionary from name to type, without `signature`.
-
-    Fields that hold a `Block` come last.
-    """
+    """Return the types of a struct's fields by name, without `signature`. Fields with a `Block` come last."""
     # That order matters because a forged block is built to match the certificates in the other fields.
     hints = get_type_hints(kind)
     names = [name for name in kind.__struct_fields__ if name != "signature"]
@@ -66,10 +62,7 @@ def structs_within(*types: Any) -> tuple[type[Struct], ...]:
 
 
 class SignaturePool:
-    """A store of data from received messages, from which an adversary builds new messages.
-
-    It groups signatures by the certificate that they can form, and keeps the latest value of each message field.
-    """
+    """A store of data from received messages, from which an adversary builds new messages."""
 
     def __init__(self, messages: Sequence[type[Message]], committee: Committee, certificate_size: int) -> None:
         self._committee, self._enough = committee, certificate_size
@@ -99,10 +92,7 @@ class SignaturePool:
         """The view that the latest message was about."""
 
     def learn(self, sender: ReplicaId, message: Message) -> bool:
-        """Store the fields and signatures of a received `message` for later forgeries.
-
-        Returns True if the adversary now has enough signatures for a new certificate.
-        """
+        """Store the fields and signatures of `message`. Return True if they complete a new certificate."""
         self._index_value(message, "")
         block = message.proposes()
         self.view = getattr(message, "view", self.view if block is None else block.view)
@@ -116,10 +106,7 @@ class SignaturePool:
         return news
 
     def helps(self, message: Message) -> bool:
-        """Return True if another replica's signature on `message` would help the adversary to forge messages.
-
-        That is so if the signature counts towards a certificate, or if the signed message can be quoted in another one.
-        """
+        """Return True if another replica's signature on `message` would help the adversary to forge messages."""
         return type(message) in self._quoted or type(message) in self._gathered or bool(self._proves(message))
 
     def suffices(self, signers: Sequence[ReplicaId]) -> bool:
@@ -127,10 +114,7 @@ class SignaturePool:
         return self._committee.votes(signers) >= self._enough
 
     def pick_signers(self, rng: Random, signers: Sequence[ReplicaId]) -> list[ReplicaId]:
-        """Return a sorted random subset of `signers` that is just large enough for a certificate.
-
-        If there are too few signers, all are returned.
-        """
+        """Return a sorted random subset of `signers` just large enough for a certificate, or all if too few."""
         chosen = rng.sample(sorted(signers), len(signers))
         while chosen and self.suffices(chosen[1:]):
             del chosen[0]
@@ -149,8 +133,7 @@ class SignaturePool:
                     yield Provable(view, "", partial(self._certified, message, same))
 
     def quorum(self, rng: Random, messages: Mapping[ReplicaId, Message]) -> dict[ReplicaId, Message]:
-        """Return a random subset of `messages` whose senders form a quorum. `messages` maps each sender to
-        its message."""
+        """Return a random subset of `messages`, given by sender, whose senders form a quorum."""
         return {signer: messages[signer] for signer in self.pick_signers(rng, [*messages])}
 
     def _certified(self, message: Any, same: Mapping[ReplicaId, Message], rng: Random) -> Certificate:
@@ -181,10 +164,6 @@ class SignaturePool:
         return self._claims[statement]
 
     def _index_value(self, value: Any, name: str) -> None:
-        """Remember the certificates, blocks and plain values in a received message, to reuse them in forged messages.
-
-        `value` is the content of the message's field `name`. Nested fields are searched too.
-        """
         if isinstance(value, Certificate):
             self.phases.setdefault(name, set()).add(getattr(value, "phase", ""))
             self.certificates.setdefault(type(value), BoundedDict(CACHE_SIZE)).put(value, None)
@@ -205,19 +184,13 @@ def _as_it_is(certificate: Certificate, _: Random) -> Certificate:
 
 
 def _certificate_type(message: Any) -> Any:
-    """Return the certificate class that is built from messages of the class `message`.
-
-    For example, `Timeout` gives `TimeoutCertificate`.
-    """
+    """Return the certificate class that is built from messages of the class `message`."""
     return get_type_hints(message.certified)["return"]
 
 
 @cache
 def _per_signer_fields(kind: type[Certificate]) -> tuple[str, ...]:
-    """Return the names of the fields in the certificate class `kind` that have one entry per signer.
-
-    The first two are always "signers" and "signatures".
-    """
+    """Return the names of a certificate's fields with one entry per signer, "signers" and "signatures" first."""
     more = [name for name, hint in fields(kind).items() if get_args(hint)[1:] == (...,)]
     return tuple(dict.fromkeys(["signers", "signatures", *more]))
 

@@ -22,10 +22,7 @@ FIRST, SECOND = 0, 1
 
 
 def all_but_last(payloads: Payloads) -> Payloads:
-    """Wrap the transaction source `payloads` so that it leaves the last transaction out of every block.
-
-    When a replica runs as two copies, this makes the second copy propose different blocks from the first.
-    """
+    """Wrap `payloads` to leave out each block's last transaction, so that the two twins' blocks differ."""
 
     def fewer(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
         found = payloads(now_ns, max_bytes, parent)
@@ -67,16 +64,12 @@ class Twins(Byzantine):
         return (copy == SECOND) == (self.active and to in self.victims)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """Return True if a `message` sent by one copy of the duplicated replica also reaches the other copy.
-
-        `copy` is the sender: `FIRST` or `SECOND`.
-        """
+        """Return True if `message` from `copy` (`FIRST` or `SECOND`) also reaches the other copy."""
         # Only asked for broadcasts, and for messages that a copy addresses to its own replica number.
         return False
 
     def note(self, copy: int, effect: Effect) -> None:
-        """Observe an action (`effect`) of one of the replica's two copies. Subclasses use this to track each copy's
-        round."""
+        """Observe an effect of one of the two copies. Subclasses use this to track each copy's round."""
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
         self.now_ns = now_ns
@@ -151,10 +144,7 @@ class Twins(Byzantine):
 
 
 class ScheduledTwins(Twins):
-    """Two copies of one replica whose connectivity follows a schedule with one network partition per round.
-
-    Each copy exchanges messages only with the nodes on its side of the partition, which may include the other copy.
-    """
+    """Two copies of one replica whose connectivity follows a schedule with one network partition per round."""
 
     def __init__(self, part: Part) -> None:
         super().__init__(part)
@@ -168,10 +158,6 @@ class ScheduledTwins(Twins):
         return self._trackers[copy].reaches(to, message, self.now_ns)
 
     def overhears(self, copy: int, message: Message) -> bool:
-        """Return True if `message` from one `copy` of the duplicated replica reaches the other copy.
-
-        That is so when the network partition has both copies on the same side.
-        """
         # Messages between the copies take no time.
         return self._trackers[copy].reaches(self._trackers[1 - copy].node, message, self.now_ns)
 

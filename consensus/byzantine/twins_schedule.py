@@ -30,10 +30,7 @@ Partition = tuple[tuple[int, ...], ...]
 
 
 class Schedule(msgspec.Struct, frozen=True):
-    """A test case for an attack in which one replica runs as two copies.
-
-    It fixes the leader and the network partition of every round. Rounds count from 1.
-    """
+    """The leader and the network partition of every round of a Twins attack. Rounds count from 1."""
 
     # In protocols such as PBFT, one view can commit many blocks and so span several rounds. The first of those rounds
     # then determines the view's leader.
@@ -48,11 +45,6 @@ class Schedule(msgspec.Struct, frozen=True):
 
 
 class Rounds:
-    """A lookup from a protocol's views and messages to the rounds of a test schedule.
-
-    The schedule fixes each round's leader and network partition.
-    """
-
     def __init__(self, schedule: Schedule, protocol: type[Replica], committee: Committee) -> None:
         self._schedule = schedule
         self._turn = protocol.turn
@@ -85,10 +77,7 @@ class Rounds:
         return None if view is None else self._turn(self._committee, view, height)
 
     def passes(self, number: int, sender: int, receiver: int, message: Message, now_ns: int) -> bool:
-        """Return True if `message` can travel from `sender` to `receiver` at the time `now_ns`.
-
-        `number` is the round of the test schedule whose network partition applies.
-        """
+        """Return True if `message` can travel from `sender` to `receiver` in the round `number`."""
         partitions, votes_reach = self._schedule.partitions, self._schedule.votes_reach
         if not 1 <= number <= len(partitions) or now_ns >= number * self._schedule.round_ns:
             return True
@@ -101,10 +90,7 @@ class Rounds:
 
 
 class RoundTracker:
-    """A tracker of one node's current round in a Twins schedule, which decides what the node may send and receive.
-
-    The round follows from the views that the node enters and the blocks that it commits.
-    """
+    """A tracker of one node's current round in a Twins schedule, which decides what the node may send and receive."""
 
     def __init__(self, rounds: Rounds, node: int) -> None:
         self.node = node
@@ -112,10 +98,6 @@ class RoundTracker:
         self._view = self._final = 0
 
     def note(self, effect: Effect) -> None:
-        """Track the node's progress: record the view that `effect` enters, or the height that it commits.
-
-        Other effects are ignored.
-        """
         if type(effect) is Entered:
             self._view = effect.view
         elif type(effect) is Committed:

@@ -41,7 +41,6 @@ class Adversary(msgspec.Struct, frozen=True, kw_only=True):
     """The attacks of an `assembler`, as texts for `Habit.read`; if empty, it draws them at random."""
 
     def active(self, now_ns: int) -> bool:
-        """Return True if `now_ns` lies within one of the fault's windows."""
         if self.begin_ns <= now_ns and (self.end_ns is None or now_ns < self.end_ns):
             return True
         return any(begin <= now_ns and (end is None or now_ns < end) for begin, end in self.again_ns)
@@ -108,8 +107,7 @@ class Byzantine:
 
     @property
     def victims(self) -> frozenset[int]:
-        """The replicas that this adversary targets. Unless the scenario names them, they are half of the other
-        replicas."""
+        """The replicas that this adversary targets: by default, half of the others."""
         chosen = self._adversary.victims
         others = [i for i in range(self.n) if i != self.me]
         return frozenset(others[::2] if chosen is None else chosen)
@@ -123,7 +121,6 @@ class Byzantine:
         return round(seat.delta_ns * (self._part.protocol.facts.timeout_deltas or 1))
 
     def count_deviation(self) -> None:
-        """Count one deviation from the honest protocol."""
         self._part.misbehaviours[self._adversary.number] += 1
 
     # Events from the host
@@ -145,8 +142,7 @@ class Byzantine:
     # Hooks and helpers for behaviours
 
     def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Apply this adversary's misbehaviour to the honest replica's `effects`, and return the effects to
-        carry out."""
+        """Apply this adversary's misbehaviour to the honest replica's `effects`."""
         if not effects:
             return NOTHING
         kept: list[Effect] = []
@@ -159,8 +155,7 @@ class Byzantine:
         return kept
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterable[Effect]:
-        """Return the effects that replace one outgoing message of the wrapped replica. Called only while the fault is
-        active."""
+        """Return the effects that replace an outgoing message. Called only while the fault is active."""
         return (outgoing,)
 
     def recipients(self, outgoing: Send | Broadcast) -> list[ReplicaId]:
@@ -170,10 +165,7 @@ class Byzantine:
         return [ReplicaId(i) for i in range(self.n)] if outgoing.to is None else [*outgoing.to]
 
     def send_only_to(self, outgoing: Send | Broadcast, chosen: Callable[[ReplicaId], bool]) -> Iterator[Effect]:
-        """Send the message `outgoing` only to the recipients that the predicate `chosen` accepts.
-
-        This replica's own copy is never withheld.
-        """
+        """Send `outgoing` only to the recipients that `chosen` accepts, and always to this replica."""
         for to in self.recipients(outgoing):
             if to == self.me or chosen(to):
                 yield Send(to, outgoing.message)
@@ -206,9 +198,6 @@ def rewritten(message: Message, **changes: object) -> Message:
 
 
 def proposed_block(message: Message) -> Block | None:
-    """Return the block that `message` proposes, so that an adversary can replace it.
-
-    Returns None unless the message proposes a block and has a field called `block`.
-    """
+    """Return the block that `message` proposes, or None if it has none in a field called `block`."""
     block = message.proposes()
     return block if block is not None and "block" in message.__struct_fields__ else None

@@ -35,11 +35,7 @@ class ChainServer:
     """
 
     def __init__(self, retry_ns: int, export_state: ExportState) -> None:
-        """Create an empty log of committed blocks.
-
-        `retry_ns` is the time that must pass before a peer gets the same answer again. `export_state` supplies the
-        state for snapshots.
-        """
+        """Create an empty log of committed blocks."""
         self.entries: dict[int, LogEntry] = {}
         self.newest: FinalityProof | None = None
         """The proof with the highest position."""
@@ -61,7 +57,6 @@ class ChainServer:
         return 0 if self.newest is None else self.newest.position
 
     def recover(self, recovered: Recovered) -> None:
-        """Rebuild the log from the state that the host persisted before a crash."""
         for value in recovered.values():
             if isinstance(value, LogEntry):
                 self.entries[value.position] = value
@@ -91,10 +86,7 @@ class ChainServer:
         return self._proofs.get(self._overdue_until(now_ns))
 
     def push(self, after: int) -> Iterator[Effect]:
-        """Yield one message that sends newly final blocks to all subscribed hosts.
-
-        The message starts with the block that follows the chain position `after`.
-        """
+        """Yield one message that sends the final blocks after the position `after` to all subscribed hosts."""
         if self.subscribers and (message := self._blocks_after(after, MAX_ANSWER_BYTES)) is not None:
             yield Multicast(message, tuple(self.subscribers))
 

@@ -59,10 +59,7 @@ class HandoverLies(Byzantine):
 
     @staticmethod
     def choose(adversaries: Sequence[Adversary]) -> Adversary:
-        """Choose which of a host's Byzantine faults this wrapper acts out.
-
-        A fault that lies about finality is preferred. Otherwise the first of `adversaries` is chosen.
-        """
+        """Choose which of a host's Byzantine faults this wrapper acts out."""
         return next((each for each in adversaries if each.behaviour in LIARS), adversaries[0])
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:

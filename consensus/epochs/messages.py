@@ -26,10 +26,7 @@ NO_HOST: Final = ReplicaId(-1)
 
 
 class InEpoch(Message, frozen=True, array_like=True, dict=True):
-    """A protocol message that is labelled with the epoch in which it was sent. The signature covers the label too.
-
-    Inside the message, replicas are numbered by their place in that epoch's committee.
-    """
+    """A protocol message labelled, under the signature, with its epoch, whose committee numbers its replicas."""
 
     # `wrapper_type` creates the subclass for one run.
 
@@ -250,10 +247,7 @@ def chain_digests(before: bytes, blocks: tuple[Block, ...]) -> tuple[bytes, ...]
 
 @cache
 def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[ReplicaId, ...], ...]) -> type[InEpoch]:
-    """Create the message class that labels a protocol's messages with their epoch.
-
-    `inner` lists the protocol's message types. `committees` lists the voting hosts of each epoch.
-    """
+    """Create the message class that labels a protocol's messages with their epoch."""
     wrapper: Any = msgspec.defstruct(
         "InEpoch",
         [("message", reduce(operator.or_, inner))],
@@ -265,11 +259,7 @@ def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[Repli
 
 
 def wire_messages(inner: tuple[type[Message], ...], membership: Membership | None) -> tuple[type[Message], ...]:
-    """Return all message types that hosts send in a run, given the protocol's own message types `inner`.
-
-    A run with epochs or followers wraps those messages, and adds types for catching up. In other runs, `membership` is
-    None.
-    """
+    """Return all message types of a run, given the protocol's own, `inner`. Epochs and followers add to them."""
     if membership is None:
         return inner
     wrapper = wrapper_type(inner, membership.committees)

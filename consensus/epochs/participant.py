@@ -170,11 +170,7 @@ class Participant:
         wrap: type[InEpoch],
         export_state: ExportState,
     ) -> None:
-        """Create the state machine of the host `me`.
-
-        `make` creates the protocol's replica for an epoch. `wrap` is the class that labels messages with their epoch.
-        `export_state` supplies the state that the host sends to incoming voters.
-        """
+        """Create the state machine of the host `me`."""
         # `committee` gives the voting power of each seat, which is the same in all epochs.
         self._me, self._membership, self._committee, self._rules = me, membership, committee, rules
         self._make, self._wrap = make, wrap
@@ -303,10 +299,7 @@ class Participant:
         return growing and block is not None and not self._membership.closes_epoch(block)
 
     def _on_voters_message(self, sender: ReplicaId, message: InEpoch | Attestation) -> None:
-        """Handle a message from a voter if it belongs to this host's current epoch.
-
-        A message of a later epoch is kept until that epoch starts. A message of an earlier epoch is dropped.
-        """
+        """Handle a voter's message of the current epoch. Keep one of a later epoch, and drop an earlier one."""
         epoch, seats = message.epoch, self._membership.seats
         if not 0 <= epoch < len(seats) or sender not in seats[epoch] or self._me not in seats[epoch]:
             self._effects.append(Rejected(sender, Reason.UNKNOWN))
@@ -321,8 +314,7 @@ class Participant:
             self._take(self._instance, self._instance.replica.receive(seat, message.unwrapped, self._now_ns))
 
     def _take(self, instance: Instance, effects: Sequence[Effect]) -> None:
-        """Handle the outputs (`effects`) of this epoch's replica: add committed blocks to the chain, and pass the rest
-        on."""
+        """Add the blocks that this epoch's replica commits to the chain, and pass its other effects on."""
         for effect in effects:
             if type(effect) is Committed:
                 self._on_commit(effect.block)
@@ -330,11 +322,7 @@ class Participant:
                 self._effects.append(instance.translate(effect))
 
     def _on_commit(self, block: Block) -> None:
-        """Append a block that this host's replica has committed to the chain.
-
-        The block is ignored if the epoch's last block is already committed, or if a peer has already supplied this
-        block.
-        """
+        """Append a committed block, unless the epoch's last block is committed or a peer has supplied this one."""
         head = self._head
         if self._closed or (self._stamps and head.base + block.height <= head.position):
             return
@@ -371,10 +359,7 @@ class Participant:
         self._sends.append(Multicast(attestation, self._membership.committees[head.epoch]))
 
     def _on_attestation(self, sender: ReplicaId, attestation: Attestation) -> None:
-        """Record a voter's signed statement of what it has committed in the current epoch.
-
-        Once enough statements agree with this host's own chain, combine them into a proof of finality.
-        """
+        """Record a voter's signed statement of what it has committed in the current epoch."""
         position = attestation.position
         if not self._server.proven < position <= self._head.position + ATTESTED_AHEAD:
             return
@@ -389,11 +374,7 @@ class Participant:
             self._on_proof(FinalityProof(attestation.epoch, position, entry.digest, signers, signatures))
 
     def _is_enough(self, epoch: int, signers: tuple[ReplicaId, ...]) -> bool:
-        """Return True if `signers` suffice for a proof of finality in `epoch`.
-
-        All of them must be voters of that epoch. Their total voting power must exceed f, the most that may be
-        Byzantine.
-        """
+        """Return True if all `signers` are voters of `epoch`, and their voting power exceeds f."""
         if not 0 <= epoch < len(self._membership.seats):
             return False
         seats, distinct = self._membership.seats[epoch], set(signers)
@@ -407,8 +388,7 @@ class Participant:
     # The chain
 
     def _append(self, block: Block, digest: bytes) -> None:
-        """Commit `block` as the next block of this host's chain. `digest` is the hash of the whole chain
-        including it."""
+        """Commit the next block. `digest` is the hash of the whole chain including it."""
         head = self._head
         if self._terms:
             self._effects.append(self._server.append(LogEntry(head.position + 1, block, head.digest, digest)))
@@ -421,10 +401,7 @@ class Participant:
         self._effects.append(Persist("head", msgspec.structs.replace(self._head)))
 
     def _on_proof(self, proof: FinalityProof) -> None:
-        """Store a new proof that a block of this host's chain is final, and send it to the hosts that need it.
-
-        If that block is the last of its epoch, the host moves on to the next epoch.
-        """
+        """Store and pass on a new proof of finality. After the epoch's last block, move to the next epoch."""
         head, server = self._head, self._server
         last = self._closed and proof.position == head.position
         if self._terms:
@@ -489,7 +466,6 @@ class Participant:
         return next((epoch for epoch in self._terms if epoch >= first), None)
 
     def _on_proven(self, sender: ReplicaId, message: Proven) -> None:
-        """Handle a proof of finality, which may come with blocks or with a snapshot."""
         head, proof = self._head, message.proof
         has_blocks = isinstance(message, FinalBlocks)
         if not self._is_enough(proof.epoch, proof.signers):
@@ -568,8 +544,7 @@ class Participant:
             self._on_blocks(sender, complete)
 
     def _on_snapshot(self, sender: ReplicaId, snapshot: StateSnapshot) -> None:
-        """Jump ahead to the state in `snapshot`, skipping the blocks before it. Its proof of finality must have been
-        checked."""
+        """Jump ahead to the state in `snapshot`. Its proof of finality must have been checked."""
         head, proof, block = self._head, snapshot.proof, snapshot.blocks[-1]
         if self._follows or len(snapshot.blocks) > 1:
             self._effects.append(Rejected(sender, Reason.UNREQUESTED))
@@ -611,10 +586,7 @@ class Participant:
 
     @property
     def _expects_push(self) -> bool:
-        """True if this host need not request missing blocks, because a peer is probably sending them already.
-
-        This applies only to a host that is catching up in order to vote in a later epoch.
-        """
+        """True if this host, catching up to vote later, need not ask because a peer is probably sending blocks."""
         # A proof alone overtakes the blocks. Their sender therefore has until the next proof, or the epoch's end.
         head = self._head
         early = self._now_ns < (self._membership.end_ns(head.epoch) or 0)
@@ -628,8 +600,7 @@ class Participant:
             self._awaited_until_ns = self._now_ns + self._rules.retry_ns
 
     def _retry(self) -> None:
-        """Handle the retry timer: if this host's chain has not grown for a while, ask another peer for what
-        is missing."""
+        """Ask another peer for what is missing, if the chain has not grown for a while."""
         if self._now_ns >= self._overdue_asked_ns + OVERDUE_RETRIES * self._rules.retry_ns and self._relies_on_source:
             self._request_overdue()
         due_ns = max(self._grown_ns + self._rules.retry_ns, self._awaited_until_ns)

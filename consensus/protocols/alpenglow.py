@@ -156,10 +156,7 @@ class _MixedCertificate(Certificate, frozen=True, array_like=True):
             raise ValueError("a certificate of mixed votes needs the kind of each")
 
     def _evidence(self, first: Message, second: Message) -> Iterator[Evidence]:
-        """Yield (signer, signed vote, signature) for each signer of this certificate.
-
-        `first` is the ordinary vote and `second` is the fallback vote; each signer has signed one of the two.
-        """
+        """Yield (signer, signed vote, signature); each signed the ordinary vote `first` or the fallback `second`."""
         for signer, signature, fallback in zip(self.signers, self.signatures, self.fallbacks, strict=True):
             yield signer, second if fallback else first, signature
 
@@ -225,8 +222,7 @@ class Said(msgspec.Struct, frozen=True):
 
     @property
     def bad(self) -> bool:
-        """True if the replica may no longer vote to finalize this slot, because it has cast a skip vote or a fallback
-        vote."""
+        """True if a skip vote or a fallback vote bars the replica from voting to finalize this slot."""
         return self.skip or self.skip_fallback or bool(self.fallbacks)
 
     def votes(self) -> Iterator[Message]:
@@ -283,10 +279,7 @@ class Slot:
 
 
 def window_start(view: int) -> View:
-    """Return the first slot of the four-slot leader turn that contains the slot `view`.
-
-    Slots count from 1, so slots 5 to 8 give 5.
-    """
+    """Return the first slot of the leader's turn that contains the slot `view`: slots 5 to 8 give 5."""
     return View(view - (view - 1) % WINDOW)
 
 
@@ -400,10 +393,7 @@ class Alpenglow(ChainReplica):
         return slot
 
     def _open(self, view: View) -> Slot | None:
-        """Return the state of slot `view`, creating it if needed.
-
-        Returns None if the slot is already finalized or lies too far in the future.
-        """
+        """Return the state of slot `view`, created if needed; None if the slot is final or too far ahead."""
         return self._slot(view) if self.tree.final.view < view <= self._newest + MAX_SLOTS_AHEAD else None
 
     # Definition 15: where a window may begin
@@ -418,10 +408,7 @@ class Alpenglow(ChainReplica):
             first = View(first + WINDOW)
 
     def _valid_parents(self, first: View) -> list[BlockRef]:
-        """Return the blocks on which a leader whose first slot is `first` may build.
-
-        A block qualifies if it is certified and all slots between it and `first` have skip certificates.
-        """
+        """Return the certified blocks from which only skipped slots lead to the slot `first`."""
         found: list[BlockRef] = []
         for view in range(first - 1, first - 1 - WINDOW, -1):
             slot = self._slots.get(View(view))
@@ -432,10 +419,7 @@ class Alpenglow(ChainReplica):
         return found + self._parents.get(View(first - WINDOW), [])
 
     def _begin(self, first: View) -> None:
-        """Start a leader's turn of four slots: set the timeouts, and try to vote and propose.
-
-        `first` is the turn's first slot. Call this once a valid parent block for that slot is known.
-        """
+        """Start the leader's turn that begins at slot `first`. Call this once a valid parent is known."""
         # This is the event ParentReady in algorithm 1 of the paper.
         if first > self.view:
             self.view = first
@@ -464,8 +448,7 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_MAKE, max(0, since_ns + self._slot_ns - self.now_ns)))
 
     def _make(self) -> None:
-        """Propose this leader's block for the slot that is due, and schedule its next proposal unless its
-        turn is over."""
+        """Propose the block that is due, and schedule the next unless this leader's turn is over."""
         view = self._making
         if view is None or view <= self.tree.final.view:
             self._making = None
@@ -522,11 +505,7 @@ class Alpenglow(ChainReplica):
             self._try_to_notarize(View(view + 1))
 
     def _has_valid_parent(self, block: Block) -> bool:
-        """Return True if `block` extends a valid parent.
-
-        In a leader's first slot, the parent must be a certified block followed only by skipped slots. In later slots,
-        it must be the block that this replica voted for in the previous slot.
-        """
+        """Return True if `block` extends a valid parent."""
         if block.view == window_start(block.view):
             return (block.height - 1, block.parent) in self._parents.get(block.view, ())
         before = self._slots.get(View(block.view - 1))
@@ -538,8 +517,7 @@ class Alpenglow(ChainReplica):
             self._skip_window(view)
 
     def _skip_window(self, view: View) -> None:
-        """Give up on the leader of slot `view`: vote to skip each of its four slots in which this replica has not
-        voted."""
+        """Vote to skip each slot of the turn of `view` in which this replica has not voted."""
         first = window_start(view)
         for each in range(first, first + WINDOW):
             slot = self._open(View(each))
@@ -707,19 +685,12 @@ class Alpenglow(ChainReplica):
                 self._finalized(sender, self._slot(proof.view), proof)
 
     def _lacks(self, proof: Certificate, kind: str) -> bool:
-        """Return True if this replica still needs the certificate `proof`.
-
-        It does if the certificate's slot is not final and has no certificate of this `kind`: "notarized", "skipped" or
-        "final".
-        """
+        """Return True if the slot of `proof` is not final and has no certificate of this `kind`."""
         slot = self._slots.get(proof.view)
         return proof.view > self.tree.final.view and (slot is None or getattr(slot, kind) is None)
 
     def _proves(self, sender: ReplicaId, certificate: Certificate, enough: int | None) -> bool:
-        """Return True if the signers of `certificate` hold at least `enough` stake.
-
-        Otherwise report the message from `sender` as rejected, and return False.
-        """
+        """Return True if the signers hold `enough` stake. Otherwise report the message as rejected."""
         if enough is not None and certificate.proves(enough, self.committee.stakes):
             return True
         self.reject(sender, Reason.WEAK_CERTIFICATE)
@@ -754,10 +725,7 @@ class Alpenglow(ChainReplica):
             self._settle(block)
 
     def _certify(self, sender: ReplicaId, slot: Slot, named: BlockRef, proof: FallbackCertificate | None) -> None:
-        """Record that a block in `slot` has a certificate, so that later leaders may build on the block.
-
-        `named` is the block's (height, id). If the block is missing, it is fetched from `sender`.
-        """
+        """Record that the block `named` (height, id) is certified, and fetch it from `sender` if it is missing."""
         # Work that was waiting for the certificate resumes.
         known = named in slot.certified
         slot.certified[named] = proof
@@ -799,10 +767,7 @@ class Alpenglow(ChainReplica):
             self._await_standstill()
 
     def _restart_from_final(self) -> None:
-        """Continue the protocol from the last final block, and drop the state of earlier slots.
-
-        The final block counts as certified, even if its certificate never arrived.
-        """
+        """Continue the protocol from the last final block, and drop the state of earlier slots."""
         final = self.tree.final
         self._slots = {view: slot for view, slot in self._slots.items() if view >= final.view}
         self._parents = {first: blocks for first, blocks in self._parents.items() if first > final.view}
@@ -820,11 +785,7 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_STANDSTILL, self._standstill_ns))
 
     def _resend(self) -> None:
-        """Rebroadcast what peers may have missed, so that a stalled chain can continue.
-
-        That is the proof of the newest final block and, for each later slot, the known certificates and this replica's
-        votes.
-        """
+        """Rebroadcast what peers may have missed, so that a stalled chain can continue."""
         later = [slot for slot in self._slots.values() if slot.said.view > self.tree.final.view]
         known = Certificates(
             notarized=tuple(slot.notarized for slot in later if slot.notarized is not None),
@@ -840,7 +801,6 @@ def _is_for(vote: Vote | Skip, named: BlockRef) -> bool:
 
 
 def _signed(votes: Mapping[ReplicaId, Message]) -> tuple[tuple[ReplicaId, ...], tuple[bytes, ...]]:
-    """Split `votes` into a tuple of signers and a tuple of their signatures."""
     return tuple(votes), tuple(vote.signature for vote in votes.values())
 
 

@@ -94,10 +94,7 @@ _SLOT, _REPORT, _CONFIRM = "slot ", "report ", "confirm "
 
 
 def _stride(committee: Committee) -> int:
-    """Return how many view numbers each consensus slot gets.
-
-    Autobahn packs a slot and a view within that slot into one number, so each slot owns a range of numbers.
-    """
+    """Return how many view numbers each slot gets: a slot and a view within it are packed into one number."""
     # One more than a multiple of n, so that each slot starts one round-robin leader further on than the slot before.
     return committee.n * (2**20 // committee.n) + 1
 
@@ -270,10 +267,7 @@ class Autobahn(LaneReplica):
 
     @classmethod
     def turn(cls, committee: Committee, view: int, height: int | None) -> int:
-        """Return the position of `view` in the rotation of leaders.
-
-        `view` encodes a consensus slot and a view within that slot. The position is their sum: slot 3, view 1 gives 4.
-        """
+        """Return the position of `view` in the rotation of leaders: slot 3, view 1 gives 4."""
         # For a transaction batch, `view` is the batch's height and is returned unchanged.
         slot, number = divmod(view, _stride(committee))
         return slot + number
@@ -348,18 +342,12 @@ class Autobahn(LaneReplica):
         return View(slot * self._stride)
 
     def _next_in_chain(self, slot: int) -> int:
-        """Return the next slot to decide in the same pipeline as `slot`.
-
-        Autobahn runs `parallel_slots` pipelines side by side. With 4 of them, slots 1, 5, 9, ... share a pipeline.
-        """
+        """Return the next slot in the pipeline of `slot`. With 4 pipelines, slots 1, 5, 9, ... share one."""
         first = (slot - 1) % self.parameters.parallel_slots + 1
         return self._next.get(first, first)
 
     def _may_begin(self, slot: int) -> bool:
-        """Return True if `slot` is the next one to decide in its pipeline.
-
-        Autobahn runs `parallel_slots` pipelines side by side. With 4 of them, slots 1, 5, 9, ... share a pipeline.
-        """
+        """Return True if `slot` is the next one to decide in its pipeline."""
         # Only one slot of a pipeline is active at a time, which lets a pipeline keep its persisted state under one key.
         return slot == self._next_in_chain(slot)
 
@@ -392,10 +380,7 @@ class Autobahn(LaneReplica):
         return promise
 
     def _learn(self, cut: LaneCut) -> None:
-        """Remember `cut` as the latest known proposal, and start any slot that was waiting for it.
-
-        Nothing happens if a proposal for a later slot is already known.
-        """
+        """Remember `cut` as the latest known proposal, and start any slot that was waiting for it."""
         if cut.slot >= self._known.slot:
             self._known = cut
             self._begin()
@@ -403,10 +388,7 @@ class Autobahn(LaneReplica):
     # The leader
 
     def _on_lane_growth(self) -> None:
-        """Retry the votes that were waiting for transaction batches, now that new batches have arrived.
-
-        If this replica still has to propose in a slot, schedule that proposal too.
-        """
+        """Retry the votes that were waiting for transaction batches, now that new batches have arrived."""
         # A timer without delay lets the proposal run after all other events of this instant.
         for slot, state in self._slots.items():
             if state.waiting is not None:
@@ -420,10 +402,7 @@ class Autobahn(LaneReplica):
         return max(promise.given_up, promise.proposed_in) < promise.view == self._first_view(slot)
 
     def _propose(self) -> None:
-        """Send a proposal in each slot that this replica leads and that is ready for one.
-
-        A proposal names the latest transaction batch of every replica.
-        """
+        """Send a proposal in each slot that this replica leads and that is ready for one."""
         tips = self._tips()
         moved = [lane for lane, tip in enumerate(tips) if tip.height > self._known.tips[lane].height]
         # The slot after the latest known proposal waits until a quorum has sent new batches. Earlier slots do not.
@@ -436,10 +415,7 @@ class Autobahn(LaneReplica):
         return self.committee.votes([ReplicaId(lane) for lane in lanes]) >= self.committee.quorum
 
     def _tips(self) -> tuple[Tip, ...]:
-        """Return the latest transaction batch of each replica, for use in a proposal.
-
-        Unless the parameter `optimistic_tips` is set, only batches that are proven to be available count.
-        """
+        """Return each replica's latest batch that is proven available, or with `optimistic_tips` its latest."""
         return tuple(self.lanes.newest if self.parameters.optimistic_tips else self.lanes.certified)
 
     def _lead(self, slot: int, view: View, tips: tuple[Tip, ...], given_up: tuple[GiveUp, ...] = ()) -> None:
@@ -471,10 +447,7 @@ class Autobahn(LaneReplica):
                 self.emit(Broadcast(Commit(state.own, decisive)))
 
     def _confirm(self, slot: int) -> None:
-        """Start a second round of votes in `slot` (the slow path), by broadcasting the first round's certificate.
-
-        Does nothing if the slot is already decided.
-        """
+        """Start a second round of votes in `slot` (the slow path), by broadcasting the first round's certificate."""
         state = self._slots.get(slot)
         if state is not None and state.own is not None and state.certificate is not None:
             self.emit(Broadcast(Confirm(state.own, state.certificate)))
@@ -533,10 +506,7 @@ class Autobahn(LaneReplica):
         return True
 
     def _vote(self, sender: ReplicaId, message: Prepare) -> None:
-        """Vote for the proposal in `message` if all batches that it names are known to be available.
-
-        Otherwise fetch the unknown batches, and vote when they have arrived.
-        """
+        """Vote for the proposal once all its batches are known to be available, and fetch the unknown ones."""
         cut, view, state = message.cut, message.view, self._slots[message.cut.slot]
         unknown = [(lane, tip) for lane, tip in enumerate(cut.tips) if not self.lanes.vouches_for(lane, tip)]
         for lane, tip in unknown:
@@ -559,10 +529,7 @@ class Autobahn(LaneReplica):
             self.emit(Send(sender, Vote(CONFIRM, certificate.view, cut.slot, cut.name)))
 
     def _is_proof(self, cut: LaneCut, certificate: QuorumCertificate, phase: str, votes: int) -> bool:
-        """Return True if `certificate` certifies the proposal `cut` in `phase`.
-
-        Its signers must have a total voting weight of at least `votes`.
-        """
+        """Return True if signers with a weight of at least `votes` certify the proposal `cut` in `phase`."""
         about = (certificate.phase, certificate.height, certificate.view // self._stride, certificate.block)
         return about == (phase, cut.slot, cut.slot, cut.name) and certificate.proves(votes, self.committee.stakes)
 
@@ -580,20 +547,14 @@ class Autobahn(LaneReplica):
         self._start_view_timer(slot)
 
     def _give_up(self, slot: int, view: View | None = None) -> None:
-        """Stop voting in `view` and all earlier views of the consensus instance `slot`, and broadcast a timeout.
-
-        `view` defaults to the slot's current view.
-        """
+        """Stop voting in `slot` up to `view` (by default its current view), and broadcast a timeout."""
         promise = self._slots[slot].promise
         self._promise(slot, given_up=max(promise.given_up, promise.view if view is None else view))
         self._report(slot)
         self._start_view_timer(slot)
 
     def _report(self, slot: int) -> None:
-        """Broadcast this replica's timeout message for `slot`.
-
-        The message may be lost, so it is repeated every 2Δ until the replica votes again.
-        """
+        """Broadcast the timeout message for `slot`, and repeat it every 2Δ until the replica votes again."""
         state = self._slots.get(slot)
         promise = Promise(View(0), View(-1)) if state is None else state.promise
         seen_in = promise.seen.certificate.view if promise.seen and promise.seen.certificate else View(0)
@@ -633,10 +594,7 @@ class Autobahn(LaneReplica):
             self.emit(Send(sender, FetchCuts(Height(above), Height(slot))))
 
     def _change_view(self, slot: int, state: _Slot) -> None:
-        """Act on the timeout messages received for `slot`.
-
-        After f+1 of them this replica times out too. After a quorum it enters the next view, and proposes if it leads.
-        """
+        """Act on the timeout messages received for `slot`."""
         said = [(each.view, replica) for replica, each in state.gave_up.items()]
         joined = _latest_view_with_votes(said, self.committee, self.committee.f + 1)
         if joined is not None and joined > state.promise.given_up:
@@ -651,10 +609,7 @@ class Autobahn(LaneReplica):
             self._lead(slot, view, self._tips(), reports)
 
     def _send_decision(self, sender: ReplicaId, slot: int) -> None:
-        """Send the peer `sender` a certificate that shows what was decided in `slot`.
-
-        If that slot's certificate is no longer stored, send a later decision that builds on it.
-        """
+        """Send `sender` the certificate of `slot` or, if that is no longer stored, a later one that builds on it."""
         for later in range(slot, self._next_in_chain(slot), self.parameters.parallel_slots):
             proven = self.decided.get(later)
             if sender != self.me and proven is not None and proven.certificate is not None:
@@ -691,10 +646,7 @@ class Autobahn(LaneReplica):
         self._order()
 
     def _follow_chain(self, source: ReplicaId, proven: Proven) -> None:
-        """Record that the slot in `proven` is decided, so that the next slot in its pipeline may start.
-
-        If the pipeline's previous decision is missing, request it from the peer `source`.
-        """
+        """Record that the slot in `proven` is decided, so that the next slot in its pipeline may start."""
         # Deciding slot s lets slot s + `parallel_slots` run. The decision builds on that of s - `parallel_slots`.
         cut, apart = proven.cut, self.parameters.parallel_slots
         self._quota.held_bytes += _decision_bytes(proven)
@@ -736,11 +688,7 @@ class Autobahn(LaneReplica):
     # Fetching missing batches and decisions
 
     def _on_reconnect(self, sender: ReplicaId) -> None:
-        """Catch up after a disconnection from `sender`.
-
-        This replica asks `sender` for missed decisions, and resends its own unacknowledged batch and its timeout
-        messages.
-        """
+        """Catch up after a disconnection from `sender`."""
         if self.now_ns < self._back_ns + 2 * self.delta_ns:
             return
         self._back_ns = self.now_ns

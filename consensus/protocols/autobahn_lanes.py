@@ -72,10 +72,7 @@ class _SlowStart:
     fastest_ns: float = inf
 
     def grow(self, round_trip_ns: int, delta_ns: int) -> None:
-        """Raise the limit on the batch size, now that a batch was acknowledged after `round_trip_ns`.
-
-        The limit normally doubles. It grows only a little if the round trip was slow, which suggests a congested link.
-        """
+        """Raise the limit on the batch size, now that a batch was acknowledged after `round_trip_ns`."""
         # Slow means more than Δ/4 longer than the fastest round trip.
         self.fastest_ns = min(self.fastest_ns, round_trip_ns)
         queued = round_trip_ns > self.fastest_ns + delta_ns // 4
@@ -116,20 +113,14 @@ class HeldLanes:
         return self.held.get(name) or self.early.get(name)
 
     def downwards(self, name: BlockId, above: Height) -> Iterator[Block]:
-        """Yield the transaction batch with the id `name` and then its predecessors, newest first.
-
-        The walk stops before the height `above`, or at the first missing batch.
-        """
+        """Yield the batch `name` and its predecessors above the height `above`, up to the first missing one."""
         block = self.get(name)
         while block is not None and block.height > max(0, above):
             yield block
             block = self.get(block.parent)
 
     def vouches_for(self, lane: int, tip: Tip) -> bool:
-        """Return True if the transaction batch `tip` was made by the replica `lane` and can be retrieved.
-
-        A batch can be retrieved if this replica has it, or has proof that others do.
-        """
+        """Return True if `lane` made the batch `tip`, and this replica has it or has proof that others do."""
         block = self.get(tip.block)
         if block is not None:
             return tip == EMPTY or (block.proposer, block.height) == (lane, tip.height)
@@ -156,10 +147,7 @@ class HeldLanes:
             self.certified[block.proposer] = car.before.tip
 
     def add(self, block: Block) -> list[Block]:
-        """Store the transaction batch `block`, and return the batches that this makes complete, oldest first.
-
-        A batch is complete when it and all its predecessors are stored.
-        """
+        """Store a batch, and return those that now have all their predecessors, oldest first."""
         if self.missing:
             self.missing.pop(_claim_of(block), None)
         self._places[block.proposer, block.height] = True
@@ -279,10 +267,7 @@ class LaneReplica(Replica):
     # This replica's own lane
 
     def _grow(self) -> None:
-        """Broadcast this replica's next transaction batch, or resend the last one if too few have acknowledged it.
-
-        A batch needs acknowledgements with a total voting weight of f+1.
-        """
+        """Broadcast the next batch, or resend the last one if its acknowledgements weigh less than f+1."""
         parent, before = GENESIS, None
         if self._last is not None:
             parent = self._last.block
@@ -302,10 +287,7 @@ class LaneReplica(Replica):
         self._send_last()
 
     def _payload(self, parent: Block) -> AnyPayload:
-        """Return the transactions for this replica's next batch, which follows the batch `parent`.
-
-        After a restart or a timeout, the batch size is limited and grows gradually.
-        """
+        """Return the transactions for this replica's next batch, which follows the batch `parent`."""
         payload, slow = self.payload_for(parent), self._slow_start
         if slow is not None and self._last is not None and not self._repeats:
             slow.grow(self.now_ns - self._made_ns, self.delta_ns)
@@ -321,8 +303,7 @@ class LaneReplica(Replica):
         self._send_last()
 
     def _send_last(self) -> None:
-        """Broadcast the last batch and set its timeout: 2Δ, or longer for a large batch, which takes longer to
-        transmit."""
+        """Broadcast the last batch and set its timeout: 2Δ, or longer for a large batch."""
         assert self._last is not None, "a batch has been made"
         for_size = 2 * (1 + self._last.payload_bytes // MIN_ANSWER_BYTES)
         deltas = min(for_size, BACKOFF_DELTAS * (1 + self._repeats), TURN_DELTAS)
@@ -358,10 +339,7 @@ class LaneReplica(Replica):
             self._add_car(sender, car, self.now_ns + self.delta_ns)
 
     def _add_car(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
-        """Validate and store the transaction batch that the message `car` carries.
-
-        If the batch before it is missing, that batch is requested at the time `ask_ns`.
-        """
+        """Validate and store the batch in `car`. If its predecessor is missing, request that at `ask_ns`."""
         # A missing previous batch may still be in transit. If several are missing, the request goes out at once.
         block = car.block
         if fault := self._fault_in(car):

@@ -88,10 +88,7 @@ class Car(Message, frozen=True, array_like=True, tag=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Yield a pseudo-vote for this message's transaction batch.
-
-        If the sender creates two batches at one height, the safety checks then report a double vote.
-        """
+        """Yield a pseudo-vote for the batch, so that two batches at one height count as a double vote."""
         yield "batch", self.block.view, self.block.height, self.block.id
 
     def evidence(self) -> Iterator[Evidence]:

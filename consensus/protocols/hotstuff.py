@@ -58,17 +58,11 @@ class HotStuff(ChainedReplica):
         self.locked = GENESIS
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Return True if it is safe to vote for `block` (safeNode in the paper's algorithm 1).
-
-        Either `block` must extend the locked block, or its parent's certificate `justify` must be newer than the lock.
-        """
+        """Return True if `block` extends the lock, or `justify` is newer (safeNode in the paper's algorithm 1)."""
         return self.tree.extends(block, self.locked) or justify.view > self.locked.view
 
     def _on_certified(self, newest: Block) -> None:
-        """Lock the parent of the newly certified block `newest`, and commit the grandparent if possible.
-
-        The commit requires that the three blocks have consecutive views.
-        """
+        """Lock the parent of `newest`, and commit the grandparent if the three have consecutive views."""
         # This is `update` in the paper's algorithm 5.
         if newest.height < 2:
             return

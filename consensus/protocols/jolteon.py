@@ -52,17 +52,13 @@ class Jolteon(ChainedReplica):
     )
 
     def _safe(self, block: Block, justify: QuorumCertificate) -> bool:
-        """Always return True, because a proposal that breaks Jolteon's voting rule is rejected before this is
-        called."""
+        """Return True: a proposal that breaks Jolteon's voting rule is rejected before this is called."""
         # The rule requires a certificate of the previous view for the block's parent. Alternatively, it accepts a
         # timeout certificate of the previous view that reports nothing newer than the parent's certificate.
         return True
 
     def _covers(self, high: QuorumCertificate, gave_up: TimeoutCertificate) -> bool:
-        """Return True if the block certificate `high` is recent enough for a leader to build on after a timeout.
-
-        It must be at least as new as every certificate reported in `gave_up`, the timeout certificate.
-        """
+        """Return True if `high` is at least as new as every certificate reported in `gave_up`."""
         # This is part of the voting rule in section 3 of the paper.
         return high.view >= max(gave_up.high_views)
 

@@ -48,10 +48,7 @@ class Mined(Message, frozen=True, array_like=True, tag=True):
 
 
 def mined(parent: Block, miner: ReplicaId, instant: int, payload: AnyPayload) -> Mined:
-    """Build the message that announces a block which `miner` has mined on top of `parent`.
-
-    `instant` is the block's serial number among this miner's blocks, counted from 1.
-    """
+    """Build the message that announces the `instant`-th block of `miner`, counted from 1."""
     return Mined(Block(parent.id, Height(parent.height + 1), View(instant), miner, payload))
 
 
@@ -127,8 +124,7 @@ class LongestChain(ChainReplica):
             super().on_timer(timer)
 
     def on_held(self, block: Block) -> None:
-        """Switch mining to the new `block` if its chain is the longest or wins a tie, and commit any
-        confirmed blocks."""
+        """Mine on `block` if its chain is the longest or wins a tie, and commit any confirmed blocks."""
         if block.height > self.tip.height:
             self._rivals = 1
         elif block.height < self.tip.height or not self._wins_tie():

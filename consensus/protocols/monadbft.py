@@ -68,10 +68,7 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
         return "proposal"
 
     def statement(self) -> Message:
-        """Return the part of this proposal that the leader signs: everything except the timeout certificate.
-
-        Replicas can therefore relay the proposal without that certificate.
-        """
+        """Return what the leader signs: all but the timeout certificate, so that relays can leave that out."""
         return msgspec.structs.replace(self, signature=b"", timeout_certificate=None)
 
     def certificates(self) -> Iterator[Certificate]:
@@ -88,10 +85,7 @@ class FreshProposal(Proposal, frozen=True, array_like=True, tag=True):
         return msgspec.structs.replace(self, timeout_certificate=None) if needless else self
 
     def signed(self) -> Iterator[Evidence]:
-        """Yield every signature in this proposal, including the leader's own.
-
-        This lets a receiver verify the proposal when it arrives inside another replica's message.
-        """
+        """Yield every signature in this proposal, the leader's too, to verify it inside another's message."""
         yield self.block.proposer, self.statement(), self.signature
         yield from self.evidence()
 
@@ -145,11 +139,7 @@ class TipTimeout(Timeout, frozen=True, array_like=True, tag=True):
 
     @property
     def reported(self) -> QuorumCertificate:
-        """The certificate that shows the next leader how far the sender of this timeout message has got.
-
-        It is the sender's highest certificate or, if the message includes a proposal, the one that the proposal
-        extends.
-        """
+        """The sender's highest certificate or, if the message includes a proposal, the one that this extends."""
         return self.high_certificate if self.tip is None else self.tip.justify
 
     def statement(self) -> TipTimeoutVote:
@@ -311,10 +301,7 @@ class MonadBft(ChainedReplica):
             self._consider(sender, tip, again.view, again)
 
     def _consider(self, sender: ReplicaId, tip: FreshProposal, view: View, message: FreshProposal | Reproposal) -> None:
-        """Store a proposed block, and vote for it in `view` if that is safe.
-
-        `tip` is the proposal, already validated, and `message` is the message that brought it.
-        """
+        """Store a proposed block, and vote for it in `view` if that is safe."""
         # If the block's parent is missing, `message` is handled again once the parent has been fetched.
         block, justify = tip.block, tip.justify
         if not self.holds_or_waits(justify.block, justify.height, sender, message):
@@ -358,10 +345,7 @@ class MonadBft(ChainedReplica):
         return None if gave_up.high.view == justify.view else Reason.UNJUSTIFIED_VIEW
 
     def _fault_in_tip(self, tip: FreshProposal) -> Reason | None:
-        """Return the reason to reject the proposal `tip`, or None if it is valid.
-
-        The proposal may have arrived directly or inside another message.
-        """
+        """Return the reason to reject the proposal `tip`, or None if it is valid."""
         block, justify, gave_up = tip.block, tip.justify, tip.timeout_certificate
         if block.proposer != self.leader(block.view):
             return Reason.WRONG_LEADER
@@ -375,10 +359,7 @@ class MonadBft(ChainedReplica):
         )
 
     def _has_refusal_certificate(self, tip: FreshProposal) -> bool:
-        """Return True if the proposal `tip` proves that it may replace an earlier block that was never certified.
-
-        The proof is a certificate in which a quorum refuses to endorse the earlier block.
-        """
+        """Return True if `tip` shows that a quorum refuses to endorse the earlier block that it replaces."""
         refusal, committee = tip.refusal, self.committee
         if refusal is None or refusal.phase != REFUSE or not refusal.proves(committee.quorum, committee.stakes):
             return False
@@ -405,10 +386,7 @@ class MonadBft(ChainedReplica):
         return None if gave_up.view == message.view - 1 and gave_up.tip is not None else Reason.UNJUSTIFIED_VIEW
 
     def _sound(self, certificate: Certificate) -> bool:
-        """Return True if a quorum signed `certificate`.
-
-        A timeout certificate must also contain the newest proposal or certificate that its signers reported.
-        """
+        """Return True if a quorum signed `certificate`, and a timeout certificate holds their newest report."""
         if isinstance(certificate, QuorumCertificate):
             return certificate.phase == PHASE and super()._sound(certificate)
         assert isinstance(certificate, TipCertificate), "there are no others"
@@ -435,8 +413,7 @@ class MonadBft(ChainedReplica):
             self._enter(View(certificate.view + 1))
 
     def _on_certified(self, newest: Block) -> None:
-        """Mark `newest` as speculatively final, and commit its parent if the two were certified in
-        consecutive views."""
+        """Mark `newest` as speculatively final, and commit its parent if their views are consecutive."""
         if self.tip is not None and self.tip.block.view <= self.high.view:
             self.tip = None
         known = self._speculated if self.tree.extends(newest, self._speculated) else self.tree.final
@@ -453,11 +430,7 @@ class MonadBft(ChainedReplica):
     # Propose
 
     def _ground(self) -> QuorumCertificate:
-        """Return the certificate of the block that the leader's next proposal extends.
-
-        Normally that is the highest known certificate. After a timeout, it is the one that the timeout certificate
-        reports.
-        """
+        """Return the certificate of the block that the leader's next proposal extends."""
         return self.entered_by.high if self.entered_by is not None and self._timed_out() else self.high
 
     def _propose(self) -> None:

@@ -137,8 +137,7 @@ class Vertex(Message, frozen=True, array_like=True, tag=True, dict=True):
         return self.block
 
     def votes(self) -> Iterator[CastVote]:
-        """Report this vertex as its author's vote, so that two vertices by one author in a round count as a double
-        vote."""
+        """Report this vertex as its author's vote, so that two in one round count as a double vote."""
         yield "vertex", self.block.view, self.block.height, BlockId(self.name.vertex)
 
     @property
@@ -186,7 +185,6 @@ class Vertices(Message, frozen=True, array_like=True, tag=True):
 
     @property
     def blocks(self) -> tuple[Block, ...]:
-        """The blocks of the vertices in this message."""
         return tuple(vertex.block for vertex in self.vertices)
 
     @property
@@ -284,7 +282,6 @@ class Committer:
         self.top = max(self.top, vertex.name.round)
 
     def at(self, number: int) -> Round:
-        """Return the DAG's vertices in one round, grouped by author. `number` is the round."""
         return self._rounds.get(number) or {}
 
     def size(self, number: int) -> int:
@@ -292,10 +289,7 @@ class Committer:
         return self.committee.votes(self.at(number))
 
     def leaders(self, number: int) -> list[ReplicaId]:
-        """Return the leaders of one round, in commit order and without duplicates. `number` is the round.
-
-        Some rounds have no leaders, and give an empty list.
-        """
+        """Return the leaders of the round `number`, if any, in commit order and without duplicates."""
         has_slots = number > 0 and (self.family.every_round or number % self.family.wave == 0)
         return [*dict.fromkeys(self._leader(number + slot) for slot in range(self.slots))] if has_slots else []
 
@@ -304,8 +298,7 @@ class Committer:
         return self._next[0] > number
 
     def decide(self) -> Iterator[Vertex]:
-        """Apply Mysticeti's commit rules to the graph, and yield the newly committed leader vertices in
-        commit order."""
+        """Apply the commit rules, and yield the newly committed leader vertices in order."""
         later: deque[tuple[int, int, Status]] = deque()
         for number in range(self.top, self._next[0] - 1, -1):
             for slot, leader in reversed([*enumerate(self.leaders(number))]):
@@ -454,10 +447,7 @@ class Mysticeti(Replica):
 
     @classmethod
     def facts_with(cls, parameters: DagParameters) -> ProtocolFacts:
-        """Return the static properties, such as fault tolerance, of the variant that `parameters.family` selects.
-
-        Only Mysticeti itself has a theoretical latency bound; the other variants have none.
-        """
+        """Return the facts of the variant `parameters.family`. Only Mysticeti itself has a latency bound."""
         if parameters.family == "mysticeti":
             return cls.facts
         return replace(cls.facts, resilience=RESILIENCE.get(parameters.family, 3), shape=Dag())
@@ -545,10 +535,7 @@ class Mysticeti(Replica):
     # Receiving vertices
 
     def _add_vertex(self, sender: ReplicaId, vertex: Vertex, ask_ns: int) -> None:
-        """Validate a received `vertex` and add it to the DAG.
-
-        If it references missing vertices, it waits in a buffer, and they are requested at the time `ask_ns`.
-        """
+        """Validate `vertex` and add it to the DAG, or buffer it and request its missing references at `ask_ns`."""
         if vertex.name.vertex in self.graph.held or vertex.name.vertex in self._waiting:
             return
         if fault := self._fault_in(vertex):
@@ -600,8 +587,7 @@ class Mysticeti(Replica):
         return None
 
     def _names_true_places(self, vertex: Vertex) -> bool:
-        """Return True if every reference in `vertex` gives the correct round and author of the vertex that it points
-        to."""
+        """Return True if every reference in `vertex` gives the true round and author of its target."""
         # Quorums and votes are counted from the references, so false ones could fake a round or a certificate.
         held = self.graph.held
         return tuple([held[each.vertex].name for each in vertex.references]) == vertex.references
@@ -625,10 +611,7 @@ class Mysticeti(Replica):
     # Proposing vertices
 
     def _advance(self) -> None:
-        """Move to a new round if the DAG allows it, and propose any vertices that are due.
-
-        A round may begin once a quorum of replicas has vertices in the round before it.
-        """
+        """Move to a new round if the DAG allows it, and propose any vertices that are due."""
         newest = self.graph.top
         while newest > 0 and self.graph.size(newest) < self.graph.family.advance:
             newest -= 1
@@ -726,10 +709,7 @@ class Mysticeti(Replica):
     # Fetching missing vertices
 
     def _wait(self, vertex: Vertex, missing: VertexId, ask_ns: int) -> None:
-        """Buffer `vertex`, because it references a vertex that has not arrived.
-
-        `missing` is the id of the absent vertex, which will be requested at the time `ask_ns`.
-        """
+        """Buffer `vertex` until the vertex `missing` arrives, which is requested at `ask_ns`."""
         if missing not in self._wanted and (not self._wanted or ask_ns < self._ask_ns):
             self._ask_at(ask_ns)
         self._want(missing, vertex, ask_ns).waiting.append(vertex)
@@ -739,10 +719,7 @@ class Mysticeti(Replica):
             self._evict_waiting()
 
     def _want(self, missing: VertexId, above: Vertex, ask_ns: int) -> _Wanted:
-        """Schedule a fetch of the vertex with the id `missing` for the time `ask_ns`, and return the fetch's record.
-
-        `above` is a received vertex that references the missing one. The author of `above` is asked first.
-        """
+        """Schedule and return a fetch of `missing` at `ask_ns`, first from the author of `above`, which names it."""
         name, wanted = above.name, self._wanted.get(missing)
         if wanted is None:
             # An author that shows each replica a different history reveals more with each answer: double the depth.
@@ -755,10 +732,7 @@ class Mysticeti(Replica):
         return wanted
 
     def _waited_for(self, name: VertexId) -> list[Vertex]:
-        """Remove and return the buffered vertices that were waiting for the vertex with the id `name`.
-
-        The fetch of that vertex ends too.
-        """
+        """End the fetch of the vertex `name`, and remove and return the vertices that waited for it."""
         wanted = self._wanted.pop(name, None)
         waiting = [] if wanted is None else wanted.waiting
         for vertex in waiting:
@@ -767,11 +741,7 @@ class Mysticeti(Replica):
         return waiting
 
     def _evict_waiting(self) -> None:
-        """Shrink the buffer of vertices that wait for missing references.
-
-        The author with the most buffered vertices loses the newer half of them. Any that are needed later are fetched
-        again.
-        """
+        """Drop the newer half of the buffered vertices of the author that has the most."""
         heaviest = max(self._waits, key=self._waits.__getitem__)
         theirs = [each.name for each in self._waiting.values() if each.name.author == heaviest]
         theirs.sort(key=lambda each: each.round)
@@ -784,10 +754,7 @@ class Mysticeti(Replica):
                 del self._wanted[name]
 
     def _ask(self) -> None:
-        """Request the missing vertices that are overdue.
-
-        A replica that is far behind requests whole rounds. Vertices near its current round are requested individually.
-        """
+        """Request the missing vertices that are overdue."""
         rounds = self._ask_for_rounds()
         near = [
             (name, wanted)
@@ -815,8 +782,7 @@ class Mysticeti(Replica):
             self._ask_at(min(times_ns))
 
     def _want_other_references(self, wanted: _Wanted) -> None:
-        """Schedule fetches for all missing vertices that are referenced by the buffered vertices in
-        `wanted.waiting`."""
+        """Schedule fetches for all missing references of the vertices in `wanted.waiting`."""
         # They all wait for one missing vertex. Fetch whatever else they lack in parallel, not one after another.
         for vertex in wanted.waiting:
             for each in vertex.references:
@@ -824,10 +790,7 @@ class Mysticeti(Replica):
                     self._want(each.vertex, vertex, self.now_ns)
 
     def _ask_for_rounds(self) -> Request | None:
-        """Catch up by fetching whole rounds of vertices, if this replica is far behind.
-
-        Returns the state of the fetch, or None if the replica is not far behind.
-        """
+        """Fetch whole rounds and return the fetch's state, or return None if this replica is not far behind."""
         first: dict[ReplicaId, View] = {}
         for vertex in self._waiting.values():
             name = vertex.name
@@ -850,8 +813,7 @@ class Mysticeti(Replica):
         return request
 
     def _on_vertices(self, sender: ReplicaId, answer: Vertices) -> None:
-        """Add the fetched vertices in `answer` to the DAG. If any of them was new, request what is still missing at
-        once."""
+        """Add the fetched vertices to the DAG. If any was new, request what is still missing at once."""
         count = len(self.graph.held) + len(self._waiting)
         for vertex in answer.vertices:
             self._add_vertex(sender, vertex, self.now_ns)

@@ -222,18 +222,14 @@ class OrbitBft(Pbft):
         plane.forget(final)
 
     def _on_non_voter_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Help a non-voting replica that has asked for a view change: if it is behind, send it the newest commit
-        certificate."""
+        """Send the newest commit certificate to a non-voting replica that is behind."""
         if change.committed.height < self.committed.height:
             self.emit(Send(sender, StableCheckpoint(self.committed)))
 
     # In the plane
 
     def _is_for_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> bool:
-        """Return True if this replica must get its orbital plane to agree on `proposal` before voting for it.
-
-        This applies only to the replica that represents the plane, and only until the plane has agreed.
-        """
+        """Return True if this replica represents a plane that has yet to agree on `proposal`."""
         # The proposal must come from the leader of its view, and that view must not be later than this replica's.
         block, agreement = proposal.block, plane.agreements.get(proposal.block.id)
         return (
@@ -275,10 +271,7 @@ class OrbitBft(Pbft):
         return agreement
 
     def _on_in_plane(self, plane: OwnPlane, sender: ReplicaId, message: InPlane) -> None:
-        """Handle a `message` of the PBFT instance that runs among the replicas of this replica's orbital plane.
-
-        If the block that the message is about is missing, it is fetched first.
-        """
+        """Handle a `message` of the PBFT instance that runs among the replicas of this replica's orbital plane."""
         name, height, proposal = BlockId(message.group), message.height, message.proposal
         if sender not in plane.members or (proposal is not None and not self._is_proposal_of(proposal, name, height)):
             self.reject(sender, Reason.MALFORMED)
@@ -293,10 +286,7 @@ class OrbitBft(Pbft):
             self._apply_plane_effects(plane, agreement, agreement.group.receive(sender, message, self.now_ns))
 
     def _is_proposal_of(self, proposal: PrePrepare, name: BlockId, height: Height) -> bool:
-        """Return True if `proposal` contains the expected block, and the leader of its view made that block.
-
-        `name` and `height` are the expected id and height.
-        """
+        """Return True if `proposal` holds the block `name` at `height`, made by the leader of its view."""
         # This check keeps other replicas from starting agreements on invented blocks.
         block = proposal.block
         return (block.id, block.height, block.proposer) == (name, height, self.leader(proposal.view))

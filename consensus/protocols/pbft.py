@@ -142,10 +142,7 @@ class NewView(Message, frozen=True, array_like=True, tag=True):
             yield self.begun_by, NewView(self.view, self.changes), self.begun
 
     def passed_on(self, leader: ReplicaId) -> NewView:
-        """Return a copy of this message for another replica to sign and relay.
-
-        The copy still carries the signature of the `leader` that started the view.
-        """
+        """Return a copy for another replica to sign and relay, which still carries the signature of `leader`."""
         if self.begun_by is not None:
             return msgspec.structs.replace(self, signature=b"")
         return NewView(self.view, self.changes, leader, self.signature)
@@ -273,8 +270,7 @@ class Pbft(ChainReplica):
     # Section 4.2: normal case
 
     def _propose(self) -> None:
-        """Propose the next block if this replica leads, few enough blocks are in flight, and the block interval has
-        passed."""
+        """Propose if this replica leads, few enough blocks are in flight, and the block interval has passed."""
         if self.leader(self.view) != self.me or self.changing or self._survivors or self._proofs_without_block():
             return
         final = self.tree.final
@@ -395,10 +391,7 @@ class Pbft(ChainReplica):
     # Section 4.4: view changes
 
     def _no_progress(self) -> None:
-        """Ask for the next view, because no block was committed in time.
-
-        If this replica's previous request still lacks the support of a quorum, repeat that request instead.
-        """
+        """Ask for the next view, or repeat the previous request if that still lacks a quorum."""
         # Requests for later views must count too, or two groups could stay in different views for ever.
         given_up = [asker for asker, change in self._changes.items() if change.view >= self.view]
         if not self.changing or self.committee.votes(given_up) >= self.committee.quorum:
@@ -425,11 +418,7 @@ class Pbft(ChainReplica):
         return ViewChange(self.view, self.me, self.committed, prepared)
 
     def _on_view_change(self, sender: ReplicaId, change: ViewChange) -> None:
-        """Handle a peer's request for a new view, and help the peer to catch up if it is behind.
-
-        Once f+1 replicas ask for later views, this replica asks too. Once a quorum asks for one view, its leader starts
-        that view.
-        """
+        """Handle a peer's request for a new view, and help the peer to catch up if it is behind."""
         if change.replica != sender or not self._sound(change):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
             return
@@ -458,10 +447,7 @@ class Pbft(ChainReplica):
                 self.emit(Broadcast(NewView(self.view, tuple(self._changes[asker] for asker in asking))))
 
     def _on_new_view(self, sender: ReplicaId, message: NewView) -> None:
-        """Validate the `NewView` message and enter its view.
-
-        The message must contain a quorum's view change requests, and be signed by the view's leader.
-        """
+        """Validate the `NewView` message and enter its view."""
         stale = message.view < self.view or (message.view == self.view and not self.changing)
         if stale:
             return
@@ -493,10 +479,7 @@ class Pbft(ChainReplica):
         self._propose()
 
     def _accept_survivors(self, source: ReplicaId) -> None:
-        """Vote to prepare the blocks carried over from the previous view, lowest first.
-
-        This stops at the first missing block, which is fetched from the peer `source`.
-        """
+        """Prepare the blocks carried over from the last view, up to the first missing one; fetch that."""
         while self._survivors:
             lowest = self._survivors[0]
             if self.tree.get(lowest.id, lowest.height) is None:
@@ -521,17 +504,13 @@ class Pbft(ChainReplica):
         return certificate.phase == COMMIT and certificate.proves(self.committee.quorum, self.committee.stakes)
 
     def _await_progress(self) -> None:
-        """Start the timer that triggers a view change. It doubles with each view in a row without a commit (section
-        4.5.2)."""
+        """Start the view change timer. It doubles with each view in a row without a commit (section 4.5.2)."""
         self.emit(SetTimer(REQUEST, self._timeout_ns << min(self._doublings, MAX_DOUBLINGS)))
         if self._doublings:
             self.emit(SetTimer(REPEAT, self._timeout_ns))
 
     def _resend(self) -> None:
-        """Resend this replica's messages of the current view, in case they were lost.
-
-        This happens only between a view change and the next commit.
-        """
+        """Resend this replica's messages of the current view, in case they were lost."""
         if not self._doublings:
             return
         self.emit(SetTimer(REPEAT, self._timeout_ns))
@@ -553,10 +532,7 @@ class Pbft(ChainReplica):
             self._on_commit_certificate(sender, message.committed)
 
     def _on_commit_certificate(self, sender: ReplicaId, proof: QuorumCertificate) -> None:
-        """Commit the block for which `proof` holds a quorum's commit votes.
-
-        If `proof` is from a later view, this replica also moves to that view.
-        """
+        """Commit the block that `proof` certifies, and move to its view if that is later."""
         self._proofs[proof.height] = proof
         if proof.view == self.view and not self.changing and self._accepted_id(proof.height) == proof.block:
             # This replica is itself voting on the block in this view, so it finishes the prepare phase first.
@@ -600,15 +576,13 @@ class Pbft(ChainReplica):
     # Persistence and pruning
 
     def _persist_promise(self) -> None:
-        """Persist the view and the accepted, prepared and committed blocks. Call this before sending a vote or view
-        change."""
+        """Persist the view and the accepted, prepared and committed blocks. Call this before a vote or view change."""
         accepted = tuple(self.accepted.values())
         prepared = tuple(self.prepared.values())
         promise = PbftPromise(self.view, self.changing, accepted, tuple(self._survivors), prepared, self.committed)
         self.emit(Persist("promise", promise))
 
     def _recover_promise(self, recovered: Recovered) -> None:
-        """Restore the state that was persisted before a crash, if any."""
         promise: PbftPromise | None = recovered.get("promise")
         if promise is not None:
             self.view, self.changing, self.committed = promise.view, promise.changing, promise.committed

@@ -367,7 +367,6 @@ class Raft(ChainReplica):
         return LeaderHeartbeat(self.view, self.tip.id, self.tip.height, self.tree.final.height)
 
     def _broadcast_as_leader(self, message: AppendEntries | LeaderHeartbeat) -> None:
-        """Broadcast a leader's message and restart the heartbeat timer."""
         self.emit(Broadcast(message), SetTimer(HEARTBEAT, self._timeout_ns // HEARTBEATS))
 
     def _on_acknowledged(self, sender: ReplicaId, vote: Vote) -> None:
@@ -416,11 +415,7 @@ class Raft(ChainReplica):
         return True
 
     def _adopt_log(self, leader: ReplicaId, block: Block, final: Height) -> None:
-        """Adopt the leader's log up to `block`, and acknowledge that block to the leader.
-
-        `final` is the height up to which the leader has committed; this replica commits that far too, but not past
-        `block`.
-        """
+        """Adopt the leader's log up to `block`, and acknowledge that block to the leader."""
         # Later blocks in this replica's log are kept unless they conflict with `block`.
         if not self.tree.extends(self.tip, block):
             self.tip = block

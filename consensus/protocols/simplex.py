@@ -54,10 +54,7 @@ class Simplex(NotarizingReplica):
     # Step 2: dummy blocks
 
     def _time_out(self) -> None:
-        """Vote to skip the current view, because its timer has expired.
-
-        If the view times out again, also resend the certificates that started it, in case peers missed them.
-        """
+        """Vote to skip the current view, because its timer has expired."""
         again = self.nullified == self.view
         self._nullify()
         self._set_timer()
@@ -76,10 +73,7 @@ class Simplex(NotarizingReplica):
     # Step 4: finalize votes
 
     def _vote_in_passing(self, newest: QuorumCertificate) -> Vote | None:
-        """Return this replica's vote to finalize a block that has just been notarized by the certificate `newest`.
-
-        Returns None if the replica has already voted to skip the block's view.
-        """
+        """Return the vote to finalize the block that `newest` notarizes; None after a vote to skip its view."""
         if newest.view <= self.nullified:
             return None
         return Vote(FINALIZE, newest.view, newest.height, newest.block)

@@ -228,8 +228,7 @@ class Streamlet(ChainReplica):
     # Notarized chains
 
     def _on_echo(self, sender: ReplicaId, echo: Echo) -> None:
-        """Validate the certificate in `echo`, which says that a block is notarized, and apply it once the block is
-        stored."""
+        """Validate the certificate in `echo`, and apply it once its block is stored."""
         # The certificate was either built from votes here or sent by a peer.
         certificate, block = echo.notarization, echo.block
         if certificate.height <= self.tree.final.height:
@@ -253,10 +252,7 @@ class Streamlet(ChainReplica):
         return certificate.phase == PHASE and certificate.proves(self.committee.quorum, self.committee.stakes)
 
     def _learn(self, certificate: QuorumCertificate) -> None:
-        """Act on a `certificate` that notarizes a stored block.
-
-        If the block ends the longest notarized chain, adopt that chain. Commit any blocks that have become final.
-        """
+        """Act on a `certificate` that notarizes a stored block."""
         newest = self.tree.get(certificate.block, certificate.height)
         if newest is None or newest.height <= self.tree.final.height:
             return
@@ -271,10 +267,7 @@ class Streamlet(ChainReplica):
                 return
 
     def finalizes(self, last: Block) -> bool:
-        """Return True if notarizing the block `last` makes its parent final.
-
-        That is so when `last`, its parent and its grandparent come from three consecutive epochs.
-        """
+        """Return True if `last`, its parent and its grandparent come from consecutive epochs."""
         middle = self.tree.parent(last)
         return last.view == middle.view + 1 == self.tree.parent(middle).view + 2
 

@@ -224,7 +224,6 @@ class Tendermint(ChainReplica):
         return f"height {height}, round {round_number}"
 
     def height_of(self, view: int) -> Height:
-        """Return the height to which `view` belongs."""
         return Height(view // self._stride)
 
     def round_of(self, view: int) -> int:
@@ -232,7 +231,6 @@ class Tendermint(ChainReplica):
         return view % self._stride
 
     def first_view(self, height: int) -> View:
-        """Return the view of round 0 of `height`."""
         return View(height * self._stride)
 
     @property
@@ -242,8 +240,7 @@ class Tendermint(ChainReplica):
 
     @property
     def step(self) -> str:
-        """The replica's step in the current round: propose, prevote or precommit. It follows from the votes already
-        cast."""
+        """The step in the current round: propose, prevote or precommit. It follows from the votes cast."""
         return STEPS[len(self.cast)]
 
     # Events
@@ -304,11 +301,7 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _propose(self) -> None:
-        """Broadcast this round's proposal if this replica is the leader.
-
-        A block that a quorum prevoted in an earlier round of this height is proposed again. Otherwise a new block is
-        proposed once the block interval allows.
-        """
+        """Broadcast this round's proposal if this replica is the leader."""
         if self.leader(self.view) != self.me or self.step != PROPOSE:
             return
         message = self._proposed
@@ -335,10 +328,7 @@ class Tendermint(ChainReplica):
         self.emit(Persist("proposed", message), Broadcast(message))
 
     def _adopt_newest_polka(self) -> None:
-        """Choose the block to propose again: the latest one that a quorum prevoted in an earlier round.
-
-        Only blocks that have arrived count. The quorum's certificate is stored in `valid`.
-        """
+        """Choose the block to propose again: the latest one that a quorum prevoted in an earlier round."""
         for view, polka in self.polkas.items():
             newer = view < self.view and (self.valid is None or view > self.valid.view)
             if newer and self.tree.get(polka.block, polka.height) is not None:
@@ -421,8 +411,7 @@ class Tendermint(ChainReplica):
     # Lines 49 to 54: a decision, in any round of any height
 
     def _decide(self, source: ReplicaId, proof: QuorumCertificate) -> None:
-        """Commit the block for which `proof` holds a quorum's precommits. A missing block is first fetched from
-        `source`."""
+        """Commit the block that `proof` certifies. If it is missing, first fetch it from `source`."""
         if proof.height <= self.tree.final.height:
             return
         block = self.tree.get(proof.block, proof.height)
@@ -482,10 +471,7 @@ class Tendermint(ChainReplica):
         self._advance()
 
     def _has_room(self, leader: ReplicaId) -> bool:
-        """Return True if another proposal from `leader` may be buffered.
-
-        The limit applies per leader, so that a Byzantine leader cannot crowd out the proposals of others.
-        """
+        """Return True if another proposal from `leader` may be buffered. No leader can crowd out the others."""
         return (
             len(self.proposals) < MAX_OPEN_SLOTS
             or sum(self.leader(view) == leader for view in self.proposals) < MAX_OPEN_SLOTS
@@ -530,25 +516,17 @@ class Tendermint(ChainReplica):
     # Catching up, in place of the paper's gossip
 
     def standing(self) -> Standing:
-        """Build a status message from which a lagging peer can catch up.
-
-        It holds this replica's newest decision, and the latest quorums of prevotes and precommits that it has seen.
-        """
+        """Build a status message from which a lagging peer can catch up."""
         return Standing(self.committed, self.valid, self.over)
 
     def _resend(self) -> None:
-        """Broadcast this replica's newest certificates and its votes of the current round, in case messages
-        were lost."""
+        """Broadcast the newest certificates and this round's votes, in case messages were lost."""
         votes = [Vote(phase, self.view, self.height, block) for phase, block in self.cast.items()]
         said: list[Effect] = [Broadcast(message) for message in (self.standing(), *votes)]
         self.emit(*said)
 
     def _on_standing(self, sender: ReplicaId, standing: Standing) -> None:
-        """Handle a peer's status message `standing`.
-
-        If the peer is behind, reply with this replica's certificates. If the peer is ahead, use its certificates to
-        catch up.
-        """
+        """Handle a peer's status message `standing`."""
         if not self._is_valid_standing(standing):
             self.reject(sender, Reason.WEAK_CERTIFICATE)
             return
@@ -621,10 +599,7 @@ class Tendermint(ChainReplica):
     # Timers
 
     def _start_step_timer(self, step: str) -> None:
-        """Start the timeout of `step` (propose, prevote or precommit), unless it was already started in this round.
-
-        These are lines 21, 34 and 47 of the paper's algorithm.
-        """
+        """Start the timeout of `step`, once per round (lines 21, 34 and 47 of the paper's algorithm)."""
         if self._waiting.get(step) != self.view:
             self._waiting[step] = self.view
             self._set_timer(step)
@@ -682,6 +657,5 @@ class Timeouts:
         return wait_ns + self._first_ns[timer] + self._growth_ns * round_number
 
     def commit_wait_ns(self, round_number: int) -> int:
-        """Return how long the leader waits before proposing, in ns: `timeout_commit_ms` in round 0, and 0 in later
-        rounds."""
+        """Return the leader's wait before proposing: `timeout_commit_ms` in round 0, and 0 in later rounds."""
         return 0 if round_number else self._commit_ns

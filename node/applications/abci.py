@@ -130,7 +130,6 @@ class AbciConnection:
             time.sleep(0.1)
 
     def close(self) -> None:
-        """Close the socket, if it is open."""
         if self._socket is not None:
             self._stream.close()
             self._socket.close()

@@ -9,11 +9,7 @@ from quorbit.consensus.messages import Span
 
 
 class Contents:
-    """A store for the bytes of the transactions in mempools.
-
-    A transaction is addressed by its lane (a mempool queue) and its index in that queue. It can also be looked up by
-    its bytes, to detect duplicates.
-    """
+    """The bytes of the transactions in mempools, by lane and index, and by content to detect duplicates."""
 
     def __init__(self) -> None:
         self._lanes = defaultdict[int, dict[int, bytes]](dict)
@@ -22,10 +18,7 @@ class Contents:
         """For each lane, the index below which transactions are no longer stored."""
 
     def put(self, lane: int, index: int, transaction: bytes) -> None:
-        """Store `transaction` at `index` in the mempool queue `lane`.
-
-        Does nothing if that index already holds a transaction, or if `forget` has deleted it.
-        """
+        """Store `transaction` at `index` in `lane`, unless that index is taken or forgotten."""
         if index >= self.forgotten[lane] and index not in self._lanes[lane]:
             self._lanes[lane][index] = transaction
             self._places[transaction] = (*self.places_of(transaction), (lane, index))

@@ -68,20 +68,13 @@ class ApplicationCaller:
             self.handling = None
 
     def expect(self, name: str, answer: Answer, valid: bool, wanted: str) -> Answer:
-        """Check the result `answer` of the application's method `name`: return it if `valid`, else raise
-        `ApplicationError`.
-
-        `wanted` describes a valid result for the error message, such as "bytes".
-        """
+        """Return `answer` if `valid`, else raise `ApplicationError`. `wanted` is a phrase such as "bytes"."""
         if not valid:
             raise self.blame([name], f"returned {short_repr(answer)}, which is not {wanted}")
         return answer
 
     def blame(self, event: Any, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ApplicationError:
-        """Build the `ApplicationError` for a failed call to the application's method named `event[0]`.
-
-        `fault` describes what went wrong, and `frames` is the traceback.
-        """
+        """Build the `ApplicationError` for a failed call to the application's method named `event[0]`."""
         # `verb` is a phrase such as "raised at". It introduces a location outside the application's file.
         file = getattr(sys.modules.get(self.application.__module__), "__file__", None)
         where = describe_location(file, frames, verb)
@@ -158,10 +151,7 @@ class Executor(ApplicationCaller):
             self.call("close", instance.close)
 
     def apply_through(self, position: int, now_ns: int) -> None:
-        """Have the application execute all final blocks up to and including the chain position `position`.
-
-        Does nothing while the replica is down.
-        """
+        """Execute all final blocks up to and including `position`. Does nothing while the replica is down."""
         self.now_ns = now_ns
         while self._instance is not None and self.position < position:
             if self.position < self.history.base.position:
@@ -223,7 +213,6 @@ class Executor(ApplicationCaller):
             listener(applied)
 
     def _replies(self, instance: Application, block: FinalBlock) -> tuple[Reply, ...]:
-        """Apply a block, and return the application's replies after validating them."""
         name, count = f"apply(position {block.position})", len(block.transactions)
         replies = self.call(name, instance.apply, block)
         valid = isinstance(replies, list | tuple) and len(replies) == count and all(map(_is_reply, replies))
@@ -235,8 +224,7 @@ class Executor(ApplicationCaller):
 
 
 def _is_reply(reply: object) -> bool:
-    """Return True if `reply` is a well-formed `Reply`: correct field types, a 32-bit code, and valid Unicode in its
-    log."""
+    """Return True if `reply` is a `Reply` with correct field types, a 32-bit code and valid Unicode."""
     return (
         isinstance(reply, Reply)
         and (type(reply.code), type(reply.log), type(reply.data)) == (int, str, bytes)
@@ -246,10 +234,7 @@ def _is_reply(reply: object) -> bool:
 
 
 def _summarise(applied: AppliedBlock, duplicates: int) -> Execution:
-    """Build the trace event that reports the execution of one block.
-
-    `duplicates` is the number of transactions that were dropped from the block because they were committed before.
-    """
+    """Build the trace event that reports the execution of one block."""
     block, replies = applied.block, applied.replies
     replies_hash = blake2b(_encode([(reply.code, reply.data) for reply in replies]), digest_size=16).digest()
     codes = tuple(sorted(Counter(reply.code for reply in replies).items())) if replies else ()

@@ -56,10 +56,7 @@ class History:
         """The number of blocks that `base` includes, but that the replica has yet to commit."""
 
     def append(self, block: Block) -> None:
-        """Give a committed block the next position, and drop the transactions in it that were committed before.
-
-        A block that already has a position is ignored.
-        """
+        """Give a new committed block the next position, without the transactions that were committed before."""
         archive = self._archive
         if archive.read(_ID % block.id, int) is not None:
             return
@@ -132,10 +129,7 @@ class History:
         self._archive.commit()
 
     def root(self, position: int) -> bytes:
-        """Return the hash of the application's state after the block at `position`, which must have been applied.
-
-        Position 0 gives the hash of the initial state.
-        """
+        """Return the state root after the block at `position`, which must have been applied; 0 is the genesis."""
         _, root = self._archive.read(_OUTCOME % position, _StoredOutcome) or ((), b"")
         return root
 

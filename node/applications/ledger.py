@@ -38,8 +38,6 @@ _SHOPS: Final = 16
 
 
 class LedgerParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The initial state of the ledger."""
-
     accounts: tuple[str, ...] = ("alice", "bob", "carol")
     """Names of the accounts that start with a balance. The accounts client-0, client-1, … of clients do too."""
     balance: Annotated[int, msgspec.Meta(ge=0, le=10**12)] = 1_000_000
@@ -56,10 +54,7 @@ class Account(NamedTuple):
     """Bit k is set if the nonce `next_nonce - 1 - k` was used."""
 
     def allows(self, nonce: int) -> bool:
-        """Return True if a transfer from this account may use `nonce`.
-
-        The nonce must be unused, and less than `NONCE_WINDOW` below the highest one used.
-        """
+        """Return True if `nonce` is unused, and less than `NONCE_WINDOW` below the highest one used."""
         age = self.next_nonce - 1 - nonce
         return age < 0 or (age < NONCE_WINDOW and not self.used >> age & 1)
 
@@ -70,7 +65,6 @@ class Account(NamedTuple):
         return Account(self.balance - amount, next_nonce, used & ((1 << NONCE_WINDOW) - 1))
 
     def encode(self) -> bytes:
-        """Encode the account for the state root and for snapshots."""
         return b"%x %x %x" % self
 
 

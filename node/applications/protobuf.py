@@ -92,5 +92,4 @@ class Fields:
         return (self._strings[number] or [b""])[-1]
 
     def text(self, number: int) -> str:
-        """Return the value of a string field."""
         return self.data(number).decode(errors="replace")

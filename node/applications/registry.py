@@ -21,8 +21,6 @@ APPLICATIONS: Final = {
 
 
 class ApplicationConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """The application of a run, and its settings."""
-
     name: str
     """The name of a built-in application, or "package.module:Class"."""
     folder: str | None = None

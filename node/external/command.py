@@ -88,10 +88,7 @@ class Command(msgspec.Struct, frozen=True):
 
 
 class CommandName(str):
-    """A protocol name that also carries the command for starting the protocol's external program.
-
-    `stored` is True if the name was read from a stored run, and is therefore untrusted.
-    """
+    """A protocol name with its program's command. One that is `stored` came from a stored run and is untrusted."""
 
     # Protocols are loaded by name everywhere, also in worker processes. Programs in different folders may have the same
     # name, so the name alone would be ambiguous.

@@ -30,8 +30,7 @@ Rejection = Literal[
 
 
 class Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The base class of the JSON objects in an external replica program's messages and actions. Unknown keys are
-    errors."""
+    """The base class of the JSON objects in a program's messages and actions. Unknown keys are errors."""
 
 
 # Messages between replicas
@@ -104,10 +103,7 @@ class VoteMessage(PeerMessage, frozen=True, kw_only=True, tag="vote"):
 
 
 class TimeoutMessage(PeerMessage, frozen=True, kw_only=True, tag="timeout"):
-    """A message that says that the sender has timed out in `view`. It carries the sender's highest certificate.
-
-    Quorbit adds the signature.
-    """
+    """A timeout in `view`, with the sender's highest certificate. Quorbit adds the signature."""
 
     view: Integer
     certificate: VoteQuorum
@@ -155,10 +151,7 @@ class Event(Struct, frozen=True, kw_only=True, tag_field="event"):
 
 
 class HelloEvent(Event, frozen=True, kw_only=True, tag="hello"):
-    """The first event that an external replica program receives. It gives the version of the JSON format.
-
-    The program answers with a description of its protocol.
-    """
+    """A program's first event, with the version of the format. It answers with a description of its protocol."""
 
     format: int
 
@@ -196,8 +189,6 @@ class MessageEvent(Event, frozen=True, kw_only=True, tag="message"):
 
 
 class TimerEvent(Event, frozen=True, kw_only=True, tag="timer"):
-    """An event that tells an external replica program that its timer `name` has expired."""
-
     seat: int
     now_ns: int
     name: str
@@ -272,8 +263,6 @@ class LeaderReply(Struct, frozen=True):
 
 
 class BuildReply(Struct, frozen=True):
-    """Quorbit's reply to an external replica program that has asked it to build a new block."""
-
     block: BlockHeader
 
 

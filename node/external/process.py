@@ -77,10 +77,7 @@ class ProgramProcess:
         """The program's answer to `hello`."""
 
     def take_seat(self) -> int:
-        """Reserve and return an unused seat number, which identifies one replica inside the program.
-
-        When that replica is discarded, the caller must append the number to `free_seats`.
-        """
+        """Reserve a number for one replica in the program. The caller must later append it to `free_seats`."""
         if self.free_seats:
             return self.free_seats.pop()
         self._seats += 1
@@ -115,10 +112,7 @@ class ProgramProcess:
         return answer
 
     def fail(self, fault: str) -> NoReturn:
-        """Kill the program and raise a `ProgramError`.
-
-        The message is "the program", followed by `fault` and the end of the program's stderr.
-        """
+        """Kill the program and raise a `ProgramError`: "the program", `fault` and the end of its stderr."""
         self._read_stderr()
         self._process.kill()
         self.stop()
@@ -180,8 +174,7 @@ class ProgramProcess:
 
 
 def handler_timeout_s() -> float:
-    """Return the time in seconds that a program may take for one answer. Raises `StartError` if its setting is
-    invalid."""
+    """Return the time that a program may take for one answer. Raises `StartError` if the setting is invalid."""
     try:
         return patience_s(os.environ)
     except ValueError as error:
@@ -320,10 +313,7 @@ def recording(record: Recorder) -> Iterator[None]:
 
 
 def _release_after_fork() -> None:
-    """In a forked child, close the inherited pipes to the parent's replica programs.
-
-    Otherwise the child would keep those programs alive after the parent has exited.
-    """
+    """In a forked child, close the pipes to the parent's programs, which would otherwise outlive the parent."""
     for process in list(_started):
         process.failure = "the program belongs to another process"
         process.stop()

@@ -45,10 +45,7 @@ def protocol_of_command(command: Command) -> type[ProgramReplica]:
 
 
 def why_inapplicable(behaviour: str, protocol: type[Replica]) -> str | None:
-    """Return the reason why the Byzantine `behaviour` cannot be used with `protocol`, or None if it can be used.
-
-    Only protocols that run as external programs are checked. A protocol in Python always gives None.
-    """
+    """Return why the Byzantine `behaviour` cannot be used with an external program's `protocol`, or None."""
     if not issubclass(protocol, ProgramReplica):
         return None
     needed = _NEEDS.get(behaviour, protocol.messages)

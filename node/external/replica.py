@@ -46,8 +46,6 @@ _encoded: Final[BoundedDict[int, tuple[Message, bytes, tuple[Block, ...]]]] = Bo
 
 
 class StoredJson(msgspec.Struct, frozen=True):
-    """A JSON value that a program has stored."""
-
     text: bytes
 
 
@@ -67,11 +65,7 @@ class ProgramReplica(Replica):
 
     @classmethod
     def proposers(cls, committee: Committee, view: int, lead: Leaders) -> Collection[ReplicaId]:
-        """Return the replicas that may propose in `view`.
-
-        Normally that is only the view's leader. If the protocol elects its leaders at run time, any replica may
-        propose.
-        """
+        """Return the replicas that may propose in `view`."""
         return [*map(ReplicaId, range(committee.n))] if cls.facts.elected else super().proposers(committee, view, lead)
 
     def on_start(self, recovered: Recovered) -> None:
@@ -109,10 +103,7 @@ class ProgramReplica(Replica):
         self._handle(_encode(lines.TimerEvent(seat=self._number, now_ns=self.now_ns, name=timer)) + b"\n")
 
     def _handle(self, line: bytes) -> None:
-        """Send one event, encoded as the JSON `line`, to the external program, and emit the effects that it returns.
-
-        The program may first ask questions, such as who leads a view. Each of them is answered.
-        """
+        """Send one event, encoded as the JSON `line`, to the external program, and emit the effects that it returns."""
         for _ in range(_MAX_QUESTIONS):
             text = self._process.exchange(line)
             if text == b"[]\n":
