@@ -17,10 +17,7 @@ copies each have their own sender, and an acknowledgement returns on the connect
 
 
 def lane_of(parcel: object) -> int:
-    """Return the number of the connection that carries the message `parcel`: one for votes, one for blocks, and so on.
-
-    A message that is wrapped, for example for gossip, uses the same connection as it would unwrapped.
-    """
+    """Return the number of the connection that carries `parcel`, or the message that it wraps."""
     # The other wrappers are those of erasure coding and compact blocks.
     envelope = _envelope_in(parcel)
     if envelope is None:

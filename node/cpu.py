@@ -81,10 +81,7 @@ class Cpu(msgspec.Struct, frozen=True, kw_only=True):
         return self.verify_ns * len(unseen)
 
     def _aggregates_ns(self, envelope: Envelope, unseen: Set[bytes]) -> int:
-        """Return the CPU time to verify the signatures in `envelope` when each certificate is one aggregate signature.
-
-        `unseen` holds the signatures that are not in the cache of verified signatures.
-        """
+        """Return the CPU time to verify the `unseen` signatures when each certificate is one aggregate."""
         # A certificate with any unseen signature is charged in full. Other unseen signatures are charged one by one.
         cost_ns, alone = 0, set(unseen)
         for signatures in {signatures for _, signatures in envelope.aggregates}:
@@ -289,10 +286,7 @@ class UncachedProcessor(Processor):
     __slots__ = ()
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Spend CPU time on hashing a message and verifying all its signatures, and return the time at which that ends.
-
-        The message arrived at `due_ns`, and the CPU starts on it at `now_ns`.
-        """
+        """Hash a message and verify all its signatures, and return the time at which that ends."""
         self._messages += 1
         if now_ns > due_ns:
             self._queue(now_ns - due_ns)

@@ -10,13 +10,11 @@ HANDLER_TIMEOUT_S = 10.0
 
 
 class OverdueError(BaseException):
-    """Raised inside a handler that does not return. As a `BaseException`, it bypasses the handler's `except
-    Exception`."""
+    """Raised inside a handler that does not return. As a `BaseException`, it bypasses `except Exception`."""
 
 
 def patience_s(environment: Mapping[str, str]) -> float:
-    """Return the wall-clock limit for one handler, from `QUORBIT_PATIENCE_S`. Raises `ValueError` unless it is
-    positive."""
+    """Return one handler's wall-clock limit, `QUORBIT_PATIENCE_S`. Raises `ValueError` unless it is positive."""
     text = environment.get(TIMEOUT_VARIABLE, str(HANDLER_TIMEOUT_S))
     try:
         patience = float(text)

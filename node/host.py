@@ -166,7 +166,6 @@ class Host:
         self.processor = processor
 
     def power_on(self, at_ns: int = 0) -> None:
-        """Schedule the replica's first start at `at_ns`."""
         # A replica that begins the run crashed is not started at time 0: its scheduled restart starts it.
         if at_ns or not any(begin_ns == 0 for begin_ns, _ in self._windows_down):
             self._clock.at(at_ns, self._boot)
@@ -178,7 +177,6 @@ class Host:
 
     @property
     def up(self) -> bool:
-        """True while the replica is running."""
         return self._replica is not None
 
     def blame(self, event: Event, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ProtocolError:
@@ -225,10 +223,7 @@ class Host:
         return now_ns
 
     def _report_and_check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int | None:
-        """Report an arriving message to the observers, and spend the CPU time for verifying it.
-
-        Returns the time at which verification ends, or None if the replica crashes before then.
-        """
+        """Report and verify an arriving message. Return when that ends, or None if the replica crashes first."""
         self._trace.received(due_ns, self.me, envelope)
         self._now_ns = self.processor.check(envelope, due_ns, now_ns) if self._charges else now_ns
         if self._windows_down and self._crashes_first():
@@ -237,10 +232,7 @@ class Host:
         return self._now_ns
 
     def admit(self, size_bytes: int, due_ns: int) -> int | None:
-        """Spend CPU time on hashing `size_bytes` of transactions that arrive at `due_ns`.
-
-        Returns the time at which hashing ends. Returns None if the replica is down, or crashes before then.
-        """
+        """Hash transactions that arrive at `due_ns`. Return when that ends; None if the replica is down by then."""
         # Transactions wait in the same CPU queue as messages.
         if self._replica is not None:
             if not self.processor.hashes:
@@ -252,10 +244,7 @@ class Host:
         return None
 
     def _carry_out(self, event: Event, effects: Sequence[Effect]) -> None:
-        """Execute the `effects` with which the replica responded to `event`.
-
-        Then deliver any messages that the replica has sent to itself.
-        """
+        """Execute the `effects` of `event`, then deliver the messages that the replica has sent to itself."""
         self._event = event
         self._apply_effects(effects)
         if self._self_messages:
@@ -320,10 +309,7 @@ class Host:
         return self.blame(event, f"raised {error_text(error)}", extract_tb(error.__traceback__), "raised at")
 
     def _resume_self_messages(self, _: object, due_ns: int) -> None:
-        """Continue delivering the messages that the replica has sent to itself.
-
-        This is a clock callback. It runs after their delivery was paused to let simulated time advance.
-        """
+        """Continue delivering the replica's messages to itself, after a pause that let simulated time advance."""
         if self._replica is not None and self._self_messages:
             self._deliver_self_messages()
 
@@ -422,10 +408,7 @@ class Host:
                 self._trace.sent(self._now_ns, copy, due_ns, taken_ns)
 
     def _validate_new_type(self, kind: type, effect: Persist | Send | Broadcast) -> None:
-        """Validate the first `effect` that sends or persists a value of the type `kind`.
-
-        Later values of that type are not validated, because that would be too slow.
-        """
+        """Validate the first `effect` that sends or persists a `kind`. Validating all would be too slow."""
         # Validation calls protocol code, which may hang. Setting `handling` lets the watchdog interrupt it.
         self.handling = self._event
         self.contract.check(effect)
@@ -532,7 +515,6 @@ _EFFECT_HANDLERS: Final[dict[type[Effect], Callable[..., None]]] = {
 
 @lru_cache(maxsize=1024)
 def _others(hosts: tuple[ReplicaId, ...], me: ReplicaId) -> IntArray:
-    """Return `hosts` without `me`, as an array."""
     return np.array([host for host in hosts if host != me], dtype=np.int64)
 
 

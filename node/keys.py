@@ -89,10 +89,7 @@ class Notary:
         return self._scheme.sign(replica, signed_bytes(message.statement(), self._domain))
 
     def check(self, envelope: Envelope) -> bool:
-        """Return True if the sender's signature and all signatures inside the message are valid.
-
-        The result is cached in `envelope`.
-        """
+        """Return True if all signatures on and inside the message are valid. The result is cached in `envelope`."""
         if envelope.valid is None:
             message = envelope.message
             envelope.valid = self._is_valid(envelope.sender, message.statement(), message.signature) and all(
@@ -101,7 +98,6 @@ class Notary:
         return envelope.valid
 
     def vouches(self, evidence: Iterable[Evidence]) -> bool:
-        """Return True if every (signer, statement, signature) in `evidence` is valid."""
         return all(self._is_valid(*piece) for piece in evidence)
 
     def _is_valid(self, replica: ReplicaId, statement: Message, signature: bytes) -> bool:

@@ -51,10 +51,7 @@ _KEPT_PATHS: dict[str, str] = {}
 
 
 def protocol_names(folder: Path | None = None) -> list[str]:
-    """List every protocol name that a scenario may use, built-in ones first.
-
-    If `folder` holds the copy of a protocol that was saved with a run, that protocol's name is included.
-    """
+    """List every protocol name that a scenario may use, built-in ones first, and that of a copy in `folder`."""
     return [*PROTOCOLS, *sorted({entry.name for entry in (*_entries(), *_kept_entries(folder))} - PROTOCOLS.keys())]
 
 
@@ -127,8 +124,7 @@ def load_protocol(name: str) -> type[Replica]:
 
 
 def needs_import(name: str, folder: Path | None) -> bool:
-    """Return True if loading the protocol `name` could run third-party code: it is neither built in nor
-    imported yet."""
+    """Return True if loading `name` could run third-party code: it is neither built in nor imported yet."""
     if isinstance(name, CommandName):
         return not was_started(name.command)
     try:
@@ -199,10 +195,7 @@ def files_of(name: str) -> list[Path]:
 
 
 def source_of(name: str, folder: Path | None) -> Source | None:
-    """Return the recorded source files of the third-party protocol `name`, without importing anything.
-
-    Returns None if the protocol is built in or has not been loaded.
-    """
+    """Return the recorded source of a protocol without importing anything; None if built in or not loaded."""
     if needs_import(name, folder):
         return None
     try:
@@ -225,10 +218,7 @@ def _entries() -> list[EntryPoint]:
 
 
 def _kept_entries(folder: Path | None) -> list[EntryPoint]:
-    """Return the protocol entry points that were saved with a run in `folder`.
-
-    The list is empty if none were saved, or if their file is damaged.
-    """
+    """Return the entry points saved with a run in `folder`; none if their file is missing or damaged."""
     kept = distributions(path=[str(folder)]) if folder is not None and is_kept(folder) else ()
     try:
         return [entry for each in kept for entry in each.entry_points.select(group=ENTRY_POINT_GROUP)]

@@ -28,10 +28,7 @@ _IMPORT_SYSTEM: Final = ("importlib", "_frozen_importlib")
 
 @dataclass
 class Source:
-    """A copy of a protocol's source files, taken when the protocol was loaded.
-
-    It holds the protocol's module, and every module imported from the same folder.
-    """
+    """A copy of a protocol's module and of those that it imports from its folder, taken when it was loaded."""
 
     root: Path
     """The folder in which Python finds the module."""
@@ -74,7 +71,6 @@ def is_kept(folder: Path) -> bool:
 
 
 def is_ours(module: str) -> bool:
-    """Return True if `module` is part of Quorbit."""
     return module.partition(".")[0] == "quorbit"
 
 
@@ -173,10 +169,7 @@ def _searching(folder: Path | None) -> Iterator[None]:
 
 
 def _note_source(module: str, imported: Iterable[str]) -> None:
-    """Save a copy of the source files of the protocol in `module`, which has just been imported.
-
-    `imported` names the other modules that were loaded during that import.
-    """
+    """Save the source of the just imported `module`. `imported` names the other modules that this loaded."""
     _SOURCES.pop(module, None)
     file = getattr(sys.modules[module], "__file__", None)
     if file is None or module in ("__main__", "__mp_main__"):
@@ -234,17 +227,11 @@ def _imports(module: str, file: Path, content: bytes) -> Iterator[str]:
 
 
 class _LaterImports:
-    """An import finder for imports that a protocol makes after it was loaded, for example inside a handler.
-
-    It is needed because the protocol's folder is no longer on `sys.path` by then.
-    """
+    """Finds the imports that a protocol makes after loading, when its folder is no longer on `sys.path`."""
 
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
-        """Search a protocol's folder for the module `name`, if the import comes from that protocol's code.
-
-        Implements `importlib.abc.MetaPathFinder.find_spec`.
-        """
+        """Search a protocol's folder for the module `name`, if the import comes from that protocol's code."""
         frame = sys._getframe(1)
         while frame.f_back is not None and str(frame.f_globals.get("__name__")).startswith(_IMPORT_SYSTEM):
             frame = frame.f_back

@@ -20,8 +20,7 @@ def python_random(seed: int, name: str) -> random.Random:
 
 
 def numpy_random(seed: int, name: str) -> np.random.Generator:
-    """Return a numpy random generator (PCG64) that is seeded from `seed` and `name`. Each name gives its own
-    sequence."""
+    """Return a PCG64 generator seeded from `seed` and `name`. Each name gives its own sequence."""
     return np.random.Generator(np.random.PCG64(int.from_bytes(seed_bytes(seed, name), "big")))
 
 

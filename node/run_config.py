@@ -104,10 +104,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return next((adversary for adversary in self.adversaries if adversary.schedule is not None), None)
 
     def rounds(self, protocol: type[Replica]) -> Rounds | None:
-        """Return the leaders and network partitions that an adversary dictates for the views of `protocol`.
-
-        Returns None if no adversary dictates them.
-        """
+        """Return the leaders and partitions that an adversary dictates for the views of `protocol`, or None."""
         adversary = self.scheduled
         if adversary is None or adversary.schedule is None:
             return None
@@ -122,19 +119,14 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def elect(self) -> Elect | None:
-        """The function that elects the next leader from the replicas that voted recently; None if leaders
-        take turns."""
+        """The function that elects the next leader from recent voters; None if leaders take turns."""
         return among_recent_voters(self.committee, self.first_leader) if self.recent_voters else None
 
     def rng(self, consumer: str) -> np.random.Generator:
-        """Return the random generator named `consumer`, derived from the run's seed."""
         return numpy_random(self.seed, consumer)
 
     def mempool(self, facts: ProtocolFacts) -> Mempool:
-        """Create the kind of mempool that suits the workload and the protocol's properties, `facts`.
-
-        Transaction arrival times derive from the seed, so all nodes agree on them without communicating.
-        """
+        """Create the kind of mempool that suits the workload and the protocol's properties, `facts`."""
         if self.full_blocks:
             return FullBlocks(self.transaction_bytes, self.block_max_bytes, per_replica=isinstance(facts.shape, Dag))
         if isinstance(facts.shape, Dag):
@@ -167,7 +159,6 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return None if self.application is None else Executor(me, self.application, archive, trace)
 
     def wire_messages(self, protocol: type[Replica]) -> tuple[type[Message], ...]:
-        """Return the types of the messages that the hosts of this run exchange."""
         return wire_messages(protocol.messages, self.membership)
 
     def spawner(

@@ -24,7 +24,6 @@ class SigningKey:
 
     @classmethod
     def generate(cls) -> SigningKey:
-        """Make a new random key."""
         return cls(randombytes(SEED_BYTES))
 
     @classmethod

@@ -20,10 +20,7 @@ class Store(Protocol):
 
 
 class Archive(Protocol):
-    """A replica's durable key-value storage for data that keeps growing, such as its block history.
-
-    Values are read one key at a time, so they need not all fit into memory.
-    """
+    """Durable key-value storage for growing data, such as blocks. It is read by key and need not fit in memory."""
 
     def write(self, key: bytes, value: object) -> None:
         """Store `value` under `key`. It becomes durable at the same moment as the replica's other persisted state."""

@@ -19,10 +19,7 @@ Details = ParamSpec("Details")
 
 
 class Execution(NamedTuple):
-    """The outcome of applying one final block to a replica's application.
-
-    `position` is the block's place in the chain, where 0 stands for the application's initial state.
-    """
+    """The outcome of applying the final block at `position`, where 0 stands for the initial state."""
 
     position: int
     block: bytes

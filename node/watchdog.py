@@ -74,8 +74,7 @@ def watched(
 
 
 class _Watchdog(threading.Thread):
-    """A thread that detects a protocol handler that runs too long, and then interrupts the thread that runs
-    the hosts."""
+    """A thread that interrupts the thread of the hosts when a protocol's handler runs too long."""
 
     def __init__(self, hosts: Sequence[Host], patience_s: float, last_resort: Callable[[str], None] | None) -> None:
         super().__init__(name="quorbit-watchdog", daemon=True)
@@ -143,8 +142,7 @@ def interrupt(thread: int) -> None:
 
 @contextmanager
 def wakeable() -> Iterator[None]:
-    """Within this context, let `interrupt` wake this thread from a sleep. This works only in the main thread,
-    on Unix."""
+    """Let `interrupt` wake this thread from a sleep. This works only in the main thread, on Unix."""
     if not _can_wake() or threading.current_thread() is not threading.main_thread():
         yield
         return

@@ -26,7 +26,6 @@ _AGGREGATE_FIELDS: Final = frozenset({"signers", "signatures"})
 
 
 def encode(message: Message) -> bytes:
-    """Encode a message together with its signature."""
     return _encode(message)
 
 
@@ -39,16 +38,12 @@ def decoder(messages: Sequence[type[Message]]) -> msgspec.msgpack.Decoder[Messag
 
 
 def signed_bytes(statement: Message, domain: bytes) -> bytes:
-    """Return the bytes that a signature covers: `domain`, which ties the signature to one run, and the encoded
-    statement."""
+    """Return the bytes that a signature covers: the run's `domain`, then the encoded statement."""
     return domain + _encode(statement)
 
 
 def aggregates_in(value: object) -> Iterator[Aggregate]:
-    """Yield (signers, signatures) for each certificate in a message, however deeply it is nested.
-
-    Any struct with the fields `signers` and `signatures` counts as a certificate.
-    """
+    """Yield (signers, signatures) for each struct in a message that has these fields, however deeply nested."""
     if isinstance(value, msgspec.Struct) and _AGGREGATE_FIELDS.issubset(value.__struct_fields__):
         named = msgspec.structs.asdict(value)
         if named["signers"]:

@@ -465,10 +465,7 @@ class Alpenglow(ChainReplica):
             self.emit(SetTimer(_MAKE, self._slot_ns))
 
     def _parent_of(self, view: View) -> Block | None:
-        """Return the block that this leader's proposal in slot `view` must extend, or None if it has not arrived yet.
-
-        In the leader's first slot, that is a certified block. In later slots, it is the leader's previous block.
-        """
+        """Return the block that this leader's proposal in slot `view` must extend, or None if it is missing."""
         if view != window_start(view):
             before = self._slots.get(View(view - 1))
             return None if before is None else before.proposed
@@ -489,11 +486,7 @@ class Alpenglow(ChainReplica):
                 self._try_to_notarize(block.view)
 
     def _try_to_notarize(self, view: View) -> None:
-        """Vote for the block proposed in slot `view`, if its parent is valid and this replica has not voted in that
-        slot.
-
-        After voting, try the leader's next slot too, because its block may have arrived already.
-        """
+        """Vote once in slot `view`, if its block's parent is valid. Then try the leader's next slot."""
         slot = self._open(view)
         if slot is None or slot.proposed is None or slot.said.voted or not self._has_valid_parent(slot.proposed):
             return

@@ -625,10 +625,7 @@ class Autobahn(LaneReplica):
             self._decide(sender, Proven(message.cut, message.certificate))
 
     def _decide(self, source: ReplicaId, proven: Proven) -> None:
-        """Record and persist the decision `proven`, start the next slots, and commit the batches that are now ordered.
-
-        Missing batches are fetched from the peer `source`.
-        """
+        """Persist a decision, start the next slots, and commit the ordered batches, fetching from `source`."""
         cut = proven.cut
         self.decided[cut.slot] = proven
         self.emit(Persist(f"cut {cut.slot}", proven))

@@ -67,10 +67,7 @@ class Availability(msgspec.Struct, frozen=True, array_like=True):
             raise ValueError("a proof of availability needs one signature per signer")
 
     def evidence(self, lane: ReplicaId) -> Iterator[Evidence]:
-        """Yield (signer, signed message, signature) for each acknowledgement in this proof that a batch is available.
-
-        `lane` is the replica that created the batch.
-        """
+        """Yield (signer, signed message, signature) for each acknowledgement. `lane` made the batch."""
         for signer, signature in zip(self.signers, self.signatures, strict=True):
             yield signer, Acknowledge(lane, self.tip), signature
 

@@ -242,11 +242,7 @@ class OrbitBft(Pbft):
         )
 
     def _submit_to_plane(self, plane: OwnPlane, sender: ReplicaId, proposal: PrePrepare) -> None:
-        """Start this orbital plane's agreement on the block in `proposal`, and defer the proposal until the plane
-        agrees.
-
-        An agreement that is already running is not started again.
-        """
+        """Start the plane's agreement on `proposal`, unless it is running, and defer the proposal until then."""
         block = proposal.block
         if self.holds_or_waits(block.parent, block.height - 1, sender, proposal):
             plane.deferred[block.id] = sender, proposal

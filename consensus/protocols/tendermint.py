@@ -337,10 +337,7 @@ class Tendermint(ChainReplica):
     # Lines 22 to 48: votes in this round
 
     def _advance(self) -> None:
-        """Take every action that the current round's proposal and votes now allow, in the order of the paper's rules.
-
-        The actions are prevoting, locking, precommitting and starting timers.
-        """
+        """Take every action that this round's proposal and votes allow, in the order of the paper's rules."""
         proposal = self.proposals.get(self.view)
         if proposal is not None and self.step == PROPOSE:
             self._prevote_on(proposal)

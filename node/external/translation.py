@@ -24,10 +24,7 @@ from quorbit.node.external import lines
 
 
 class Opaque(Message, frozen=True, array_like=True, tag=True):
-    """A custom message of an external replica program, whose `body` Quorbit does not decode.
-
-    The other fields list the blocks, votes and certificates in the message.
-    """
+    """A program's custom message. Quorbit does not decode `body`; other fields list its blocks and votes."""
 
     name: str
     body: bytes
@@ -77,7 +74,6 @@ def carried_blocks(message: Message) -> tuple[Block, ...]:
 
 
 def header_of(block: Block) -> lines.BlockHeader:
-    """Convert a block to the JSON header that is passed to an external replica program."""
     return lines.BlockHeader(
         id=block.id.hex(),
         parent=block.parent.hex(),
@@ -155,8 +151,7 @@ class LineReader:
         self._n = n
 
     def block(self, name: str) -> Block:
-        """Return the replica's block whose id is the hexadecimal string `name`. Raises ValueError if it has no such
-        block."""
+        """Return the block with the hexadecimal id `name`. Raises ValueError if the replica has none."""
         block = self.blocks.get(bytes.fromhex(name))
         if block is None:
             raise ValueError(f"this replica has not built, received or recovered a block {name[:8]!r}")
@@ -169,8 +164,7 @@ class LineReader:
         return ReplicaId(number)
 
     def message(self, line: lines.AnyMessage) -> Message:
-        """Convert a message from an external program's JSON output to one of Quorbit's message objects, still
-        unsigned."""
+        """Convert a message from a program's JSON to one of Quorbit's, still unsigned."""
         match line:
             case lines.VoteMessage():
                 return _vote(line)

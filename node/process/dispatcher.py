@@ -31,10 +31,7 @@ class Dispatcher:
     def __init__(
         self, shared: SharedParts, runners: Mapping[int, ReplicaRunner], clock: RealTimeClock, counters: NodeCounters
     ) -> None:
-        """Set up the delivery of incoming frames (signed messages) to the replicas of this process.
-
-        `runners` maps each replica's number to the object that runs it. Dropped frames are counted in `counters`.
-        """
+        """Set up delivery to `runners`, given by replica. Dropped frames are counted in `counters`."""
         self._shared = shared
         self._runners = runners
         self._first = next(iter(runners.values()))
@@ -62,10 +59,7 @@ class Dispatcher:
         self._inbox.release()
 
     def _needed_ns(self, frame: Frame, message: MessageFrame) -> int:
-        """Return the time by which the signature of a received message must have been verified.
-
-        Raises `Refused` if the delivery times in the message are malformed.
-        """
+        """Return the time by which a message must be verified. Raises `Refused` if its times are malformed."""
         due_ns = self._first.stream.due_ns(frame, message)
         # Waiting spreads the work of many small processes. A large process would only be woken more often.
         return due_ns if len(self._runners) == 1 else 0
@@ -156,10 +150,7 @@ class Dispatcher:
         return rumour
 
     def _open_batch(self, sender: int, parcel: BatchParcel, to: int) -> Batch | Request:
-        """Convert `parcel`, which replica `sender` sent to `to`, into a transaction batch or a request for a batch.
-
-        Raises `Refused` if the parcel is invalid or misaddressed.
-        """
+        """Convert `parcel` into a batch or a request for one. Raises `Refused` if it is invalid or misaddressed."""
         batch, lanes = Batch(parcel.lane, parcel.first, parcel.end), self._shared.lanes
         if lanes is None or batch.first > batch.end:
             raise Refused(Refusal.UNREADABLE)
@@ -172,10 +163,7 @@ class Dispatcher:
         return Request(batch, sender) if parcel.requested else batch
 
     def _open_handover(self, sender: int, parcel: HandoverParcel, to: int) -> Handover | Offer | Pull:
-        """Convert `parcel`, which replica `sender` sent to `to`, into a message of the handover of transactions.
-
-        Raises `Refused` if the parcel is invalid, or if the run has no such handovers.
-        """
+        """Convert `parcel` into a handover message. Raises `Refused` if it is invalid or the run has none."""
         batches, offered = (tuple(Batch(*span) for span in spans or ()) for spans in (parcel.batches, parcel.offered))
         invalid = any(lane >= self._n or first > end for lane, first, end in (*batches, *offered))
         if invalid or to == ALL or self._shared.lanes is None or self._shared.config.membership is None:

@@ -81,10 +81,7 @@ class ResendRequest(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Resumption(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A notice that the sender will not resend any message with a sequence number below `sequence`.
-
-    Either the receiver does not need those messages, or the sender no longer has them.
-    """
+    """A notice that messages below `sequence` will not be resent: they are not needed, or no longer kept."""
 
     to_all: bool
     sequence: int
@@ -144,10 +141,7 @@ class NodeConfigFrame(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class RetainedRequest(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """A node's request that the launcher publish the node's configuration and the run's status again.
-
-    Both are retained MQTT messages, which another client of the broker may have overwritten.
-    """
+    """A node's request that the launcher publish the node's configuration and the run's status again."""
 
     refused: dict[str, int]
     """Frames dropped so far, by reason."""

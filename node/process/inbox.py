@@ -58,10 +58,7 @@ class Inbox:
         self._count = 0
 
     def put(self, topic: str, payload: bytes) -> None:
-        """Parse the MQTT `payload` and add it to the queue.
-
-        Raises `Refused` if the payload is malformed or does not say when to deliver it at this node.
-        """
+        """Parse and queue `payload`. Raises `Refused` if it is malformed or has no delivery time for this node."""
         frame = parse_frame(payload)
         # Control frames are urgent. Releasing one also releases all earlier frames, to keep the order.
         passed_ns, release_ns = self._clock.passed_ns, 0
@@ -77,10 +74,7 @@ class Inbox:
             self._clock.at(release_ns, self._on_time, self._count)
 
     def release(self, last: int | None = None) -> None:
-        """Pass the waiting frames to the `accept` callback, oldest first.
-
-        Frames are numbered from 1 in order of arrival. If `last` is given, frames with a higher number keep waiting.
-        """
+        """Pass the waiting frames to `accept`, oldest first: all, or up to the number `last`, counted from 1."""
         waiting = self._waiting
         while waiting and (last is None or waiting[0][0] <= last):
             _, received = waiting.popleft()

@@ -58,10 +58,7 @@ class NodeAssignment:
 
 
 def shorten_collection_pauses(*, served: bool) -> None:
-    """Tune Python's garbage collector so that it pauses this node only briefly.
-
-    Set `served` if the node answers RPC requests; only then are full collections still run.
-    """
+    """Make garbage collections short. Full ones still run only if the node answers RPC requests (`served`)."""
     # Everything loaded so far lives until the end, so the garbage collector need not scan it.
     gc.freeze()
     # A full collection scans all blocks so far, so its pause would grow. Young cycles are still freed. A served node
@@ -156,10 +153,7 @@ class Node:
             await asyncio.wait([each.config for each in waiting], timeout=min(CONFIG_RETRY_S, TIMEOUT_S))
 
     def _make_runners(self, common: NodeConfig) -> SharedParts:
-        """Create a `ReplicaRunner` for each replica of this process, and return the objects that they all share.
-
-        `common` is the configuration of any one of these replicas.
-        """
+        """Create each replica's runner, and return what they share. `common` is the configuration of any of them."""
         for each in self._replicas:
             if each.config.result().replica != each.number or common.members[each.number] != each.key.public:
                 raise NodeError(f"the key is not that of replica {each.number} in this run")
@@ -214,10 +208,7 @@ class Node:
                 await asyncio.sleep(interval_s)
 
     def _save(self, replica: HostedReplica) -> None:
-        """Write a replica's counters and trace to its store.
-
-        Statistics of the whole process, such as CPU time and memory, are saved with the first replica only.
-        """
+        """Write a replica's counters and trace to its store. Those of the whole process go with the first replica."""
         if replica is self._first:
             import resource  # Unix only; reports import this module on every system
 

@@ -19,10 +19,7 @@ from quorbit.node.wire import Envelope, encode
 
 
 class NodeBus(Forwarding):
-    """Forwards a replica's messages to other replicas through the broker.
-
-    Messages are queued until `flush`, so that the replica's state can be saved before they leave.
-    """
+    """Forwards a replica's messages through the broker, at `flush`, so that its state can be saved first."""
 
     def __init__(
         self,
@@ -122,10 +119,7 @@ class NodeBus(Forwarding):
         self._queue(to, tuple(stated_ns), encode_parcel(encoded), True)
 
     def _to_parcel(self, parcel: object, actions: object) -> Parcel:
-        """Convert a message about transactions, or a gossip message, into the struct that is sent to the broker.
-
-        For a gossip message, `actions` identifies its kind: full copy, announcement or request.
-        """
+        """Convert a message about transactions, or a gossip message, into the struct that is sent to the broker."""
         if isinstance(parcel, Batch):
             return BatchParcel(*parcel)
         if isinstance(parcel, Request):

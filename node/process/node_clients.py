@@ -106,10 +106,7 @@ class ReplicatedLanes(Lanes):
                 first = end
 
     def publish_again(self, lane: int, first: int) -> None:
-        """Mark the transactions of the mempool queue `lane` for resending to the other processes.
-
-        Resending starts at the index `first`.
-        """
+        """Mark the transactions of `lane` from the index `first` for resending to the other processes."""
         self._published[lane] = min(first, self._published[lane])
 
     def extend_copy(self, update: LaneEntries) -> None:
@@ -149,10 +146,7 @@ class ReplicatedLanes(Lanes):
         return super()._payload(me, now_ns, max_bytes, parent)
 
     def _oldest(self, ready: Ready, max_bytes: int) -> dict[int, int]:
-        """Choose the transactions for a block: the oldest ones in `ready` that together fit into `max_bytes`.
-
-        Transactions from other processes are skipped if their sizes have not arrived here.
-        """
+        """Choose the oldest transactions in `ready` that fit, skipping those whose sizes have not arrived here."""
         copied = {}
         for number, (first, end) in ready.items():
             # A message that is delivered late can trigger a proposal that is dated before the newest transactions.

@@ -60,10 +60,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """None unless the chain is served. Then the delays cover a limited period, and later configurations renew them."""
 
     def with_code_in(self, folder: Path | None) -> NodeConfig:
-        """Return a copy of this configuration that loads the user's protocol and application from `folder`.
-
-        If `folder` is None, the configuration is returned unchanged.
-        """
+        """Return a copy that loads the user's protocol and application from `folder`, unless that is None."""
         if folder is None:
             return self
         path, application = str(folder.absolute()), self.run.application
@@ -121,11 +118,7 @@ def node_config_for(
     gossip: GossipConfig | None = None,
     clients: ClientConfig | None = None,
 ) -> NodeConfig:
-    """Build the configuration for the process that runs `replica`.
-
-    `timetable` holds the delays from that replica to all others, and `members` the public keys of all replicas.
-    `windows_down` lists the (begin, end) times in ns of the replica's scheduled downtimes.
-    """
+    """Build the configuration for the process that runs `replica`."""
     jitter = timetable.jitter
     return NodeConfig(
         run=run,
@@ -154,7 +147,6 @@ _decode = msgspec.msgpack.Decoder(NodeConfig).decode
 
 
 def pack(config: NodeConfig) -> bytes:
-    """Encode and compress a configuration."""
     return zlib.compress(_encode(config), _COMPRESSION_LEVEL)
 
 

@@ -18,10 +18,7 @@ _DIGITS = 3
 
 
 class NodeCounters(msgspec.Struct, kw_only=True):
-    """Statistics of one replica's process, such as verified signatures and dropped frames.
-
-    An instance covers one start of the process, or holds the sum over several.
-    """
+    """Statistics of one replica's process, for one start or summed over several."""
 
     verifications: int = 0
     """Distinct signatures that were verified."""
@@ -43,22 +40,17 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     gossip: GossipAccount = msgspec.field(default_factory=GossipAccount)
 
     def refuse(self, reason: str) -> None:
-        """Count one message (frame) from another process that was refused for this `reason`."""
         self.refused[reason] = self.refused.get(reason, 0) + 1
 
 
 def refusal_text(refused: Mapping[str, int]) -> str:
-    """Return a clause for an error message that lists how many messages were `refused` for each reason; "" if none
-    were."""
+    """Return a clause that lists how many messages were `refused` for each reason; "" if none were."""
     listed = ", ".join(f"{count:,} {reason.replace('_', ' ')}" for reason, count in refused.items())
     return f", and refused frames from others: {listed}" if listed else ""
 
 
 class Lateness:
-    """A histogram of how long after their due times messages were delivered.
-
-    Values are microseconds of emulated time, rounded down to three significant digits.
-    """
+    """A histogram of how late messages were delivered, in emulated µs, rounded down to three significant digits."""
 
     def __init__(self) -> None:
         self.count = 0

@@ -31,10 +31,7 @@ class GossipConfig(msgspec.Struct, frozen=True):
 
 
 class NamedRumour(Rumour):
-    """A gossiped broadcast that all processes can identify, by the replica that started it and a unique number.
-
-    It also keeps the encoded content, for sending to other processes.
-    """
+    """A gossiped broadcast with its encoded content, which all processes identify by its origin and a number."""
 
     __slots__ = ("content", "number", "origin")
 

@@ -59,7 +59,6 @@ class PagedMap:
         return value
 
     def page_out(self) -> None:
-        """Move the oldest entries from memory to disk, if there are too many."""
         # After a restart the whole chain is in memory. The limit spreads its writing over many short pauses.
         count = min(len(self._recent) - self._recent_entries, self._recent_entries)
         if count > 0:
@@ -91,12 +90,10 @@ class PagedChain:
         return block
 
     def append(self, block: Block) -> None:
-        """Add `block` at the end of the chain."""
         self._blocks[self._length] = block
         self._length += 1
 
     def pop(self) -> Block:
-        """Remove and return the last block of the chain."""
         block = self[-1]
         self._length -= 1
         return block

@@ -12,10 +12,7 @@ Span = tuple[Index, Index, Index]
 
 
 class BatchParcel(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """A message between processes that shares a batch of transactions, or requests that batch.
-
-    The batch holds the transactions `first` to `end - 1` of the mempool queue `lane`.
-    """
+    """A message between processes that shares or requests the transactions `first` to `end - 1` of `lane`."""
 
     lane: Index
     first: Index

@@ -34,8 +34,6 @@ REQUEST_TIMEOUT_NS = 500_000_000
 
 
 class _Sent(NamedTuple):
-    """A sent message that is kept in case it must be resent."""
-
     to: int
     sequence: int
     due_ns: tuple[int, ...]
@@ -199,10 +197,7 @@ class ReliableStream:
         self._resend(sender, False, next_to_me if known else 1, greeting.boot_ns)
 
     def _request(self, sender: int, peer: _Peer) -> None:
-        """Ask the node `sender` to resend the messages that this node has missed.
-
-        Does nothing if `sender` was already asked within the last `REQUEST_TIMEOUT_NS`.
-        """
+        """Ask `sender` to resend the missed messages, at most once per `REQUEST_TIMEOUT_NS`."""
         now_ns = self._now_ns()
         if peer.requested_ns and now_ns - peer.requested_ns < REQUEST_TIMEOUT_NS:
             return
@@ -237,10 +232,7 @@ class ReliableStream:
 
 
 def _receiver_index(receiver: int, sender: int, to: int) -> int:
-    """Return the position of `receiver` in a message's list of delivery times, which has one entry per receiver.
-
-    `to` is the message's destination: one node, or `ALL` for a broadcast.
-    """
+    """Return the index of `receiver` in the delivery times of a message to `to`, which is one node or `ALL`."""
     # A unicast has one delivery time. A broadcast has one for each node except the sender, in node order.
     if to != ALL:
         return 0

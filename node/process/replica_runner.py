@@ -97,7 +97,6 @@ class ReplicaRunner:
         signer: FrameSigner,
         publish: Callable[[int, bytes], None],
     ) -> None:
-        """Set up the replica's network model and reliable messaging."""
         me, n = config.replica, config.run.hosts
         self.me = me
         self.progress = ReplicaProgress()
@@ -140,7 +139,6 @@ class ReplicaRunner:
 
     @property
     def up(self) -> bool:
-        """True while the replica is running."""
         return self._host is not None and self._host.up
 
     @property
@@ -222,28 +220,19 @@ class ReplicaRunner:
             )
 
     def renew_delays(self, config: NodeConfig) -> None:
-        """Switch to the network delays in `config` if they cover a later period than the current ones.
-
-        Under `quorbit serve`, the launcher sends such updated configurations while the chain runs.
-        """
+        """Switch to the delays in `config` if they cover a later period, as under `quorbit serve`."""
         timetable = config.timetable()
         if timetable.times_ns[0] > self._delays.current.times_ns[0]:
             self.config, self._delays.current = config, timetable
 
     def submit(self, transaction: bytes) -> Admission:
-        """Submit a transaction from an outside client, such as an RPC caller, to this replica, and return its answer.
-
-        The run must have an application.
-        """
+        """Submit an outside client's transaction, and return the answer. The run must have an application."""
         if self._intake is None or self._clock is None or not 0 <= self._clock.passed_ns <= self._clock.end_ns:
             return Admission("receiver_down")
         return self._intake.submit(self.me, transaction, self._clock.passed_ns)
 
     def commit(self) -> None:
-        """Save the replica's pending state and trace records to its store, in one database transaction.
-
-        This includes a record of how late its recent messages were delivered.
-        """
+        """Save the pending state and trace records, including lateness, in one database transaction."""
         if self._lateness_us:
             assert self._clock is not None, "nothing is delivered before start()"
             self._trace_log.delivered(self._clock.now_ns, self._lateness_us)
@@ -253,12 +242,10 @@ class ReplicaRunner:
             self._paged.page_out()
 
     def forget_old_messages(self) -> None:
-        """Free the sent messages that no peer can still ask for."""
         if self._clock is not None:
             self.stream.forget(self._clock.passed_ns - self._clock.emulated_ns(RESEND_WINDOW_NS))
 
     def update_counters(self) -> None:
-        """Bring the node's counters up to date."""
         counters = self._counters
         if self._host is not None and self._clock is not None:
             counters.work = self._host.processor.work(min(self._clock.passed_ns, self._clock.end_ns))

@@ -23,10 +23,7 @@ _OWN_SIGNATURES = 4096
 
 
 def domain(run: str) -> bytes:
-    """Return the prefix that replicas add to all data that they sign in `run`.
-
-    The prefix contains the run's name, so a signature from one run is invalid in any other.
-    """
+    """Return the prefix of all data signed in `run`, which makes a signature invalid in any other run."""
     return b"quorbit/" + run.encode()
 
 

@@ -41,10 +41,7 @@ class FrameSigner:
 
 
 class LauncherListener:
-    """Authenticates the frames that a node receives from the launcher, the process that coordinates the run.
-
-    Forged and replayed frames are refused.
-    """
+    """Authenticates the frames that a node receives from the launcher, and refuses forged and replayed ones."""
 
     def __init__(self, run: str) -> None:
         self._run = run
@@ -111,10 +108,7 @@ def check_address(topic: str, frame: Frame, receiver: int) -> None:
 
 
 def publisher(link: MqttLink, run: str, sender: int) -> Callable[[int, bytes], None]:
-    """Return a function `publish(to, payload)` that publishes bytes from `sender` over the MQTT connection `link`.
-
-    `to` is a node's number, `ALL` or `LAUNCHER`; it selects the topic.
-    """
+    """Return `publish(to, payload)` for `sender`, where `to` is a node's number, `ALL` or `LAUNCHER`."""
 
     def publish(to: int, payload: bytes) -> None:
         link.publish(topics.outgoing(run, sender, to), payload)

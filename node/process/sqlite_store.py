@@ -78,15 +78,11 @@ class SqliteStore:
         self._database.execute("INSERT INTO incarnations (number) VALUES (?)", (self.incarnation,))
 
     def put(self, key: str | bytes, value: msgspec.Struct) -> None:
-        """Store `value` under `key`. It becomes durable at the next `commit`, which the node calls before sending
-        anything."""
+        """Store `value` under `key`. It is durable after `commit`, which the node calls before sending anything."""
         self._promises[key] = value
 
     def recover(self) -> Recovered:
-        """Return the latest stored value of each key, after committing any pending writes.
-
-        The keys are in the order in which they were first stored.
-        """
+        """Commit pending writes, and return each key's latest value, in the order in which keys were first stored."""
         self.commit()
         rows = self._database.execute("SELECT key, type, value FROM promises ORDER BY place")
         return {key: msgspec.msgpack.decode(value, type=_known_type(name)) for key, name, value in rows}
@@ -96,8 +92,7 @@ class SqliteStore:
         self._archived[key] = _encode(value)
 
     def read(self, key: bytes, kind: Any) -> Any:
-        """Read the value stored under `key` in the `archive` table, and decode it as type `kind`. Returns None if
-        absent."""
+        """Return the value of `key` in the `archive` table, decoded as `kind`, or None if it is absent."""
         value = self._archived.get(key)
         if value is None:
             (value,) = self._database.execute("SELECT value FROM archive WHERE key = ?", (key,)).fetchone() or (None,)
@@ -121,8 +116,7 @@ class SqliteStore:
         return [counters for (counters,) in self._database.execute(_COUNTERS)]
 
     def commit(self) -> None:
-        """Write all pending values and trace records in one transaction, so that they survive a crash of this
-        process."""
+        """Write all pending values and trace records in one transaction, so that they survive a crash."""
         if not self._promises and not self._records and not self._archived:
             return
         execute = self._database.execute

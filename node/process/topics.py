@@ -12,7 +12,6 @@ from quorbit.node.process.frame_types import ALL, LAUNCHER
 
 
 def root(run: str) -> str:
-    """Return the prefix of all topics of `run`."""
     return f"quorbit/{run}"
 
 
@@ -42,10 +41,7 @@ def incoming_at_launcher(run: str, n: int) -> list[str]:
 
 
 def incoming_at_node(run: str, replicas: Collection[int], n: int) -> list[str]:
-    """Return the MQTT topic filters to which a node subscribes, to receive all messages for its `replicas`.
-
-    `n` is the number of replicas in the whole run.
-    """
+    """Return the MQTT topic filters to which a node subscribes, to receive all messages for its `replicas`."""
     broadcasts = [outgoing(run, sender, ALL) for sender in range(n) if any(each != sender for each in replicas)]
     return [*broadcasts, *(f"{root(run)}/from/+/{replica}" for replica in sorted(replicas))]
 

@@ -30,10 +30,7 @@ class TraceRecord(msgspec.Struct, frozen=True, array_like=True):
     now_ns: int
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
-        """Pass the recorded event to the observers of `trace`, as an event of `replica`.
-
-        The default does nothing, for records that only the launcher reads.
-        """
+        """Pass the event to the observers of `trace`. Records that only the launcher reads do nothing."""
 
 
 class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=0):
@@ -65,8 +62,6 @@ class SentRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True
 
 
 class ProposedRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=True, tag=1):
-    """The record of a replica proposing a block (`Observer.proposed`)."""
-
     message: SomeMessage
 
     def __post_init__(self) -> None:
@@ -75,7 +70,6 @@ class ProposedRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=
 
     @property
     def block(self) -> Block:
-        """The block that is proposed."""
         block = self.message.proposes()
         assert block is not None, "such a record is not made"
         return block
@@ -85,8 +79,6 @@ class ProposedRecord(TraceRecord, Generic[SomeMessage], frozen=True, array_like=
 
 
 class EnteredRecord(TraceRecord, frozen=True, array_like=True, tag=2):
-    """The record of a replica entering a view (`Observer.entered`)."""
-
     view: View
     timed_out: bool
 
@@ -113,10 +105,7 @@ class AdoptedRecord(TraceRecord, frozen=True, array_like=True, tag=4):
 
 
 class SpeculatedRecord(TraceRecord, frozen=True, array_like=True, tag=10):
-    """The record of a replica treating `block` as speculatively final (`Observer.speculated`).
-
-    Only an equivocation by the block's proposer can revert such a block.
-    """
+    """The record of `Observer.speculated`. Only an equivocation by its proposer can revert the block."""
 
     block: Block
 
@@ -125,8 +114,6 @@ class SpeculatedRecord(TraceRecord, frozen=True, array_like=True, tag=10):
 
 
 class CommittedRecord(TraceRecord, frozen=True, array_like=True, tag=5):
-    """The record of a replica committing a block (`Observer.committed`)."""
-
     block: Block
 
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
@@ -143,10 +130,7 @@ class AppliedRecord(TraceRecord, frozen=True, array_like=True, tag=30):
 
 
 class SettledRecord(TraceRecord, frozen=True, array_like=True, tag=11):
-    """The record of a subgroup's decision: a replica committed `block` on the group's own chain (`Observer.settled`).
-
-    The group, such as the satellites of one orbital plane, consists of the replicas in `members`.
-    """
+    """The record of `Observer.settled`: a replica committed `block` on the chain of the group `members`."""
 
     members: tuple[ReplicaId, ...]
     group: bytes
@@ -157,8 +141,6 @@ class SettledRecord(TraceRecord, frozen=True, array_like=True, tag=11):
 
 
 class RejectedRecord(TraceRecord, frozen=True, array_like=True, tag=6):
-    """The record of a replica rejecting a message (`Observer.rejected`)."""
-
     sender: ReplicaId
     reason: str
 
@@ -167,8 +149,6 @@ class RejectedRecord(TraceRecord, frozen=True, array_like=True, tag=6):
 
 
 class RestartedRecord(TraceRecord, frozen=True, array_like=True, tag=7):
-    """The record of a replica restarting after a crash (`Observer.restarted`)."""
-
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
         trace.restarted(self.now_ns, replica)
 
@@ -234,10 +214,7 @@ class TransactionRecord(TraceRecord, frozen=True, array_like=True, tag=23):
     content: bytes = b""
 
     def append_to(self, lanes: Lanes, replica: int, censored_clients: Collection[int]) -> None:
-        """Add the recorded transaction to the mempool of `replica`. `lanes` holds the mempools of all replicas.
-
-        Transactions of `censored_clients` go into separate queues.
-        """
+        """Add the transaction to the mempool of `replica`. Those of `censored_clients` go into separate queues."""
         singled_out = self.client if self.client in censored_clients else 0
         lanes.append(
             replica, self.submitted_ns, self.entered_ns, self.size_bytes, singled_out, self.client, self.content
@@ -295,7 +272,6 @@ class BlockLog(Observer):
         self._encode = msgspec.msgpack.Encoder().encode
 
     def write(self, record: TraceRecord) -> None:
-        """Encode `record` and add it to the log."""
         self._append(self._encode(record))
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
@@ -357,10 +333,7 @@ class TraceLog(BlockLog):
         self.write(RestartedRecord(now_ns))
 
     def delivered(self, now_ns: int, lateness_us: Sequence[int]) -> None:
-        """Record how far behind schedule recent messages were delivered in a real-time run.
-
-        `lateness_us` has one value for each message since the previous call.
-        """
+        """Record how late each message since the previous call was delivered."""
         self.write(DeliveredRecord(now_ns, tuple(lateness_us)))
 
 

@@ -113,10 +113,7 @@ async def listen(port: int, methods: Mapping[str, Method], travel: Travel) -> As
 
 
 def _why_foreign(headers: Mapping[str, str], port: int) -> str | None:
-    """Check whether an HTTP request may come from a web page in a browser, and return the reason to refuse it if so.
-
-    Returns None if the request is acceptable.
-    """
+    """Return the reason to refuse a request that may come from a web page in a browser, or None."""
     # After DNS rebinding, the Host header has the page's name. Without rebinding, a page can still submit a form or
     # load a URL, but its browser then sends one of the other two headers.
     hosts = [f"{name}{suffix}" for name in (LOOPBACK, "localhost") for suffix in (f":{port}", "")]

@@ -82,7 +82,6 @@ class RpcMethods:
         return {"node_info": node, "sync_info": blocks | {"catching_up": False}, "validator_info": validator}
 
     async def genesis(self) -> Json:
-        """Return the chain's genesis document."""
         genesis = self._genesis
         evidence = {
             "max_age_num_blocks": str(abci.EVIDENCE_BLOCKS),
@@ -217,10 +216,7 @@ class RpcMethods:
                 future.set_result((applied.block.position, reply))
 
     def _block_summary(self, prefix: str, height: int) -> Json:
-        """Describe the block at `height` for the `status` response: block hash, app hash, height and time.
-
-        Each key starts with `prefix`, as in "latest_block_hash".
-        """
+        """Describe the block at `height` for `status`, with keys that start with `prefix`."""
         block = self._history.block(height)[0] if height else None
         return {
             f"{prefix}_block_hash": _hex(block.id) if block else "",

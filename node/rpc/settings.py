@@ -15,7 +15,6 @@ FIRST_PORT, PORT_STEP = 26657, 10
 
 
 def url_of(port: int) -> str:
-    """Return the URL of the node that listens on `port`."""
     return f"http://{LOOPBACK}:{port}"
 
 

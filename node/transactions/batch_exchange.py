@@ -55,10 +55,7 @@ _DEALT_AT_ONCE: Final = 4096
 
 @dataclass(frozen=True)
 class BatchRules:
-    """The settings for grouping transactions into batches.
-
-    A replica closes and broadcasts a batch when the batch reaches `max_bytes`, or after at most `max_delay_ns`.
-    """
+    """The limits of a batch: it is closed and broadcast at `max_bytes`, or after at most `max_delay_ns`."""
 
     max_bytes: int
     max_delay_ns: int
@@ -67,8 +64,7 @@ class BatchRules:
 
 
 class SealedBatch(NamedTuple):
-    """A message that carries one transaction batch. `lane` is the replica that created it, and `number` counts that
-    replica's batches from 0."""
+    """One batch of the replica `lane`, whose batches `number` counts from 0."""
 
     lane: int
     number: int
@@ -90,10 +86,7 @@ class Acknowledgement(NamedTuple):
 
 
 class Reminder(NamedTuple):
-    """A message that asks a peer for an overdue acknowledgement of transaction batches.
-
-    `lane` is the replica that created the batches, and `batches` is how many the peer should have acknowledged.
-    """
+    """A request for an overdue acknowledgement of the first `batches` batches of the replica `lane`."""
 
     lane: int
     batches: int
@@ -215,10 +208,7 @@ class BatchExchange(Intake):
         self._schedule_seal(replica)
 
     def _schedule_seal(self, me: int) -> None:
-        """Set the alarm at which replica `me` closes and broadcasts its next batch.
-
-        Does nothing if no transaction waits, or if an alarm is already set early enough.
-        """
+        """Set the alarm that closes the next batch of `me`, if a transaction waits and no earlier alarm is set."""
         author, lane, first = self._authors[me], self._batches.lanes[me], self._batches.bounds[me][-1]
         if first == len(lane):
             return
@@ -264,8 +254,7 @@ class BatchExchange(Intake):
             self._store_next(me, me, now_ns)
 
     def _remind(self, me: int, now_ns: int) -> None:
-        """Send reminders to peers whose acknowledgements are overdue. Repeat after each timeout until all have
-        acknowledged."""
+        """Remind the peers whose acknowledgements are overdue, after each timeout until all have answered."""
         author, sealed_ns = self._authors[me], self._batches.sealed_ns[me]
         overdue = bisect_right(sealed_ns, now_ns - self._timeout_ns)
         for peer, batches in enumerate(author.acknowledged):
@@ -321,10 +310,7 @@ class BatchExchange(Intake):
                 host.deliver(message.envelope, self._clock.now_ns)
 
     def _block(self, me: int, envelope: Envelope, now_ns: int) -> bool:
-        """Hold back a consensus message if its receiver `me` lacks transaction batches that its blocks refer to.
-
-        The missing batches are requested from peers. Returns True if the message is held back.
-        """
+        """Return True after holding back a message whose blocks name batches that `me` lacks, and request those."""
         host, stored = self._hosts[me], self._batches.stored[me]
         missing = [(lane, first, end) for lane, first, end in self._needs_of(envelope) if stored[lane] < end]
         if not missing or not host.up:
@@ -337,10 +323,7 @@ class BatchExchange(Intake):
         return True
 
     def _find_needs(self, envelope: Envelope) -> list[tuple[int, int, int]]:
-        """List the transaction batches that the blocks in a message refer to.
-
-        Each item is (lane, first, end): batches `first` to `end - 1` of those that replica `lane` created.
-        """
+        """List the batches that a message's blocks name, as (lane, first, end), with `end` excluded."""
         before = self._batches.batches_before
         return [
             (lane, before(lane, first), before(lane, first + count))
@@ -370,10 +353,7 @@ class BatchExchange(Intake):
         self._request(me, lane, fetch, now_ns)
 
     def _request(self, me: int, lane: int, fetch: _Fetch, now_ns: int) -> None:
-        """Send replica `me`'s next request for missing transaction batches that replica `lane` created.
-
-        `fetch` records which batches are needed, which were already requested, and which peer to ask.
-        """
+        """Send replica `me`'s next request for missing transaction batches that replica `lane` created."""
         stored = self._batches.stored[me][lane]
         # Only the `FETCH_WINDOW` batches after the last stored one may be requested.
         first, end = max(stored, fetch.requested), min(fetch.wanted, stored + FETCH_WINDOW)
@@ -409,7 +389,6 @@ class BatchExchange(Intake):
 
 
 def _blocks_in(value: object) -> Iterator[Block]:
-    """Yield each block in a message, however deeply it is nested."""
     if isinstance(value, Block):
         yield value
     else:
@@ -430,10 +409,7 @@ class Dealer:
     end_ns: int
 
     def deal(self, dealt: int, now_ns: int) -> None:
-        """Distribute the next few thousand transactions among the running replicas, and schedule the next call.
-
-        `dealt` is the number of transactions distributed so far.
-        """
+        """Deal the next few thousand transactions, after the first `dealt`, and schedule the next call."""
         # Stop at the next crash or restart, because the set of running replicas changes then.
         until_ns = now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns))
         up = []

@@ -60,14 +60,10 @@ class BatchedLanes(Lanes):
         return len(self.sealed_ns[lane]) - 1
 
     def batch_bytes(self, lane: int, number: int) -> int:
-        """Return the size of the transactions in one batch."""
         return self.lanes[lane].bytes_of(*self.bounds[lane][number : number + 2])
 
     def transaction_bytes(self, payload: AnyPayload) -> int:
-        """Return the total size of the transactions in the batches that `payload` refers to.
-
-        In contrast, `payload.size_bytes` counts only the hashes of the batches.
-        """
+        """Return the size of the transactions in the batches of `payload`, whose `size_bytes` counts only hashes."""
         return super()._size(payload.lanes)
 
     def batches_before(self, lane: int, transaction: int) -> int:

@@ -64,10 +64,7 @@ class Admission(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """A message in which a replica shares a range of its clients' transactions with its peers.
-
-    `lane` is the mempool queue that holds them. Their indices in that queue are `first` to `end - 1`.
-    """
+    """A message that shares the transactions `first` to `end - 1` of the mempool queue `lane`."""
 
     lane: int
     first: int
@@ -159,10 +156,7 @@ class Intake:
         self._submit_next(client, stream, choose_replica)
 
     def _build_transaction(self, submitted_ns: int, client: int, number: int, size_bytes: int) -> Transaction:
-        """Build one transaction of `client`. `number` counts that client's transactions.
-
-        `size_bytes` is the requested size. If the run has an application, the application decides the actual size.
-        """
+        """Build one transaction of `client`. `number` counts that client's transactions."""
         if self._generator is None:
             return Transaction(submitted_ns, size_bytes, client, b"", (number, size_bytes))
         content = self._generator.generate(client - self._lanes.n, number, size_bytes, submitted_ns)

@@ -77,10 +77,7 @@ class Lane:
         self._end_bytes.append(self._end_bytes[-1] + size_bytes)
 
     def extend(self, arrivals_ns: list[int], size_bytes: int) -> None:
-        """Append one transaction of `size_bytes` for each time in `arrivals_ns`.
-
-        Each transaction counts as submitted and as added to the mempool at that time.
-        """
+        """Append one transaction for each time in `arrivals_ns`, submitted and entered at that time."""
         self.submitted_ns.extend(arrivals_ns)
         self.entered_ns.extend(arrivals_ns)
         first_bytes = self._end_bytes[-1] + size_bytes
@@ -106,10 +103,7 @@ class Lane:
 
 
 class KnownRanges:
-    """A record of which transactions a replica has received from one peer, kept as ranges of indices.
-
-    There is only one range unless some transactions were lost on the way.
-    """
+    """The ranges of transactions that a replica has received from one peer: only one, unless some were lost."""
 
     __slots__ = ("_ranges", "requested_ns")
 
@@ -134,14 +128,10 @@ class KnownRanges:
         return max((end for start, end in self._ranges if start <= first <= end), default=first)
 
     def has(self, index: int) -> bool:
-        """Return True if the transaction at `index` has been received."""
         return self.end_from(index) > index
 
     def gap(self) -> tuple[int, int] | None:
-        """Return the first gap between received transactions as (first, end): indices `first` to `end - 1` are missing.
-
-        Returns None if there is no gap.
-        """
+        """Return the first gap as (first, end), where `first` to `end - 1` are missing, or None."""
         return (self._ranges[0][1], self._ranges[1][0]) if len(self._ranges) > 1 else None
 
 
@@ -194,7 +184,6 @@ class Lanes(Observer):
     # Transactions come in
 
     def submit(self, now_ns: int) -> None:
-        """Record that a client has sent a transaction."""
         self._submitted_ns.append(now_ns)
 
     def lose(self, reason: str, now_ns: int) -> None:
@@ -203,10 +192,7 @@ class Lanes(Observer):
         self._lost_ns.append(now_ns)
 
     def sort_times(self) -> None:
-        """Sort the recorded times at which transactions were submitted or lost.
-
-        Call this if those times were recorded out of order.
-        """
+        """Sort the times at which transactions were submitted or lost. Call this if they were out of order."""
         self._submitted_ns, self._lost_ns = array("q", sorted(self._submitted_ns)), array("q", sorted(self._lost_ns))
 
     def enter(
@@ -297,10 +283,7 @@ class Lanes(Observer):
             listener(now_ns, replica, block)
 
     def waiting(self, replica: int, now_ns: int) -> Iterator[tuple[int, int, int]]:
-        """Yield the ranges of uncommitted transactions in the mempool of `replica`.
-
-        Each range is (mempool queue, first index, index after the last).
-        """
+        """Yield the uncommitted transactions of `replica` as (lane, first index, index after the last)."""
         for lane in (*self._lanes_at[replica], *self._known[replica]):
             first, own = end_of(self._final[replica], lane), lane in self._lanes_at[replica]
             end = self.lanes[lane].entered_by(now_ns) if own else self._known[replica][lane].end_from(first)
@@ -312,10 +295,7 @@ class Lanes(Observer):
         return end_of(self._final[replica], lane)
 
     def known(self, replica: int, lane: int) -> KnownRanges:
-        """Return the record of which transactions `replica` has received from `lane`, a peer's mempool queue.
-
-        Transactions in blocks that `replica` has committed also count as received.
-        """
+        """Return which transactions of `lane` the `replica` has received, including those that it has committed."""
         known = self._known[replica].get(lane)
         if known is None:
             known = self._known[replica][lane] = KnownRanges()
@@ -325,7 +305,6 @@ class Lanes(Observer):
     # Payloads go out
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """Return the function that builds the payloads of replica `me`."""
         return partial(self._payload_with_content, me)
 
     def _payload_with_content(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
@@ -460,10 +439,7 @@ class Lanes(Observer):
 
 
 def end_of(payload: AnyPayload, lane: int) -> int:
-    """Return how many transactions of the mempool queue `lane` a chain contains.
-
-    `payload` is the payload of the chain's last block.
-    """
+    """Return how many transactions of `lane` the chain contains whose last block has `payload`."""
     place = bisect_left(payload.lanes, (lane,))
     if place == len(payload.lanes) or payload.lanes[place][0] != lane:
         return 0

@@ -39,15 +39,13 @@ class Pool(Protocol):
         """Return the function that builds the payloads of replica `me`."""
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if the payload's transactions were submitted by `now_ns` and directly follow those of
-        `parent`."""
+        """Return True if the transactions were submitted by `now_ns` and directly follow those of `parent`."""
 
     def arrived(self, now_ns: int) -> int:
         """Return the number of transactions submitted by `now_ns`."""
 
     def lost(self, now_ns: int) -> int:
-        """Return the number of transactions lost in the network by `now_ns`. Those that a mempool refused do
-        not count."""
+        """Return how many transactions the network lost by `now_ns`. Those that a mempool refused do not count."""
 
     def taken_in(self, client: int) -> int:
         """Return how many transactions of the censored `client` entered a mempool. Other clients are not supported."""
@@ -63,11 +61,7 @@ class Mempool:
     """A `Pool` in which transactions arrive at random and every replica knows all of them."""
 
     def __init__(self, gaps: Gaps | None, transaction_bytes: int) -> None:
-        """Create a mempool whose transactions have `transaction_bytes` each.
-
-        `gaps` draws the random times between one transaction's arrival and the next. If it is None, no transactions
-        arrive.
-        """
+        """Create a mempool in which `gaps` draws the times between arrivals. With None, nothing arrives."""
         self._gaps = gaps
         self._transaction_bytes = transaction_bytes
         self._arrivals_ns = array("q")
@@ -119,8 +113,7 @@ class Mempool:
         return Payload(first, count, count * self._transaction_bytes)
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if the payload's transactions were submitted by `now_ns` and directly follow those of
-        `parent`."""
+        """Return True if the transactions were submitted by `now_ns` and directly follow those of `parent`."""
         return (
             payload.first == parent.payload.end
             and payload.count >= 0
@@ -192,7 +185,6 @@ class FullBlocks(Mempool):
         self._per_replica = per_replica
 
     def payloads(self, me: ReplicaId) -> Payloads:
-        """Return the function that builds the full payloads of replica `me`."""
         return partial(self._fill, me)
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:

@@ -95,10 +95,7 @@ class CommitteeIntake(Intake):
             self._clock.at(now_ns, self._hand_over, (replica, epoch_of(block)))
 
     def _hand_over(self, voter: tuple[ReplicaId, int], now_ns: int) -> None:
-        """At the end of an epoch, pass a replica's uncommitted transactions to the voters of the next epoch.
-
-        `voter` is the tuple (replica, number of the epoch that ended).
-        """
+        """Pass a replica's uncommitted transactions to the next voters. `voter` is (replica, epoch that ended)."""
         (replica, epoch), membership = voter, self._membership
         seats, following = membership.seats[epoch], membership.committees[epoch + 1]
         waiting = tuple(Batch(*span) for span in self._lanes.waiting(replica, now_ns))
@@ -113,10 +110,7 @@ class CommitteeIntake(Intake):
         self._offer(replica, waiting, following, seats[replica], now_ns)
 
     def _offer(self, host: int, waiting: tuple[Batch, ...], voters: Sequence[int], place: int, now_ns: int) -> None:
-        """Send `voters` the list of the transactions that wait at `host`.
-
-        `place` is a number that distinguishes the hosts that offer at the same time, and so gives each its turn.
-        """
+        """Send `voters` the list of the transactions that wait at `host`. `place` gives each host its turn."""
         for seat, voter in enumerate(voters):
             if voter != host and waiting and self._hosts[host].up:
                 turn = (place - seat) % len(voters) or len(voters)
@@ -175,10 +169,7 @@ class CommitteeIntake(Intake):
         return now_ns
 
     def _pull_missing(self, offer: Offer, now_ns: int) -> None:
-        """Answer an offer of uncommitted transactions by requesting those that the receiver still lacks.
-
-        The answer also says whether the receiver has committed them all.
-        """
+        """Answer an offer: request the missing transactions, and say whether all are committed."""
         if self._hosts[offer.receiver].up:
             missing = self._lacking(offer.receiver, offer.batches)
             committed = all(self._lanes.committed_end(offer.receiver, lane) >= end for lane, _, end in offer.batches)

@@ -115,10 +115,7 @@ class _Writer:
             yield f"Of the other {len(shapes)} series, it {join_words(counts)}."
 
     def _describe_trend(self, curve: Sequence[str]) -> tuple[str, str]:
-        """Describe how the study's metric changes along one curve, given as the names of its variants in order.
-
-        Returns a short phrase such as "rises", and a longer one that includes the values.
-        """
+        """Describe the trend along the variants `curve` as a short phrase ("rises") and a longer one with values."""
         design, first, last = self.design, curve[0], curve[-1]
         if first == last:
             return "has one value", f"is {self._value(first)} at {design.level(first).phrase}"
@@ -250,10 +247,7 @@ class _Writer:
         return f"{self._format_ratios(name, [contender.ratio])} {interval}{', but fails more often' if better else ''}"
 
     def _mention_waiting(self) -> Iterator[str]:
-        """Yield a remark if the fastest variant for blocks is clearly not the fastest for transactions.
-
-        The two can differ because a transaction must first wait to be included in a block.
-        """
+        """Yield a remark if the fastest variant for blocks is clearly not the fastest for transactions."""
         rows = [row for rows in self.comparison.runs.values() for row in rows]
         if not self.metric.key.startswith("consensus.finality") or not any(
             WITH_THE_WAIT in row.numbers for row in rows

@@ -218,10 +218,7 @@ def _explain_failure(row: Row, metric: Metric) -> str:
 
 
 def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
-    """Yield a caveat if some replicas committed nothing while others did.
-
-    The measured latencies do not include the replicas that committed nothing.
-    """
+    """Yield a caveat if some replicas committed nothing while others did: the latencies leave them out."""
     silent = {name: found for name, rows in runs.items() if (found := [row for row in rows if row.never_committed])}
     if silent:
         rows = list(chain.from_iterable(silent.values()))

@@ -26,7 +26,6 @@ NOTE_PT, NOTE_LINE_IN, NOTE_LETTER_IN = 7.0, 0.125, 0.056
 
 
 def is_drawable(findings: Findings) -> bool:
-    """Tell whether any variant has a value to draw."""
     return any(measure.has_values for measure in findings.shown.values())
 
 
@@ -95,10 +94,7 @@ def chart(
 
 
 def _legend_entries(findings: Findings, width_in: float, *, curves: bool) -> dict[str, Line2D]:
-    """Return the legend of a study's figure, as {label: line that shows the style}.
-
-    Each data series has an entry, as does any theoretical prediction. Returns {} if there would be only one entry.
-    """
+    """Return the legend as {label: line}, for each series and prediction, or {} if it would have one entry."""
     design, entries = findings.design, {}
     labels = [design.label(group[0], design.others) or "measured" for group in design.groups()]
     for index, label in enumerate(shorten_labels(labels, 1.5 * width_in)[0]):

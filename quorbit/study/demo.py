@@ -13,10 +13,7 @@ from quorbit.study.row import Row
 
 
 def describe_finality(finality_ms: Mapping[tuple[str, str], float]) -> str:
-    """Return one sentence that compares the finality times of the demo's variants.
-
-    `finality_ms` is keyed by (location, transport), such as ("In orbit", "Tuned TCP").
-    """
+    """Compare the demo's finality times in a sentence. A key is a pair such as ("In orbit", "Tuned TCP")."""
     default, tuned = finality_ms["In orbit", "Default TCP"], finality_ms["In orbit", "Tuned TCP"]
     fibre = finality_ms["Over fibre", "Tuned TCP"]
     return (
@@ -46,5 +43,4 @@ class _DemoPlan(Plan):
 
 
 def plan_demo() -> Plan:
-    """Plan the study `demo` that comes with Quorbit."""
     return _DemoPlan(**vars(plan_study(STUDIES / "demo.toml", {})))

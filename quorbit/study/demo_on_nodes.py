@@ -42,10 +42,7 @@ def compare_on_nodes(plan: Plan) -> str:
 
 
 def short_variant(plan: Plan) -> Scenario:
-    """Return a short version of the demo's in-orbit scenario, to be run on real node processes.
-
-    It uses tuned TCP, lasts `DURATION_S` seconds, and produces blocks more often.
-    """
+    """Return the demo's in-orbit scenario with tuned TCP, `DURATION_S` seconds and more frequent blocks."""
     committees, transports = plan.design.factors
     name = next(
         name

@@ -56,10 +56,7 @@ class Knee:
 
 
 def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:
-    """Return a copy of `scenario` that runs for `duration_s` with a load of `rate` transactions per second.
-
-    If `rate` is None, every block is filled to its maximum size.
-    """
+    """Return a copy that runs for `duration_s` at `rate` transactions per second; None fills every block."""
     workload = scenario.workload
     full_bytes = workload.block_max_bytes - workload.block_max_bytes % workload.transaction_bytes
     load = {"transactions_per_s": rate, "block_bytes": None}
@@ -119,10 +116,7 @@ def _run_until_steady(scenario: Scenario) -> Search[tuple[float, float]]:
 
 
 def _startup_s(row: Row, duration_s: float) -> float:
-    """Estimate the warm-up time in seconds of a run with full blocks, from the run's summary `row`.
-
-    The estimate is at least the median finality time.
-    """
+    """Estimate the warm-up time of a run with full blocks: at least the median finality time."""
     # The estimate is the time lost before throughput is steady, as with cold connections. It sets the warm-up of later
     # runs: at 70 % load, the start-up backlog is gone after 3.3 times the lost time.
     steady = _throughput(row)
@@ -150,10 +144,7 @@ def _double_each_resource(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
 
 
 def _scale(table: _Table, factors: Mapping[str, float]) -> _Table:
-    """Return a copy of a scenario's settings `table` with some values multiplied, including those in nested tables.
-
-    `factors` maps setting names to their multipliers.
-    """
+    """Return a copy of `table` in which the keys named in `factors` are multiplied, in nested tables too."""
 
     def scaled(name: str, value: Any) -> object:
         if isinstance(value, Table):

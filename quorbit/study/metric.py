@@ -49,7 +49,6 @@ class Metric:
 
     @property
     def more_is_better(self) -> bool:
-        """True if higher values of the metric are better."""
         return self._definition.better == MORE.which
 
     @property
@@ -58,10 +57,7 @@ class Metric:
         return self._definition.better in (LESS.which, MORE.which)
 
     def most(self, numbers: Numbers) -> float | None:
-        """Return the largest value that this metric could have in a run, or None if no maximum is known.
-
-        The maximum may depend on the run's other metrics, which `numbers` holds by key.
-        """
+        """Return the largest possible value, given a run's metrics by key, or None if no maximum is known."""
         limit = self._definition.limit
         if limit is None:
             return None
@@ -109,8 +105,7 @@ class Metric:
 
 
 def is_metric(key: str) -> bool:
-    """Return True if the dotted `key`, such as "consensus.finality_ms.p50", names a numeric metric in a run's
-    result."""
+    """Return True if `key`, such as "consensus.finality_ms.p50", names a numeric metric of a result."""
     return any(fnmatchcase(key, each) for each in _metric_definitions())
 
 

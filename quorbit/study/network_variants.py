@@ -75,10 +75,7 @@ def in_orbit(scenario: Scenario) -> Scenario:
 
 
 def _reattach_stations(scenario: Scenario, place: str) -> Scenario:
-    """Return the scenario with its replicas at the same ground stations, but connected in the way given by `place`.
-
-    `place` is "ground" for radio links to satellites, or "terrestrial" for fibre.
-    """
+    """Return the scenario with the same stations, connected by radio ("ground") or fibre ("terrestrial")."""
 
     def there(name: str) -> str:
         kind = {GROUND: "gs", TERRESTRIAL: "net"}[place]

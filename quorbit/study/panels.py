@@ -56,10 +56,7 @@ def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class Panel:
-    """One subplot of a study's figure, which shows one metric.
-
-    `measure` holds the metric's value in each variant, and `name` is the metric's heading.
-    """
+    """One subplot of a study's figure: the metric `measure`, under the heading `name`."""
 
     axes: Axes
     findings: Findings
@@ -67,10 +64,7 @@ class Panel:
     measure: Measure
 
     def draw_curves(self, x_scale: AxisScale, y_scale: AxisScale) -> None:
-        """Plot this panel's metric on the y-axis, with one curve per data series.
-
-        The x-axis shows the setting that the study mainly varies, unless the study chose another metric for that axis.
-        """
+        """Plot this panel's metric on the y-axis, with one curve per data series."""
         axes, design, points = self.axes, self.findings.design, self.measure.points
         heading, unit = self.measure.display(self.name)
         ys = _read_places(self.measure, unit.size)
@@ -92,10 +86,7 @@ class Panel:
         _thin_marks(axes)
 
     def draw_categories(self, names: Sequence[str], scale: AxisScale) -> None:
-        """Draw this panel's metric as a horizontal dot plot, with one row per category.
-
-        `names` are the row labels. Each row has one dot per data series.
-        """
+        """Draw this panel's metric as a dot plot, with one row for each of `names` and one dot per series."""
         axes, design, order = self.axes, self.findings.design, self.findings.level_order
         heading, unit = self.measure.display(self.name)
         xs, groups = _read_places(self.measure, unit.size), design.groups()
@@ -134,8 +125,7 @@ class Panel:
         return places
 
     def _set_key_axis(self, scale: AxisScale) -> dict[str, Place]:
-        """Set up the x-axis to show the main setting that the study varies, and return each variant's x position by
-        name."""
+        """Put the main varied setting on the x-axis, and return each variant's position by name."""
         axes, design = self.axes, self.findings.design
         label, levels = design.axis.label, design.axis.levels
         values = [level.number for level in levels if level.number is not None]

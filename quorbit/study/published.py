@@ -107,8 +107,7 @@ class Experiment:
         return [msgspec.structs.replace(job, key=f"{job.key}/{suffix}", probe=probe) for job in jobs]
 
     def read_value(self, row: Row) -> float:
-        """Return the quantity that this experiment measures, from the run summary `row`. NaN if it is missing or the
-        run failed."""
+        """Return the measured quantity from the run summary `row`; NaN if it is missing or the run failed."""
         return row.numbers.get(self.published.statistic or self.study.metric, math.nan) if row.ok else math.nan
 
     def summarise(self, rows: Sequence[Row]) -> tuple[Estimate, list[float | None]]:

@@ -42,7 +42,6 @@ class Estimate:
 
     @property
     def half(self) -> float:
-        """Half the width of the interval."""
         return (self.high - self.low) / 2
 
 
@@ -83,10 +82,7 @@ def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
 
 
 def pool_rate(hits: FloatArray, of: FloatArray) -> Estimate:
-    """Estimate a rate and its confidence interval from the counts of all repetitions.
-
-    In repetition i, the event occurred `hits[i]` times in `of[i]` trials.
-    """
+    """Estimate a rate and its interval, where repetition i had `hits[i]` events in `of[i]` trials."""
     # This is a Wilson interval. It is widened if the repetitions vary more than binomial sampling explains (Rao &
     # Scott, Biometrics 1992).
     share = hits.sum() / of.sum()
@@ -139,10 +135,7 @@ def rank_variants(
 
 
 def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozenset[str]]:
-    """Return the pairs of variants that differ significantly.
-
-    `values` maps each variant to its value in each repetition, with None for a missing value.
-    """
+    """Return the pairs of variants that differ significantly, given their values (or None) by repetition."""
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
     return _significant_pairs({name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric)
@@ -211,7 +204,6 @@ def _ratio_interval(differences: FloatArray, mean: float, best: float) -> tuple[
 
 
 def _half_width(values: FloatArray) -> float:
-    """Return the half-width of the 95 % t interval of the values' mean."""
     count = len(values)
     if count < 2:
         return math.inf

@@ -57,10 +57,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade a run summary from release 0.1.0, `found`, by adding the field `outside`.
-
-    That field marks failures that the machine caused, such as lack of memory. It is inferred from the error text.
-    """
+    """Add `outside` to a row of release 0.1.0: whether, by its error text, the machine caused the failure."""
     error = found.get("error", "")
     causes = (PROCESS_DIED, "MemoryError", "Unable to allocate ", " of memory, and ")
     return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
@@ -88,10 +85,7 @@ class Job(msgspec.Struct, frozen=True):
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:
-    """Append run summaries to a JSON Lines file that several processes may share.
-
-    Raises OSError if the disk is full.
-    """
+    """Append rows to a JSON Lines file that processes may share. Raises OSError if the disk is full."""
     # A single write keeps processes from interleaving their rows. Each row starts with a newline, so a row truncated by
     # a killed process cannot corrupt the next one.
     head = {"schema": ROW.name, "quorbit": installed_version()}
@@ -137,10 +131,7 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
 
 
 def error_row(job: Job, why: str, *, outside: bool) -> Row:
-    """Return the summary of a study run that failed without a result, with the error message `why`.
-
-    Set `outside` if the machine caused the failure, for example by running out of memory.
-    """
+    """Return the row of a run that failed with the message `why`. Set `outside` if the machine caused it."""
     return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=False, error=why, outside=outside)
 
 
@@ -198,10 +189,7 @@ def _last_final_s(result: Result) -> float:
 
 
 def _numbers(found: Mapping[str, Any], above: str = "") -> Iterator[tuple[str, float]]:
-    """Flatten the nested result dictionary `found`, and yield (dotted key, value) for each finite number.
-
-    `above` is the key prefix during recursion. The scenario's own settings are skipped.
-    """
+    """Yield (dotted key, value) for each finite number of a result, except the scenario's own settings."""
     # Faults are keyed by their index, as in `faults.0.recovery.level_ms`.
     for key, value in found.items():
         whole = f"{above}{key}"

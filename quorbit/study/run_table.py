@@ -37,10 +37,7 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
 
 
 def tabulate_factors(design: Design, variants: Sequence[str]) -> dict[str, pa.Array]:
-    """Return one table column for each setting that a study varies.
-
-    Each column has one value per name in `variants`. The value is null if that variant does not use the setting.
-    """
+    """Return a column for each varied setting, with a value for each of `variants`, null where it is unused."""
     # Values keep their type, except that lists, tables and columns of mixed types become TOML text. A set of named
     # variants gives a column of their names.
     columns = {}

@@ -81,10 +81,7 @@ def _name_load(variant: str, share: float) -> str:
 
 
 def find_knees(sweep: Sweep, run: Callable[[Sequence[Job]], Sequence[Row]]) -> dict[str, Knee]:
-    """Find the highest load that each variant of a study sustains.
-
-    `run` executes a batch of jobs and returns their results.
-    """
+    """Find the highest load that each variant of a study sustains."""
     # The searches use the first repetition. They advance in lockstep, so that their runs can execute in parallel.
     searches = {name: search_knee(scenario) for name, scenario in sweep.variants.items()}
     waiting = {name: next(search) for name, search in searches.items()}

@@ -32,10 +32,7 @@ PAGE_FILE: Final = "report.html"
 
 
 def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
-    """Upgrade an old `study.json`, parsed as `found`, by adding the lower and upper end of each confidence interval.
-
-    The old format stored only the mean and the half-width.
-    """
+    """Add the ends of each interval to an old `study.json`, which stored only the mean and the half-width."""
     # The old format is that of 18 December 2026.
     variants = []
     for variant in found["variants"]:
@@ -156,10 +153,7 @@ def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[s
 
 
 def _layout_keys(findings: Findings) -> dict[str, Any]:
-    """Return the legacy entries of `study.json` that describe the layout of the table and the figure.
-
-    Quorbit no longer reads these entries. They are kept for external programs.
-    """
+    """Return the layout entries of `study.json`, which are kept only for external programs."""
     design, (table, *_) = findings.design, make_tables(findings)
     variants = [
         msgspec.to_builtins(point)

@@ -14,7 +14,6 @@ from quorbit.study.tables import make_tables
 
 
 def study_page(findings: Findings) -> str:
-    """Return the page of a study as one HTML file."""
     drawable = is_drawable(findings)
     return page_template(Path(__file__).with_name("study.html")).render(
         study=findings,
