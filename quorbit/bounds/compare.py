@@ -40,7 +40,7 @@ from quorbit.measure.result_structs import DW13, NEITHER, OR_INF, ReportPart, So
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.network.spreading import DISSEMINATIONS
-from quorbit.world.features import Feature
+from quorbit.scenario.features import Feature
 from quorbit.world.run_settings import Setup, epoch_length_ns, protocol_parameters
 
 TOLERATED_ERRORS = 6

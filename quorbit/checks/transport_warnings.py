@@ -13,7 +13,7 @@ from quorbit.consensus.replica import Lottery
 from quorbit.measure.statistics import MS
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.rules import TransportRules
-from quorbit.world.features import Feature
+from quorbit.scenario.features import Feature
 
 if TYPE_CHECKING:
     from quorbit.measure.block_ledger import Ledger

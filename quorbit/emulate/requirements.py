@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.checks.programs import check_program
+from quorbit.scenario.features import Feature, features_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.name_lookup import Places
-from quorbit.world.features import Feature, features_of
 from quorbit.world.resource_estimate import check_needs
 
 if TYPE_CHECKING:

@@ -47,9 +47,9 @@ from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 from quorbit.result.build_result import EngineReport, build_result
+from quorbit.scenario.features import Feature
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.fault_windows import merge_intervals
-from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:

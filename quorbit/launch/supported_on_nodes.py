@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from quorbit.scenario.features import Feature, features_of
 from quorbit.scenario.mistakes import Mistake
 from quorbit.world.client_settings import refuse_external_application
-from quorbit.world.features import Feature, features_of
 from quorbit.world.resource_estimate import check_needs
 
 if TYPE_CHECKING:

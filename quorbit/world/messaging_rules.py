@@ -10,7 +10,7 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.network.spreading.compact import CompactRules
 from quorbit.network.spreading.dissemination import Dissemination, Peers
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
-from quorbit.world.features import Feature, Features
+from quorbit.scenario.features import Feature, Features
 from quorbit.world.gossip_peers import peers_of
 
 if TYPE_CHECKING:

@@ -22,13 +22,13 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
+from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
-from quorbit.world.features import Features, features_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
 from quorbit.world.stakes import committee_with, format_stake
 

@@ -1,7 +1,7 @@
 """Whatever key of the schema a scenario sets, a fast engine gives the result of the event engine or does not run.
 
 The keys come from the schema, so a new key is tried without a change here. If a test fails for it, either implement it
-in the fast engine, or make it a feature in `quorbit/world/features.py`.
+in the fast engine, or make it a feature in `quorbit/scenario/features.py`.
 """
 
 from __future__ import annotations

@@ -24,6 +24,7 @@ from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.measure.message_recorder import MAX_BUFFERED, MAX_RECORDED_REPLICAS
 from quorbit.network.arrays import FAR_NS
 from quorbit.network.spreading.gossip import GossipRules
+from quorbit.scenario.features import Feature
 from quorbit.virtual.assemble import Machine
 from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.chain_adoption import Replay
@@ -32,7 +33,6 @@ from quorbit.virtual.batched_mining.fixed_point import FixedPoint, ReportProgres
 from quorbit.virtual.batched_mining.flood import BatchedFlood
 from quorbit.virtual.batched_mining.gossip import BatchedGossip
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, Timers, make_block
-from quorbit.world.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 
 MIN_MINERS: Final = 2

@@ -38,9 +38,9 @@ from quorbit.network.delivery.meter import Meter
 from quorbit.node.cpu import SIGNATURE_CACHE_SIZE, Cpu
 from quorbit.node.host import Host
 from quorbit.node.wire import Envelope
+from quorbit.scenario.features import Feature
 from quorbit.virtual.batched_votes.cpu import BatchedCpu
 from quorbit.virtual.batched_votes.vote_table import LOST, STEP_NS, Moment, Poll, Slot
-from quorbit.world.features import Feature
 
 _POLLS_KEPT: Final = 128
 """Number of recent polls whose voters are kept. No replica still waits for a quorum in an older poll."""

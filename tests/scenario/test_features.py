@@ -8,12 +8,11 @@ import pytest
 
 from quorbit.emulate.requirements import check_for_emulation, unused_keys
 from quorbit.launch.supported_on_nodes import check_for_nodes
-from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario import ScenarioError, features, make_scenario
+from quorbit.scenario.features import ALL_ENGINES, DETAILS, SWITCHES, Feature, Switch, features_of, scenario_keys
 from quorbit.scenario.reference import scenario_schema
 from quorbit.virtual import assemble
 from quorbit.virtual.simulation import simulate
-from quorbit.world import features
-from quorbit.world.features import ALL_ENGINES, DETAILS, SWITCHES, Feature, Switch, features_of, scenario_keys
 
 LABORATORY = {
     "duration_s": 0.5,
@@ -33,7 +32,7 @@ def laboratory(changes):
 def test_every_scenario_key_is_classified_once():
     classified = Counter([*SWITCHES, *DETAILS, *ALL_ENGINES])
     keys = scenario_keys().keys()
-    assert not keys - classified.keys(), "classify these keys in quorbit/world/features.py"
+    assert not keys - classified.keys(), "classify these keys in quorbit/scenario/features.py"
     tables = {"application", "client", "consensus.epochs", "follower", "workload.batches"}
     assert classified.keys() - keys == tables, "only these tables are no keys"
     assert max(classified.values()) == 1

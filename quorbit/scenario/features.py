@@ -19,9 +19,9 @@ from typing import Final
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from quorbit.scenario import Scenario
 from quorbit.scenario.labels import tables_in
 from quorbit.scenario.mistakes import ABSENT, Mistake, key_text
+from quorbit.scenario.models import Scenario
 from quorbit.scenario.toml_line_numbers import KeyPath
 
 
@@ -64,7 +64,7 @@ class Feature(Enum):
     BYZANTINE = "Byzantine replicas"
     TWINS_SCHEDULE = "Twins schedules"
 
-    UNCLASSIFIED = "a key that quorbit.world.features does not classify"
+    UNCLASSIFIED = "a key that quorbit.scenario.features does not classify"
 
 
 @dataclass(frozen=True)
