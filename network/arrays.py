@@ -32,9 +32,6 @@ is still waiting."""
 
 
 def dots(one: FloatArray, other: FloatArray) -> FloatArray:
-    """Return the row-wise dot products of two float64[n, 3] arrays.
-
-    The result is bit-identical to `np.sum(one * other, axis=1)`, and six times faster.
-    """
+    """Return row-wise dot products of float64[n, 3]: the bits of `np.sum(one * other, axis=1)`, six times faster."""
     x, y, z = (one * other).T
     return np.asarray(x + y + z)

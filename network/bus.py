@@ -48,11 +48,7 @@ class Directions:
         self._members = np.arange(count, dtype=np.int64)
 
     def targets(self, source: int, target: int | None) -> IntArray:
-        """Return the indices of a message's recipients.
-
-        If `target` is None, the message is a broadcast to everyone except `source`, in ascending order. Otherwise
-        `target` is the only recipient.
-        """
+        """Return the index `target` as an array or, if it is None, all indices but `source` in ascending order."""
         if target is None:
             # Not cached: the arrays of all sources would be as large as the delay matrix.
             others = self._members[:-1].copy()
@@ -91,10 +87,7 @@ class VirtualBus:
         return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Send the message `parcel` to `target`, and return its arrival time in a one-element array.
-
-        Raises ValueError if `target` is `source`.
-        """
+        """Send `parcel`, and return its arrival time in an array. Raises ValueError if `target` is `source`."""
         if target == source:
             raise ValueError(f"member {source} sent a message to itself over the bus")
         due_ns = self._transport.carry_one(source, target, size_bytes, parcel, self._receivers, now_ns)

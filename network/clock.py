@@ -34,8 +34,7 @@ class Clock(Protocol):
         """The current time in nanoseconds since the start: the time for which the running event was scheduled."""
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """Schedule the call `action(parcel, due_ns)` for the time `due_ns`. `parcel` is any value that the action
-        needs."""
+        """Schedule the call `action(parcel, due_ns)` for the time `due_ns`."""
 
 
 class TimeStandsStillError(RuntimeError):
@@ -49,10 +48,7 @@ class TimeStandsStillError(RuntimeError):
 
 
 class Deliveries:
-    """The scheduled deliveries of one message to several receivers, stored as a single entry in the event queue.
-
-    Each receiver has its own arrival time and callback.
-    """
+    """The scheduled deliveries of one message to several receivers, stored as a single entry in the event queue."""
 
     __slots__ = ("actions", "count", "index", "parcel", "times_ns")
 
@@ -167,7 +163,6 @@ class VirtualClock:
 
     @property
     def stopped(self) -> bool:
-        """True after `stop` has been called."""
         return self._stopped
 
     def pass_over(self, until_ns: int) -> None:

@@ -23,8 +23,7 @@ class Routes(Protocol):
     """The routes between replicas and clients during one period in which the links are not reconfigured."""
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """Return the names of the endpoints along the route from `source` to `target`, including both; () if there is
-        no route."""
+        """Return the names of the endpoints along a route, including both ends; () if there is no route."""
 
     @property
     def names(self) -> Sequence[str]:
@@ -175,10 +174,7 @@ class DelayMap(ABC):
         return self.at(now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
-        """Count, for each receiver, how many of its routes the outage that starts at `begin_ns` breaks or changes.
-
-        Returns None if this delay map cannot count them.
-        """
+        """Count, per receiver, the routes that the outage at `begin_ns` breaks or changes; None if unknown."""
         # After None, the caller must compare the delays with and without the outage.
         return None
 
@@ -211,7 +207,6 @@ class Outage:
     links: frozenset[tuple[str, str]] = frozenset()
 
     def active(self, now_ns: int) -> bool:
-        """Return whether the outage is in effect at `now_ns`."""
         return self.begin_ns <= now_ns and (self.end_ns is None or now_ns < self.end_ns)
 
     @property
@@ -240,10 +235,7 @@ class DirectRoutes:
         return np.argwhere(self.reachable & np.not_equal.outer(place, place[: self.reachable.shape[1]]))
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """Return the route from `source` to `target` as a tuple of their two names, or () if they have no link.
-
-        The route from an endpoint to itself has only one name.
-        """
+        """Return the names of `source` and `target`, only one if they are the same, or () without a link."""
         if source == target:
             return (self.names[source],)
         if not self.reachable[source, target]:
@@ -366,7 +358,6 @@ class Among(DelayMap):
 
     @property
     def constant(self) -> bool:
-        """True if the underlying delay map never changes."""
         return self._plan.constant
 
     def at(self, now_ns: int) -> Snapshot:
@@ -383,10 +374,7 @@ class Among(DelayMap):
 
 
 class Selected(DelayMap):
-    """A view of a delay map that is restricted to some replicas or clients, which are renumbered from 0.
-
-    The view has only minimum delays: no routes, link rates or jitter.
-    """
+    """The minimum delays of some endpoints of a delay map, renumbered from 0, without routes, rates or jitter."""
 
     def __init__(self, plan: DelayMap, members: Sequence[int]) -> None:
         self.endpoints = tuple(plan.endpoints[member] for member in members)
@@ -395,14 +383,10 @@ class Selected(DelayMap):
 
     @property
     def constant(self) -> bool:
-        """True if the underlying delay map never changes."""
         return self._plan.constant
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the minimum delays at `now_ns` between the endpoints that this view of the network includes.
-
-        The result has no routes, link rates or jitter.
-        """
+        """Return the minimum delays at `now_ns` between the selected endpoints."""
         delay_ns = self._plan.at(now_ns).delay_ns[self._members][:, self._members]
         return OneHop(delay_ns, np.zeros(delay_ns.shape), None, None)
 

@@ -33,10 +33,7 @@ _NS_PER_MS = 1e6
 
 @dataclass(frozen=True)
 class Key:
-    """Declares one setting in a scenario file: its name, allowed values, default and description.
-
-    The setting belongs to one feature, such as a fault or a broadcast method.
-    """
+    """A feature's setting in a scenario file: its name, allowed values, default and description."""
 
     name: str
     """The key's name in a scenario file, ending in its unit."""

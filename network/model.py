@@ -63,8 +63,7 @@ Windows = tuple[tuple[int, int | None], ...]
 
 @dataclass(frozen=True)
 class DeliveryParts:
-    """The objects that a network model needs to deliver the messages of one run, such as the clock and random
-    source."""
+    """What a network model needs to deliver the messages of one run, such as the clock and random source."""
 
     clock: VirtualClock
     channel: Channel
@@ -126,14 +125,10 @@ class NetworkModel(ABC):
         return Timetable.of(self.delays, source, until_ns, since_ns)
 
     def counter(self, channel: Channel) -> RouteCounter:
-        """Create the traffic counter for the messages that pass through `channel`."""
         return RouteCounter(self.delays, self.duration_ns)
 
     def delivery(self, parts: DeliveryParts) -> Delivery:
-        """Build the objects that deliver a run's messages and count their traffic.
-
-        `parts` holds what they need, such as the run's clock.
-        """
+        """Build the objects that deliver a run's messages and count their traffic."""
         counter, clock = self.counter(parts.channel), parts.clock
         direct = parts.direct(counter.count)
 
@@ -158,8 +153,7 @@ class NetworkModel(ABC):
 
     @property
     def draws(self) -> Draws | None:
-        """The distribution from which all message delays are sampled, or None if this model has no such
-        distribution."""
+        """The distribution from which all message delays are sampled, or None if this model has none."""
         return None
 
     @property
@@ -177,10 +171,7 @@ class NetworkModel(ABC):
         return self.orbits
 
     def connectivity(self, at_ns: int) -> IntArray:
-        """Return the directed links that a message sent at `at_ns` can use, one row (from node, to node) each.
-
-        Nodes are numbered as in the graphs of `mesh()`.
-        """
+        """Return a row (from node, to node), numbered as in `mesh()`, for each link usable at `at_ns`."""
         graph = self.mesh().mesh(at_ns).graph
         return np.column_stack((graph.tail, graph.head))
 
@@ -226,10 +217,7 @@ class NetworkModel(ABC):
         return nearest
 
     def reply_arrival_ns(self, replica: int, client: int, sent_ns: int) -> int:
-        """Return when a reply from `replica` reaches `client` on an idle network with the run's outages.
-
-        The result is `FAR_NS` if it never does.
-        """
+        """Return when a reply reaches `client` on an idle network with the run's outages, or `FAR_NS` for never."""
         # Routes are computed only towards replicas. Those over satellites and fibre are the same in both directions.
         delay_ns: int = self.delays.at(sent_ns).delay_ns.item(client, replica)
         return FAR_NS if delay_ns == UNREACHABLE else sent_ns + delay_ns

@@ -41,34 +41,24 @@ class Channel(ABC):
         """
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        """Return the arrival times of a message at a few targets, as a list.
-
-        Subclasses may override this method to avoid the overhead of numpy arrays.
-        """
+        """Return the arrival times at a few targets as a list. Override this to avoid the overhead of numpy."""
         due_ns: list[int] = self.carry(source, np.array(targets, np.int64), size_bytes, now_ns).tolist()
         return due_ns
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """Return the arrival time of a message at one target. Subclasses may override this method to avoid allocating a
-        list."""
+        """Return the arrival time at one target. Override this to avoid allocating a list."""
         return self.carry_few(source, (target,), size_bytes, now_ns)[0]
 
 
 class Entrance(Channel):
-    """A channel that adds no delay and drops nothing.
-
-    It is used when links are simulated one by one, because those links then cause the delays and losses.
-    """
+    """A channel that adds no delay and drops nothing, for links that are simulated one by one and do both."""
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         return np.full(len(targets), now_ns, dtype=np.int64)
 
 
 class Propagation(Channel):
-    """A channel that delays each message by the latency of its route.
-
-    The latency includes propagation, processing, and the wait for access to ground links.
-    """
+    """A channel that delays each message by its route's propagation, processing and wait for ground links."""
 
     def __init__(self, plan: DelayMap) -> None:
         self._plan = plan
@@ -88,10 +78,7 @@ class Propagation(Channel):
 
 
 class RandomDelay(Channel):
-    """A channel that gives each message an independent random delay, so messages can be reordered.
-
-    Messages without a route, for example during an outage, are dropped.
-    """
+    """A channel with independent random delays, which can reorder messages. It drops those without a route."""
 
     # `draw(count)` returns `count` delays in ms. Negative values count as zero. `plan` is used only to find the
     # messages that have no route.
@@ -150,8 +137,6 @@ class Transmission(Channel):
 
 
 class Loss(Channel):
-    """A channel that drops each message independently, with a fixed probability."""
-
     def __init__(self, inner: Channel, probability: float, rng: np.random.Generator) -> None:
         self._inner = inner
         self._probability = probability

@@ -53,8 +53,7 @@ class ChannelConfig:
 
 
 class ChannelStack(NamedTuple):
-    """The parts that decide when a run's messages arrive: a channel, the network faults, and any TCP or QUIC
-    connections."""
+    """The parts that decide when messages arrive: a channel, the network faults, and any TCP or QUIC connections."""
 
     channel: Channel
     """The outermost channel, through which every message passes."""
@@ -65,10 +64,7 @@ class ChannelStack(NamedTuple):
 
 
 def channels(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> ChannelStack:
-    """Build the layers of simulation (channels) that decide when each message arrives, or whether it is dropped.
-
-    `conditions` has the settings for delay, loss and faults. `plan` has the routes and delays between the endpoints.
-    """
+    """Build the channels that decide when each message arrives, or whether it is dropped."""
     faults = {spec.number: spec.fault(len(plan.endpoints), make_rng) for spec in conditions.faults}
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
@@ -104,11 +100,7 @@ def _with_transport(
     faults: dict[int, NetworkFault],
     make_rng: RngFactory,
 ) -> ChannelStack:
-    """Build the channels for a run that models transport connections, such as TCP.
-
-    In such a run, the connections themselves apply link rates, losses and faults. No separate channels are added for
-    those effects.
-    """
+    """Build the channels for a run with a transport, whose connections apply link rates, losses and faults."""
     rng, internet = make_rng("transport"), conditions.internet
     paths = Paths(plan, tuple(faults.values()), conditions.loss, config.end_ns)
     connections = Connections(config, paths, random.Random(rng.bytes(16)))

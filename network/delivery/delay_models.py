@@ -19,8 +19,7 @@ from quorbit.network.key_declarations import Key
 
 @dataclass(frozen=True)
 class ModelEntry:
-    """Describes one choice for the scenario key `network.model`: the settings that it takes, and how it produces
-    delays."""
+    """One choice for `network.model`: the settings that it takes, and how it produces delays."""
 
     name: str
     does: str

@@ -89,10 +89,7 @@ class FaultKind:
 
 
 class AffectedPairs:
-    """A table that says, for each pair of a sender and a receiver, whether a fault affects their messages.
-
-    `pairs[source]` is a boolean mask of the affected receivers.
-    """
+    """The messages that a fault affects: `pairs[source]` is a boolean mask of the affected receivers."""
 
     # Sources share rows to save memory. The endpoints that the fault is aimed at (the mask `named`) share the row
     # `from_named`. All other sources share the row `from_others`.
@@ -145,15 +142,11 @@ class FaultSpec:
     """The values of the keys that are specific to the fault's kind, in the scenario's units."""
 
     def fault(self, count: int, make_rng: RngFactory) -> NetworkFault:
-        """Build the described fault for a network of `count` endpoints."""
         return NETWORK_FAULTS[self.kind].of(self, count, make_rng)
 
 
 class Phases:
-    """Splits time into phases in which a fault does not change, and finds the endpoint pairs affected in each phase.
-
-    A new phase starts whenever one of the fault's active intervals begins or ends.
-    """
+    """Splits time wherever one of a fault's intervals begins or ends, and finds the pairs affected in each phase."""
 
     def __init__(self, strikes: Sequence[Strike], touching: Callable[[Sequence[Strike]], AffectedPairs]) -> None:
         self._strikes = strikes
@@ -163,10 +156,7 @@ class Phases:
         self.edges_ns = np.unique([self._begins_ns, self._ends_ns])
 
     def at(self, now_ns: int) -> tuple[Window, AffectedPairs | None]:
-        """Return the time window around `now_ns` in which the fault does not change, and the affected endpoint pairs.
-
-        The pairs are None if the fault is inactive in that window.
-        """
+        """Return the phase around `now_ns` as a window, and its affected pairs; None if the fault is inactive."""
         after = int(self.edges_ns.searchsorted(now_ns, side="right"))
         begin_ns = int(self.edges_ns[after - 1]) if after else 0
         window = Window(begin_ns, int(self.edges_ns[after]) if after < len(self.edges_ns) else None)
@@ -223,10 +213,7 @@ class NetworkFault(FaultKind, ABC):
 
     @classmethod
     def made(cls, window: Window, touched: AffectedPairs | None, spec: FaultSpec, make_rng: RngFactory) -> NetworkFault:
-        """Construct a fault that affects the endpoint pairs `touched` during `window`.
-
-        Subclasses override this method to read their own settings from `spec`.
-        """
+        """Construct a fault of the pairs `touched` during `window`. Subclasses read their settings from `spec`."""
         return cls(window, touched)
 
     @classmethod
@@ -243,7 +230,6 @@ class NetworkFault(FaultKind, ABC):
         return touched
 
     def on(self, now_ns: int) -> bool:
-        """Return True if the fault is active at `now_ns`."""
         if self._phases is not None and now_ns not in self._window:
             self._window, self._touched = self._phases.at(now_ns)
         return self._touched is not None and now_ns in self._window
@@ -260,15 +246,11 @@ class NetworkFault(FaultKind, ABC):
 
     @property
     def off_ns(self) -> int | None:
-        """The time at which the active fault next stops, or None if it never stops.
-
-        Call `self.on(now_ns)` first, to set the current time.
-        """
+        """The time at which the active fault next stops, or None for never. Call `self.on(now_ns)` first."""
         return self._window.end_ns
 
     @property
     def edges_ns(self) -> list[int]:
-        """The times at which the fault begins or ends."""
         if self._phases is not None:
             return self._phases.edges_ns.tolist()  # type: ignore[no-any-return]
         return [edge_ns for edge_ns in (self._window.begin_ns, self._window.end_ns) if edge_ns is not None]
@@ -286,20 +268,14 @@ class NetworkFault(FaultKind, ABC):
         return Impairment(self, self._touched, *self.on_packets)
 
     def strike(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> None:
-        """Apply the fault to a message that `source` sends to `targets` at `now_ns`.
-
-        `due_ns` has the arrival time at each target, and is changed in place.
-        """
+        """Apply the fault to a message, by changing its arrival times `due_ns` in place."""
         if self.on(now_ns) and self._touched is not None:
             hit = self._touched[source].take(targets) & (due_ns >= 0)
             self.affected += self._change(due_ns, hit)
 
     @abstractmethod
     def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
-        """Drop or delay some copies of a message, and return how many were changed.
-
-        `due_ns` has each copy's arrival time, and is changed in place. The mask `hit` selects the copies to affect.
-        """
+        """Drop or delay the copies in the mask `hit`, by changing `due_ns` in place. Return how many changed."""
 
 
 class PartitioningFault(NetworkFault):
@@ -326,8 +302,7 @@ class Partition(PartitioningFault):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the (source, target) pairs that are cut: those between an endpoint in the mask `named` and one outside
-        it."""
+        """Return the (source, target) pairs between an endpoint in the mask `named` and one outside it."""
         return AffectedPairs(named, ~named, named)
 
 
@@ -340,8 +315,7 @@ class OneWayPartition(PartitioningFault):
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
-        """Return the (source, target) pairs that are cut: those from an endpoint in the mask `named` to one
-        outside it."""
+        """Return the (source, target) pairs from an endpoint in the mask `named` to one outside it."""
         return AffectedPairs(named, ~named, np.zeros_like(named))
 
 
@@ -362,7 +336,6 @@ class RandomFault(NetworkFault):
 
     @classmethod
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """Draw a random `rate` for `quorbit fuzz`."""
         return {"rate": round(rng.uniform(0.1, 1.0), 2)}
 
     def _chosen(self, hit: BoolArray) -> BoolArray:
@@ -399,8 +372,7 @@ class Losing(RandomFault):
 
 
 class LosingSent(Losing):
-    """A fault that randomly drops messages sent by the targeted endpoints. Messages from other endpoints are
-    unaffected."""
+    """A fault that randomly drops messages sent by the targeted endpoints."""
 
     name = "outgoing_loss"
     does = "messages that the target sends are lost"
@@ -419,8 +391,7 @@ class LosingSent(Losing):
 
 
 class LosingReceived(Losing):
-    """A fault that randomly drops messages sent to the targeted endpoints. Messages to other endpoints are
-    unaffected."""
+    """A fault that randomly drops messages sent to the targeted endpoints."""
 
     name = "incoming_loss"
     does = "messages to the target are lost"
@@ -451,16 +422,11 @@ class Slow(NetworkFault):
 
     @classmethod
     def made(cls, window: Window, touched: AffectedPairs | None, spec: FaultSpec, make_rng: RngFactory) -> NetworkFault:
-        """Construct the fault with the delay `delay_ms` from `spec`."""
         return cls(window, touched, round(spec.values["delay_ms"] * 1e6))
 
     @classmethod
     def draw(cls, rng: random.Random, delta_ms: float, in_time: bool) -> dict[str, float]:
-        """Draw a random value of the setting `delay_ms`, for `quorbit fuzz`.
-
-        `delta_ms` is the delay bound that the protocol assumes. The value stays within that bound if `in_time` is true,
-        and within four times the bound otherwise.
-        """
+        """Draw a `delay_ms` of at most `delta_ms` if `in_time`, and at most four times that otherwise."""
         return {"delay_ms": round(delta_ms * rng.uniform(0.2, 1.0 if in_time else 4.0), 1)}
 
     @property
@@ -495,10 +461,7 @@ class Duplicate(RandomFault):
     on_clients = False
 
     def again(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> IntArray:
-        """Return a random subset of `targets` that will get a second copy of a message.
-
-        `due_ns` has the arrival times of the first copies. A copy that was dropped is never duplicated.
-        """
+        """Return a random subset of `targets` that get a second copy. A dropped copy is never duplicated."""
         if not self.on(now_ns) or self._touched is None:
             return targets[:0]
         hit = self._touched[source].take(targets) & ((due_ns >= 0) | (due_ns == UNDER_WAY))
@@ -511,10 +474,7 @@ class Duplicate(RandomFault):
 
 
 class FaultyChannel(Channel):
-    """A channel that applies all active faults to each message, in order.
-
-    The faults are kept in one list instead of one nested channel each, because there may be thousands.
-    """
+    """A channel that applies all active faults in order, from one list, because there may be thousands."""
 
     def __init__(self, inner: Channel, faults: Sequence[NetworkFault]) -> None:
         self._inner = inner
@@ -573,7 +533,6 @@ NETWORK_FAULTS: dict[str, type[NetworkFault]] = {
 
 
 def with_duplicates(forwarding: Forwarding, faults: Iterable[NetworkFault]) -> Forwarding:
-    """Wrap `forwarding` in `DuplicatingForwarding` if any of the faults duplicates messages; otherwise return it
-    unchanged."""
+    """Wrap `forwarding` in `DuplicatingForwarding` if any of the faults duplicates messages."""
     duplicates = [fault for fault in faults if isinstance(fault, Duplicate)]
     return DuplicatingForwarding(forwarding, duplicates) if duplicates else forwarding

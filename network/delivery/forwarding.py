@@ -45,10 +45,7 @@ class Forwarding(ABC):
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """Send a copy of the payload `parcel` to each of a few targets, and return the arrival times as a list.
-
-        Subclasses may override this method to avoid the overhead of numpy arrays.
-        """
+        """Send `parcel` to a few targets, and list the arrival times. Override this to avoid numpy's overhead."""
         few = np.array(targets, np.int64)
         due_ns: list[int] = self.carry(source, few, size_bytes, parcel, actions, now_ns).tolist()
         return due_ns
@@ -81,8 +78,7 @@ class Forwarding(ABC):
 
 
 class Direct(Forwarding):
-    """Delivers each copy of a message in one step, at its computed arrival time, without simulating
-    individual links."""
+    """Delivers each copy of a message in one step, without simulating individual links."""
 
     def __init__(
         self,
@@ -114,8 +110,7 @@ class Direct(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Schedule a message's delivery to each target, and count the traffic. Return the arrival times or `Drop`
-        codes."""
+        """Schedule a message's deliveries and count the traffic. Return the arrival times or `Drop` codes."""
         due_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self.copies += len(targets)
         meter = self._meter
@@ -139,10 +134,7 @@ class Direct(Forwarding):
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """Schedule a message's delivery to a few targets, without numpy, and count the traffic.
-
-        Returns a list of the arrival times or `Drop` codes.
-        """
+        """Do what `carry` does for a few targets, without numpy, and return a list."""
         due_ns = self._due_ns_of_few(source, targets, size_bytes, now_ns)
         for target, at_ns in zip(targets, due_ns, strict=True):
             self._bring_one(source, target, at_ns, size_bytes, parcel, actions, now_ns)
@@ -151,8 +143,7 @@ class Direct(Forwarding):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """Schedule a message's delivery to one target, and count the traffic. Return the arrival time or a
-        `Drop` code."""
+        """Do what `carry` does for one target."""
         due_ns = self._due_ns_of_one(source, target, size_bytes, now_ns)
         self._bring_one(source, target, due_ns, size_bytes, parcel, actions, now_ns)
         return due_ns
@@ -167,10 +158,7 @@ class Direct(Forwarding):
         actions: Actions[Cargo],
         now_ns: int,
     ) -> None:
-        """Count one copy of a message as traffic, and schedule its delivery at `due_ns`.
-
-        A negative `due_ns` means that the copy was dropped, so it is only counted.
-        """
+        """Count one copy as traffic, and schedule its delivery unless a negative `due_ns` marks it as dropped."""
         self.copies += 1
         meter = self._meter
         if meter is not None:
@@ -234,10 +222,7 @@ class HopByHop(Forwarding):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        """Send a copy of a message to each target over the links.
-
-        Returns an entry per target: `UNDER_WAY`, or a `Drop` code if the copy was dropped before its first link.
-        """
+        """Send a copy to each target. Return `UNDER_WAY` for each, or a `Drop` code if it reaches no link."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         if self._meter is not None:
             self._meter.send(source, size_bytes * len(targets), now_ns)
@@ -253,8 +238,5 @@ class HopByHop(Forwarding):
 
 
 def entered(enters_ns: IntArray) -> IntArray:
-    """Return the status of each copy of a message that was just sent: `UNDER_WAY`, or a `Drop` code.
-
-    `enters_ns` has the time at which each copy enters its first link, or a negative `Drop` code for a dropped copy.
-    """
+    """Replace each time at which a copy enters its first link with `UNDER_WAY`, and keep the `Drop` codes."""
     return np.where(enters_ns >= 0, UNDER_WAY, enters_ns)

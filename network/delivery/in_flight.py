@@ -109,10 +109,7 @@ across."""
 
 
 class MessageInFlight:
-    """A copy of a message that is travelling over links, either to one receiver or along a multicast tree.
-
-    If a message is split into packets, each packet is such an object.
-    """
+    """A copy of a message, or one packet, that travels over links to one receiver or along a multicast tree."""
 
     __slots__ = (
         "actions",
@@ -203,18 +200,12 @@ class MessageInFlight:
         return still if self.link is None or complete_ns <= now_ns else (*still, (self.link, complete_ns))
 
     def broken_by(self, vanished: set[Link], now_ns: int) -> Link | None:
-        """Return a link that disappeared while this message was partway across it, or None.
-
-        `vanished` has the links that disappeared at `now_ns`.
-        """
+        """Return one of the links that `vanished` at `now_ns` while this message was partway across it, or None."""
         # The trail has only links that the first packet has already crossed. The first match is returned.
         return next((link for link, until_ns in self.trail if link in vanished and until_ns > now_ns), None)
 
     def bound_for(self) -> Sequence[int]:
-        """Return the indices of the receivers that this in-flight message is heading for.
-
-        For a multicast, these are all receivers downstream of the link that the message is crossing.
-        """
+        """Return the indices of this message's receivers: for a multicast, all downstream of its current link."""
         if self.branches is None:
             return (self.member,)
         assert self.link is not None, "on a tree it is on a link"
@@ -222,10 +213,7 @@ class MessageInFlight:
 
 
 class Packets:
-    """Tracks the reassembly of a message that is split into packets.
-
-    It records how many packets each receiver still lacks, and which receivers have lost a packet.
-    """
+    """The reassembly of a message: how many packets each receiver still lacks, and who has lost one."""
 
     __slots__ = ("count", "lost", "missing")
 
@@ -235,8 +223,7 @@ class Packets:
         self.lost: set[int] = set()
 
     def completed_by(self, member: int) -> bool:
-        """Record that one packet has reached the receiver `member`. Return True if that receiver now has the whole
-        message."""
+        """Record that a packet has reached `member`. Return True if that completes its message."""
         left = self.missing.get(member, self.count) - 1
         self.missing[member] = left
         return not left and member not in self.lost
@@ -244,10 +231,7 @@ class Packets:
 
 @dataclass
 class Delays:
-    """The total delay of all delivered messages, split into propagation, transmission, queueing and processing.
-
-    The longest queueing time of a single message is recorded too.
-    """
+    """The total delay of delivered messages, split into its parts, and the longest queueing time of any."""
 
     propagation_ns: int = 0
     transmission_ns: int = 0
@@ -258,10 +242,7 @@ class Delays:
 
 @dataclass
 class FabricAccount:
-    """Counters of the message copies sent over simulated links.
-
-    Each copy is either delivered, dropped with a reason, or still in flight.
-    """
+    """Counters of the message copies sent over links: each is delivered, dropped with a reason, or in flight."""
 
     entered: int = 0
     delivered: int = 0
@@ -270,11 +251,7 @@ class FabricAccount:
     delays: Delays = field(default_factory=Delays)
 
     def deliver(self, flight: MessageInFlight, processing_ns: int, now_ns: int) -> None:
-        """Count a delivered message copy, and add its propagation, queueing, processing and transmission times to the
-        totals.
-
-        The transmission time is the copy's total delay minus the other three.
-        """
+        """Count a delivered copy and its delays. Transmission is what remains of the total after the others."""
         self.delivered += 1
         delays, queueing_ns = self.delays, flight.queueing_ns
         delays.propagation_ns += flight.propagation_ns
@@ -290,15 +267,11 @@ class FabricAccount:
         self.drops[reason] += copies
 
     def missing(self, under_way: int) -> int:
-        """Return how many message copies were sent but are neither delivered, dropped nor in flight.
-
-        `under_way` is the number in flight. The result should be 0, and is negative if copies were counted twice.
-        """
+        """Return how many sent copies are not delivered, dropped or `under_way`: 0, or negative if counted twice."""
         return self.entered - self.delivered - self.drops.total() - under_way
 
 
 def unlimited_buffer(kind: LinkClass) -> float:
-    """Return an unlimited buffer size for any link class."""
     return float("inf")
 
 

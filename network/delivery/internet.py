@@ -65,15 +65,10 @@ class InternetRules:
 
 
 class Internet(Channel):
-    """A channel that delays messages by a random latency between regions, plus queueing and transmission on the
-    sender's uplink."""
+    """A channel with a random latency between regions, plus queueing and transmission on the sender's uplink."""
 
     def __init__(self, plan: DelayMap, rules: InternetRules, rng: np.random.Generator) -> None:
-        """Precompute the latency distributions and rates between regions.
-
-        `plan` holds the network's routes over time. It is used only to drop messages that have no route, for example
-        during an outage.
-        """
+        """Precompute the latencies and rates between regions. `plan` only drops messages without a route."""
         self._plan = plan
         self._outages = not plan.constant
         self._uniform = rng.random
@@ -110,7 +105,6 @@ class Internet(Channel):
         return due_ns
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
-        """Return the arrival times of a message at a few targets, as a list."""
         if self._outages or size_bytes >= self._small_below_bytes:
             return [self.carry_one(source, target, size_bytes, now_ns) for target in targets]
         draw, from_ns = self._message_rng.draw, now_ns + self._small_ns
@@ -166,19 +160,13 @@ class Internet(Channel):
         return latency_ns
 
     def soonest_ns(self, source: IntArray, target: IntArray, now_ns: IntArray) -> FloatArray:
-        """Return the earliest possible arrival time of each message in a batch.
-
-        The messages must be small enough to bypass the queue at the sender's uplink.
-        """
+        """Return the earliest possible arrival of each message. All must be small enough to bypass the uplink."""
         pair = self._place[source] * len(self._place) + target
         soonest_ns: FloatArray = self._least_ns.take(pair) + (now_ns + self._small_ns - 1)
         return soonest_ns
 
     def small_due_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """Return the arrival time of each message in a batch.
-
-        The messages must be small enough to bypass the queue at the sender's uplink.
-        """
+        """Return the arrival time of each message. All must be small enough to bypass the uplink's queue."""
         return now_ns + self._small_ns + self.latencies_ns(source, target, size_bytes, now_ns)
 
     def due_ns(

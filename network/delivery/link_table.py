@@ -52,10 +52,7 @@ class LinkTable:
         return self._present
 
     def within_ns(self, member: int) -> int:
-        """Return the local delay between two hosts on the same satellite or ground site.
-
-        `member` is the index of one of those hosts. Returns `UNREACHABLE` while the satellite or site is down.
-        """
+        """Return the delay between hosts at the satellite or site of `member`; `UNREACHABLE` while that is down."""
         return int(self._mesh.within_ns[member])
 
     def neighbours(self, node: int) -> list[Link]:

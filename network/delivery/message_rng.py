@@ -28,16 +28,14 @@ class MessageRng:
         self._seed = seed & _ALL
 
     def draw(self, source: int, target: int, size_bytes: int, now_ns: int) -> float:
-        """Return a pseudo-random number in [0, 1) that depends only on the seed and on the arguments, which identify a
-        message."""
+        """Return a pseudo-random number in [0, 1) that depends only on the seed and on the arguments."""
         mixed = (self._seed + now_ns * _TIME + size_bytes * _SIZE + (source << 32) + target) & _ALL
         mixed = (mixed ^ mixed >> 30) * _FIRST & _ALL
         mixed = (mixed ^ mixed >> 27) * _SECOND & _ALL
         return ((mixed ^ mixed >> 31) >> 11) * _UNIT
 
     def draw_many(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> FloatArray:
-        """Return a pseudo-random number in [0, 1) for each of many messages. The numbers are exactly those that `draw`
-        gives."""
+        """Return for each of many messages exactly the number that `draw` gives."""
         mixed = now_ns.astype(np.uint64) * np.uint64(_TIME) + np.uint64(self._seed)
         mixed += size_bytes.astype(np.uint64) * np.uint64(_SIZE)
         mixed += (source.astype(np.uint64) << np.uint64(32)) + target.astype(np.uint64)

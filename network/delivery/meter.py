@@ -32,7 +32,6 @@ class Meter:
 
     @property
     def received(self) -> list[int]:
-        """Total bytes received by each endpoint."""
         self._ungroup()
         both: list[int] = (self.came_together + self.came).tolist()
         return both
@@ -57,10 +56,7 @@ class Meter:
         np.maximum(self._peaks, per_second.max(axis=0, initial=0), out=self._peaks)
 
     def come(self, members: Sequence[int], size_bytes: int) -> None:
-        """Count `size_bytes` as received by each of the endpoints `members`.
-
-        Repeated calls are fast if they pass the same list object.
-        """
+        """Count `size_bytes` as received by each of `members`. Passing the same list object again is fast."""
         group = self._groups.get(id(members))
         if group is None:
             if len(self._groups) > len(self.came):
@@ -70,7 +66,6 @@ class Meter:
 
     @property
     def sent(self) -> list[int]:
-        """Total bytes sent by each endpoint."""
         rows = [np.frombuffer(row, dtype=np.int64) for row in self._seconds.values()]
         sent: list[int] = sum(rows, start=self._sent).tolist()
         return sent

@@ -125,8 +125,7 @@ class Fabric:
         return [(enter_ns, targets[enters_ns == enter_ns]) for enter_ns in times_ns if enter_ns >= 0]
 
     def when(self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
-        """Call `action` with the payload `parcel` at the simulated time `at_ns`, or at once if that time has been
-        reached."""
+        """Call `action` with `parcel` at `at_ns`, or at once if that time has been reached."""
         # `at_ns` is in the future when a busy replica sends, because its local time runs ahead of the clock.
         if at_ns <= self._clock.now_ns:
             action(parcel, at_ns)
@@ -136,10 +135,7 @@ class Fabric:
     def send(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
-        """Route a message from endpoint `source` to endpoint `target`.
-
-        On arrival, `actions[target]` is called with the payload `parcel` and the time.
-        """
+        """Route a message between two endpoints. On arrival, call `actions[target]` with `parcel` and the time."""
         self.account.entered += 1
         node = self.wiring.senders[source]
         flight = MessageInFlight(
@@ -162,8 +158,7 @@ class Fabric:
         self._branch(MessageInFlight(parcel, size_bytes, actions, now_ns, branches=branches), node, now_ns)
 
     def hop(self, link: Link, size_bytes: int, parcel: Cargo, action: Action[Cargo], now_ns: int) -> None:
-        """Send an entire message over one link. On arrival, `action` is called with the payload `parcel` and
-        the time."""
+        """Send an entire message over one link. On arrival, call `action` with `parcel` and the time."""
         self.account.entered += 1
         # The copy has no receiver. `NOWHERE` is -1, so `actions[member]` finds the only action.
         self._cross(
@@ -182,8 +177,7 @@ class Fabric:
         self._clock.at(now_ns + within_ns, self._complete, flight)
 
     def _route(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Send the message `flight` from `node` over the next link of its route. Drop the message if there is
-        no route."""
+        """Send `flight` from `node` over the next link of its route, or drop it if there is no route."""
         link = self.wiring.towards(flight.target)[node]
         if link is None:
             self._drop(flight, Drop.NO_ROUTE, flight.bound_for())
@@ -261,10 +255,7 @@ class Fabric:
         self._clock.at(due_ns + delay_ns, self._arrive, flight)
 
     def _split_into_packets(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
-        """Split the message `flight` into packets that cross `link` separately.
-
-        Each packet joins the link's queue when that packet reaches the node where the link starts.
-        """
+        """Split `flight` into packets, each of which joins the queue of `link` when it reaches the link's start."""
         size, mtu = flight.size, self._mtu
         count = -(-size // mtu)
         message = Packets(count)
@@ -341,10 +332,7 @@ class Fabric:
             self._clock.before(change_ns, self._change)
 
     def _change(self, _: object, now_ns: int) -> None:
-        """Switch to the links and delays that apply from `now_ns`.
-
-        Message copies on links that have disappeared are rerouted or dropped.
-        """
+        """Switch to the links and delays of `now_ns`, and reroute or drop the copies on vanished links."""
         vanished = self.wiring.change(now_ns)
         if vanished:
             for flight in self._copies_awaiting(self._arrive):
@@ -356,10 +344,7 @@ class Fabric:
         self._schedule_link_change()
 
     def _evict_from_link(self, flight: MessageInFlight, link: Link | None, now_ns: int) -> None:
-        """Reroute or drop the message `flight`, because `link` disappeared while the message was crossing it.
-
-        Does nothing if `link` is None.
-        """
+        """Reroute or drop `flight`, whose `link` disappeared while it was crossing. Does nothing for None."""
         # The time that the copy has spent on the aborted transmission counts as queueing.
         if link is None:
             return
@@ -370,10 +355,7 @@ class Fabric:
         flight.gone = True
 
     def _reroute_or_drop(self, flight: MessageInFlight, node: int, now_ns: int) -> None:
-        """Send the message `flight` on a new route from `node`, because its next link has disappeared.
-
-        If rerouting is turned off, drop the message instead.
-        """
+        """Send `flight` on a new route from `node`, or drop it if rerouting is turned off."""
         members = flight.bound_for()
         # A copy without a receiver crosses one link only, as in a flood, so it has no other route.
         if not self._reroutes or members == (NOWHERE,):

@@ -39,10 +39,7 @@ class RelayBuffer:
         """Reservations that may not have ended yet; tracked only if the capacity is limited."""
 
     def try_reserve(self, stay: Stay, now_ns: int) -> bool:
-        """Reserve buffer space for one message, and return False if there is not enough.
-
-        `stay` gives the message's size and the interval in which it is stored.
-        """
+        """Reserve buffer space for one message, and return False if there is not enough."""
         # Reservations that have ended by `now_ns` are forgotten, so later calls must not reserve space before that
         # time.
         if self._room_bytes < float("inf"):
@@ -61,10 +58,7 @@ class RelayBuffer:
 
 
 def peak_bytes(stays: Iterable[Stay]) -> int:
-    """Return the most bytes that a buffer holds at once, given the time interval and size of each stored message.
-
-    At equal times, departures count before arrivals.
-    """
+    """Return the most bytes that a buffer holds at once. At equal times, departures count before arrivals."""
     turns = [turn for begin, end, size in stays for turn in ((begin, 1, size), (end, 0, -size))]
     most = level = 0
     for *_, change in sorted(turns):

@@ -68,22 +68,15 @@ class _Outages:
         self._known: dict[int, frozenset[Edge]] = {}
 
     def phase(self, now_ns: int) -> int:
-        """Return the index of the phase that contains `now_ns`. A new phase starts whenever an outage or fault begins
-        or ends."""
+        """Return the index of the phase that contains `now_ns`."""
         return bisect_right(self.edges_ns, now_ns)
 
     def end_ns(self, phase: int) -> int:
-        """Return the end time of the numbered `phase`, or `FAR_NS` if it never ends.
-
-        A phase is a period in which no outage or fault begins or ends.
-        """
+        """Return the end time of `phase`, or `FAR_NS` if it never ends."""
         return self.edges_ns[phase] if phase < len(self.edges_ns) else FAR_NS
 
     def out(self, phase: int) -> frozenset[Edge]:
-        """Return the links that are down during `phase`, a numbered period in which no outage begins or ends.
-
-        Each link is a pair (from node, to node). A pair (node, node) means that the node itself is down.
-        """
+        """Return the links (from node, to node) that are down in `phase`; (node, node) is the node itself."""
         # No outage begins or ends within a phase.
         if not self._rules.outages:
             return frozenset()
@@ -101,10 +94,7 @@ class _Outages:
         return self._known[phase]
 
     def interrupts(self, leg: Leg, phase: int) -> bool:
-        """Return True if a future outage cuts the link of the hop `leg` before the message has been fully transmitted.
-
-        `phase` numbers the current period between outage changes; the search starts after it.
-        """
+        """Return True if an outage after `phase` cuts the link of `leg` before the transmission ends."""
         while self.end_ns(phase) < leg.sent_ns:
             phase += 1
             if (leg.before, leg.node) in self.out(phase):
@@ -113,8 +103,7 @@ class _Outages:
 
 
 class StoreAndForward(Channel):
-    """A channel that routes messages over links that are up only at scheduled times. Messages wait in node buffers in
-    between."""
+    """A channel over links that are up only at scheduled times. Messages wait in node buffers in between."""
 
     def __init__(
         self,
@@ -168,10 +157,7 @@ class StoreAndForward(Channel):
         return due_ns
 
     def cross(self, leg: Leg, size_bytes: int) -> int:
-        """Book the transmission of a message of `size_bytes` on one hop of its route, and return its arrival time.
-
-        The hop's link is busy until the transmission ends, and the message counts as traffic on that link.
-        """
+        """Book and count a transmission on one hop, whose link is busy meanwhile. Return the arrival time."""
         self.graph.book(leg)
         amounts = self._crossed.setdefault((leg.leaves_ns // self.rules.window_ns, leg.before, leg.node), [0, 0])
         amounts[0] += 1
@@ -193,10 +179,7 @@ class StoreAndForward(Channel):
 
 
 class IdleRoutes:
-    """Finds the fastest routes in a store-and-forward network that carries no traffic.
-
-    Outages are taken into account, but message sizes are not.
-    """
+    """Finds the fastest routes in an idle store-and-forward network, with outages but without message sizes."""
 
     def __init__(self, rules: StoreAndForwardRules) -> None:
         self._channel = StoreAndForward(rules)
@@ -211,10 +194,7 @@ class IdleRoutes:
         return self._channel.graph.arrivals(self._members[source], now_ns, out=out)
 
     def first_reached(self, source: int, n: int, now_ns: int) -> int:
-        """Return the endpoint that a message from `source` can reach soonest, among endpoints 0 to `n` - 1.
-
-        Returns 0 if none of them is reachable.
-        """
+        """Return the endpoint below `n` that a message from `source` can reach soonest, or 0 if there is none."""
         found = self.from_member(source, now_ns)
         arrivals_ns = [found[node].arrives_ns if node in found else FAR_NS for node in self._members[:n]]
         return arrivals_ns.index(min(arrivals_ns))
@@ -225,8 +205,7 @@ class IdleRoutes:
 
 
 class _Journey:
-    """Simulates the journey of a message or fragment to one receiver in a store-and-forward network, including waits,
-    buffers and faults."""
+    """The journey of a message or fragment to one receiver, including waits, buffers and faults."""
 
     def __init__(self, channel: StoreAndForward, source: int, target: int, size_bytes: int, now_ns: int) -> None:
         self._channel = channel
@@ -273,10 +252,7 @@ class _Journey:
         return int(drop or FAR_NS)
 
     def _held_ns(self) -> int:
-        """Return the time until which the message must wait because of a partition or because its receiver is down.
-
-        Returns 0 if neither applies.
-        """
+        """Return the time until which a partition or a receiver that is down holds the message back, or 0."""
         held_ns = 0
         for fault in self._channel.parting:
             if fault.on(self._now_ns) and self._apply_fault(fault, self._now_ns) < 0:
@@ -321,10 +297,7 @@ class _Journey:
         return None
 
     def _split(self, size_bytes: int, limit: Contact) -> _Journey:
-        """Split the message in two: keep `size_bytes` in this journey, and return a new journey for the remainder.
-
-        `limit` is the contact (a link's time window) that is too short for the whole message.
-        """
+        """Keep `size_bytes`, and return a new journey for the rest, for which the contact `limit` is too short."""
         # Without this, a contact that the fragment misses because of a fault would split the rest again and again.
         self._used_up.add(limit)
         rest = copy(self)
@@ -332,10 +305,7 @@ class _Journey:
         return rest
 
     def _apply_faults(self, left_ns: int) -> Drop | None:
-        """Let network faults drop or delay the message on its last hop. Return the `Drop` reason if it is lost.
-
-        `left_ns` is the time at which that hop began. Only the faults that were active then apply.
-        """
+        """Apply the faults active at `left_ns`, when the last hop began. Return the `Drop` reason if it is lost."""
         # Each fault is applied at most once per message, or once per fragment if it adds a delay.
         for place, fault in enumerate(self._channel.striking):
             if place not in self._struck and place not in self._delayed and fault.on(left_ns):
@@ -355,10 +325,7 @@ class _Journey:
         return int(due_ns[0])
 
     def _stay_until(self, end_ns: int) -> Drop | None:
-        """Reserve buffer space for the message at its current node, from the message's arrival there until `end_ns`.
-
-        Returns `Drop.STORAGE_FULL` if there is no space, otherwise None.
-        """
+        """Reserve space at the current node from arrival until `end_ns`. Return `Drop.STORAGE_FULL`, or None."""
         if end_ns <= self._since_ns:
             return None
         if self._node not in self._channel.stores:

@@ -72,10 +72,7 @@ NO_LOADS: Final = Loads.summed((), _NOTHING, _NOTHING[:, 0], _NOTHING, SECOND_NS
 
 
 def window_ns(duration_ns: int, members: int = 0) -> int:
-    """Return the length of the time windows in which link traffic is counted.
-
-    The length is one second, or several seconds if the run is long or the number of endpoints, `members`, is large.
-    """
+    """Return the length of the windows for link traffic: a second, or several for a long or large run."""
     windows = MAX_WINDOWS * min(1.0, (_MOST_MEMBERS / max(1, members)) ** 2)
     return max(1, ceil(duration_ns / SECOND_NS / windows)) * SECOND_NS
 
@@ -126,10 +123,7 @@ class Traffic:
     def count_drops(
         self, source: int, targets: IntArray | int, due_ns: IntArray | int, size_bytes: int, now_ns: int
     ) -> None:
-        """Count the dropped copies of one message by reason, without counting any link traffic.
-
-        `due_ns` has each target's arrival time, or a negative `Drop` code for a dropped copy.
-        """
+        """Count the copies whose `due_ns` is a `Drop` code, by reason, without counting any link traffic."""
         if isinstance(due_ns, int):
             if due_ns < 0:
                 self.drops[Drop(due_ns).name.lower()] += 1
@@ -138,11 +132,7 @@ class Traffic:
                 self.drops[Drop(code).name.lower()] += 1
 
     def add(self, messages: FloatArray, size_bytes: FloatArray, now_ns: int) -> None:
-        """Add traffic that the caller has already summed per pair of endpoints, to the time window that contains
-        `now_ns`.
-
-        `messages` and `size_bytes` are matrices indexed by [source, target].
-        """
+        """Add traffic, as matrices indexed [source, target], to the time window that contains `now_ns`."""
         routes = self._plan.at(now_ns).routes
         if routes is not None:
             self._map_onto_links(now_ns // self._window_ns, routes, messages, size_bytes)
@@ -163,11 +153,7 @@ class Traffic:
         self._map_onto_links(key[0], *self._open.pop(key))
 
     def _map_onto_links(self, window: int, routes: Routes, messages: FloatArray, size_bytes: FloatArray) -> None:
-        """Compute and store the traffic on each link in the time window with the index `window`.
-
-        `messages` and `size_bytes` give the traffic between each pair of endpoints. `routes` says which links that
-        traffic crosses.
-        """
+        """Store the traffic on each link in `window`, given the traffic and the route of each pair of endpoints."""
         self._names = routes.names
         amounts = np.stack([routes.load(messages), routes.load(size_bytes)], axis=1).round().astype(np.int64)
         used = np.flatnonzero(amounts[:, 0])

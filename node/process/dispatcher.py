@@ -124,10 +124,7 @@ class Dispatcher:
         return envelope
 
     def _open_rumour(self, copy: GossipCopy) -> NamedRumour:
-        """Look up the gossiped broadcast to which the received message `copy` belongs, and return its tracking record.
-
-        If this process has not seen that broadcast before, its content is decoded and a record is created.
-        """
+        """Return the record of the broadcast to which `copy` belongs. A new one is decoded first."""
         rumours, content = self._shared.rumours, copy.content
         if rumours is None or copy.origin >= self._n:
             raise Refused(Refusal.UNREADABLE)

@@ -284,11 +284,7 @@ class BatchExchange(Intake):
         self._transmit(me, lane, ACKNOWLEDGEMENT, BATCH_BYTES, acknowledgement, now_ns)
 
     def _store_next(self, me: int, lane: int, now_ns: int) -> None:
-        """Record that replica `me` has received the next transaction batch in the sequence that replica `lane` creates.
-
-        This may fill a gap, so that batches which arrived early now count too. It may also release consensus messages
-        that were waiting for these batches.
-        """
+        """Record the next batch of `lane` at `me`, and release the early batches and messages that waited for it."""
         stored = self._batches.stored[me]
         stored[lane] += 1
         fetch = self._fetches.get((me, lane))

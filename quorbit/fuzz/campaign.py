@@ -93,11 +93,7 @@ class Campaign:
             self.failures[number] = trial
 
     def take(self, number: int, task: Task, result: object) -> None:
-        """Record the `result` of a finished fuzzing `task`.
-
-        `number` is the task's position in the campaign. If several tasks fail, the lowest number counts as the first
-        failure.
-        """
+        """Record the result of the campaign's task `number`. The lowest failing number is the first failure."""
         before = self._count_failures()
         task.take(result)
         if self._count_failures() > before and (self.first_task is None or number < self.first_task):
@@ -190,11 +186,7 @@ def find_hidden_randomness(protocol: str, seed: int) -> str | None:
 
 
 def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, steps: int | None) -> Iterator[Task]:
-    """Yield a fuzzing campaign's tasks, alternating between its strategies in the proportions given by `TASK_SHARES`.
-
-    `runs` limits the number of random scenarios, `schedules` the Twins tests, and `steps` the runs with a random order
-    of events.
-    """
+    """Yield a campaign's tasks, alternating between its strategies in the proportions of `TASK_SHARES`."""
     strategies: tuple[Iterable[Task], ...] = (
         _step_tasks(campaign, steps),
         _scenario_tasks(campaign, count() if runs is None else range(runs)),
@@ -251,11 +243,7 @@ def shrink_scenario(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
 
 
 def shrink_stall(campaign: Campaign, number: int) -> tuple[Tables, Trial]:
-    """Shrink a scenario in which the fuzzer made a replica stop committing.
-
-    `number` identifies the failed run in the campaign's liveness search. Returns the smaller scenario and the outcome
-    of running it.
-    """
+    """Shrink the scenario of the liveness search's failed run `number`. Return it and its outcome."""
     stop, facts = campaign.search.failures[number], load_protocol(campaign.protocol).facts
     return _shrink_failure(
         stop.tables, set(stop.trial.failed), lambda candidate: is_within_fault_bound(candidate, facts)
@@ -274,10 +262,7 @@ def shrink_schedule(protocol: str, outcome: Outcome) -> tuple[Tables, Trial]:
 
 
 def _shrink_failure(tables: Tables, wanted: set[str], is_allowed: Callable[[Tables], bool]) -> tuple[Tables, Trial]:
-    """Return a smaller version of the failing scenario `tables`, and the outcome of running that version.
-
-    The smaller scenario must still fail one of the checks named in `wanted`, and must pass the filter `is_allowed`.
-    """
+    """Return the shrunk `tables`, which fail a check in `wanted` and pass `is_allowed`, and their outcome."""
     deliveries = 0
 
     def fails(candidate: Tables) -> bool:

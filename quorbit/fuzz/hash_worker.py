@@ -62,10 +62,7 @@ class HashWorker:
 
 
 def main() -> None:
-    """Run each pickled scenario from standard input, and write its pickled outcome to standard output.
-
-    Ctrl-C is left to the parent process.
-    """
+    """Run pickled scenarios from stdin, and write their pickled outcomes to stdout. Ctrl-C is the parent's."""
     leave_ctrl_c_to_parent()
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # a protocol's prints go to stderr, so that they cannot corrupt the pickles

@@ -79,7 +79,6 @@ class Search:
     """The confirmed stalls, by run number."""
 
     def add(self, other: Search) -> None:
-        """Merge the results of another batch of runs into these."""
         self.runs += other.runs
         if other.slowest < self.slowest:
             self.slowest, self.worst = other.slowest, other.worst
@@ -108,10 +107,7 @@ class ShortRun(NamedTuple):
 
 
 def play_search(name: str, seed: int, begin: int, end: int) -> Search:
-    """Search for Byzantine behaviour that stops the protocol `name` from committing.
-
-    This call does the runs numbered `begin` to `end` - 1, and stops at the first confirmed stall.
-    """
+    """Search the runs `begin` to `end` - 1 for Byzantine behaviour that stalls `name`, up to the first stall."""
     # Each run is either random or a mutation of an earlier run of the same call.
     protocol, rng, seen = load_protocol(name), python_random(seed, f"fuzz/{name}/search/{begin}"), Search()
     pool: list[tuple[float, Tables]] = []
@@ -147,10 +143,7 @@ def play_search(name: str, seed: int, begin: int, end: int) -> Search:
 
 
 def _draw_scenario(rng: random.Random, name: str, protocol: type[Replica]) -> Tables:
-    """Draw a scenario with the smallest committee that tolerates one Byzantine replica.
-
-    That replica gets one or two random `Habit`s: rules for the messages that it builds and sends.
-    """
+    """Draw a scenario with the smallest committee that tolerates one Byzantine replica."""
     n = protocol.facts.resilience + 1
     byzantine = rng.randrange(n)
     tables: Tables = {

@@ -58,7 +58,6 @@ class Sweep:
         return cls(variants, tuple(varied), finish)
 
     def jobs(self, number: int) -> list[Job]:
-        """Return the job of each variant for repetition `number`."""
         found = []
         seed = next(iter(self.variants.values())).seed
         for name, scenario in self.variants.items():

@@ -23,10 +23,7 @@ class DisplayUnit(NamedTuple):
 
     @classmethod
     def of(cls, unit: str, values: Iterable[float]) -> DisplayUnit:
-        """Choose a readable unit for displaying `values`, which are stored in `unit`.
-
-        For example, long times switch from ms to s, and large sizes from B to MB. Fractions are shown in percent.
-        """
+        """Choose a readable unit for displaying `values`, which are stored in `unit`."""
         known = [value for value in values if 0 < value < math.inf]
         if unit == PERCENT:
             return cls(0.01, unit)
@@ -61,10 +58,7 @@ def rescale_label(label: Label, values: Sequence[float]) -> tuple[Label, float]:
 
 
 def count_decimals(means: Sequence[float], halves: Sequence[float] = ()) -> int:
-    """Choose how many decimals to print in a column of `means`, aiming at three significant digits.
-
-    `halves` are the half-widths of the means' confidence intervals. Wide intervals lead to fewer decimals.
-    """
+    """Choose the decimals of a column of `means`: three significant digits, or fewer if `halves` are wide."""
     # The smallest mean keeps at least one digit.
     sizes = sorted(abs(mean) for mean in means if mean)
     known = [half for half in halves if 0 < half < math.inf]

@@ -41,10 +41,7 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
 
 
 def _start_context() -> BaseContext:
-    """Return the multiprocessing context for workers: a fork server that has the simulator preloaded.
-
-    Systems without fork servers, such as Windows, use `spawn`.
-    """
+    """Return a fork server with the simulator preloaded, or `spawn` on a system without fork servers."""
     if "forkserver" not in multiprocessing.get_all_start_methods() or not can_block_signals():
         return multiprocessing.get_context("spawn")
     from multiprocessing import forkserver

@@ -83,10 +83,7 @@ def check_script(script: Script) -> None:
 
 
 class Cluster:
-    """The replicas of one fuzzer run, each in its host, with a stand-in for their network.
-
-    Sent messages are not delivered, but collected in `outbox` for the fuzzer to schedule.
-    """
+    """The replicas of one fuzzer run in their hosts. Their messages wait in `outbox` for the fuzzer."""
 
     def __init__(self, script: Script, observers: Sequence[Observer] = ()) -> None:
         self.script, self.n = script, script.replicas
@@ -130,10 +127,7 @@ class Cluster:
         ]
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
-        """Return the leader of `view`. A `lead` step of the fuzzer's script can override the protocol's choice.
-
-        The first call for a view fixes its leader, so all replicas get the same answer.
-        """
+        """Return the leader of `view`, which the first call fixes. A `lead` step overrides the protocol's choice."""
         turn = self.protocol.turn(self.committee, view, 1)
         if turn not in self.leaders:
             self.leaders[turn], self.next_leader = self.next_leader, None
@@ -174,10 +168,7 @@ class _AnyPayload:
 
 
 class Node:
-    """Wraps one replica for the fuzzer, and holds the replica's persistent store and pending timers.
-
-    Through this wrapper, the fuzzer can fire a timer at any moment, or crash the replica in the middle of an event.
-    """
+    """Wraps a replica, its store and its timers, so that the fuzzer can fire a timer or crash it at any moment."""
 
     # The replica's host uses this object as its clock.
 
@@ -201,10 +192,7 @@ class Node:
         return self._cluster.now_ns
 
     def at(self, due_ns: int, action: Callable[[Any, int], object], parcel: Any = None) -> None:
-        """Stand in for the clock: store the timer `parcel`, so that the fuzzer can choose when to fire it.
-
-        Firing the timer calls `action`. If `parcel` is None, there is no timer, and `action` is called at once.
-        """
+        """Keep the timer `parcel` until the fuzzer fires it. If it is None, call `action` at once."""
         # The host passes no timer when it starts its replica.
         if parcel is None:
             action(None, due_ns)
@@ -220,10 +208,7 @@ class Node:
             self.store.put(write.key, write.value)
 
     def spawn(self) -> StateMachine:
-        """Create a fresh replica inside this wrapper, with any Byzantine behaviours that the fuzzer's script specifies.
-
-        Returns the wrapper itself, which passes all events on to the new replica.
-        """
+        """Create a fresh replica, with the script's Byzantine behaviours, inside this wrapper. Return the wrapper."""
         cluster, script = self._cluster, self._cluster.script
         self.timers.clear()
         self.crashing = self.down = False

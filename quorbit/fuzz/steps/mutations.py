@@ -35,11 +35,7 @@ Path = tuple[str, ...]
 
 
 def walk(value: Any, path: Path = (), owner: object = None) -> Iterator[tuple[Path, object, Any]]:
-    """Yield all fields of the message `value`, including nested ones, as (path, key, value).
-
-    The path locates a field, as in `("block", "height")`. The key identifies it across messages. The arguments `path`
-    and `owner` are for the recursion.
-    """
+    """Yield all fields of the message `value` as `fields_of` lists them. `path` and `owner` are for recursion."""
     # A key consists of the struct's type and the field's name.
     inner: list[tuple[str, object, Any]]
     if isinstance(value, Struct):
@@ -141,8 +137,7 @@ def _other(key: object, old: Any, known: Sequence[Message], age: int) -> Any:
 
 
 def _changed(value: Any, change: str) -> Any:
-    """Return `value` after a mutation such as "+1", "flip" or "shorter". Raises `TypeError` if `change` does
-    not fit."""
+    """Return `value` after a mutation such as "+1" or "flip". Raises `TypeError` if `change` does not fit."""
     if change[0] in "+-" and type(value) is int:
         return value + int(change)
     if change == "flip" and type(value) is bool:

@@ -31,18 +31,12 @@ FAIR_LINES: Final = 30
 
 
 def replay(script: Script, stalled: float = STALLED) -> Trial:
-    """Run the recorded steps of `script`, then let the replicas recover on a timely network, and return the outcome.
-
-    `stalled` is the time allowed for recovery, in view timeouts.
-    """
+    """Run `script`, then allow `stalled` view timeouts for recovery on a timely network. Return the outcome."""
     return Run(script).play(script.steps, stalled)
 
 
 def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
-    """Remove steps from a failing fuzzer `script` for as long as it still fails the check named `check`.
-
-    Returns the shortened script and the outcome of running it.
-    """
+    """Remove steps from `script` for as long as it still fails `check`. Return the rest and its outcome."""
     # Ever smaller sequences of steps are removed, as in delta debugging. To save time, replicas get only a quarter of
     # the usual time to recover in these attempts. The final script is checked again with the full time.
     shorter, events = [script], 0
@@ -85,10 +79,7 @@ def _simpler_settings(script: Script) -> Iterator[dict[str, object]]:
 
 
 def describe(script: Script) -> tuple[Excerpt, Trial]:
-    """Run `script`, and return a readable log with one line per event, and the outcome of the run.
-
-    Each line names the replica, the cause of the event, and what the replica did.
-    """
+    """Run `script`, and return a readable log with one line per event, and the outcome."""
     narrator = Narrator()
     run = narrator.run = Run(script, [narrator])
     run.on_event = narrator.begin
@@ -122,10 +113,7 @@ class Narrator(Observer):
         self._events.append((self.run.now_ns, me, event, self.run.progress.fair, []))
 
     def lines(self, *, whole: bool) -> list[Line]:
-        """Return a readable log of the fuzzer run: its scripted steps, followed by a fault-free recovery phase.
-
-        Unless `whole` is true, only the first `FAIR_LINES` lines of the recovery phase are included.
-        """
+        """Return the log of the steps and of the recovery, which is cut at `FAIR_LINES` lines unless `whole`."""
         # Every scripted event has a line. During the recovery, only events with an effect have one.
         steps: list[Line] = []
         fair: list[Line] = []

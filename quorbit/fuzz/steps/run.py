@@ -178,10 +178,7 @@ class Run(Cluster):
         self.start(me)
 
     def first_timer(self, absent: int | None = None) -> tuple[int, int] | None:
-        """Return (due time, replica) for the earliest pending timer, or None if there is none.
-
-        The timers of the replica `absent` are ignored.
-        """
+        """Return (due time, replica) for the earliest timer of any replica but `absent`, or None."""
         timers = [(timer[0], node.me) for node in self.nodes if node.me != absent for timer in node.timers.values()]
         return min(timers, default=None)
 
@@ -211,10 +208,7 @@ class Run(Cluster):
     # The Byzantine replica
 
     def forge(self, step: Step) -> Envelope | None:
-        """Build the forged message that the fuzzer's `step` describes. Return None if it cannot be built.
-
-        A forgery is an altered copy of a message that the Byzantine replica has sent or received.
-        """
+        """Build the altered copy of a sent or received message that `step` describes, or return None."""
         # It cannot be built if there is no such message, or if the signatures of the result would not verify.
         found = self.known.get((step.sender, step.kind))
         if not found or step.replica == self.script.byzantine:
@@ -222,10 +216,7 @@ class Run(Cluster):
         return self._sign_changed(found[max(0, len(found) - 1 - step.age)], step)
 
     def _sign_changed(self, message: Message, step: Step) -> Envelope | None:
-        """Apply the mutation in `step` to `message`, and sign the result with the Byzantine replica's key.
-
-        Returns None if the mutation does not apply or the result is invalid.
-        """
+        """Mutate `message` and sign it with the Byzantine key; None if that fails or the result is invalid."""
         assert self.script.byzantine is not None, "only a Byzantine replica knows messages, or has rules"
         me = ReplicaId(self.script.byzantine)
         # Other values come from earlier messages of the same sender and kind, or else from the latest of any.
@@ -288,11 +279,7 @@ class Run(Cluster):
         self.features |= {RECOVERIES} if least >= goal else set()
 
     def _advance(self, queue: deque[tuple[int, int, Envelope]]) -> bool:
-        """Deliver the next messages in `queue` or fire the next timer, whichever is due first. Returns False if none is
-        left.
-
-        This is used after the fuzzer's script has ended, when the network is reliable again.
-        """
+        """After the script, deliver the next messages or fire the next timer. Return False if none is left."""
         for to, envelope in self.outbox:  # which grows meanwhile
             if to in self.stopped:
                 continue

@@ -65,7 +65,6 @@ class StepResults:
     """The script and trial of each failed schedule, by schedule number."""
 
     def add(self, other: StepResults) -> None:
-        """Merge the counts and failures of `other` into these."""
         self.schedules += other.schedules
         self.events += other.events
         self.features += other.features
@@ -73,10 +72,7 @@ class StepResults:
 
 
 def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
-    """Fuzz `protocol` with random orders of deliveries, timers and restarts, and return the counts and failures.
-
-    The runs are numbers `begin` to `end` - 1 of this `seed`. The first failure ends the batch.
-    """
+    """Fuzz with random orders of deliveries, timers and restarts: runs `begin` to `end` - 1, until one fails."""
     results = StepResults()
     for number in range(begin, end):
         rng = python_random(seed, f"fuzz/steps/{number}")
@@ -93,10 +89,7 @@ def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
 
 
 def draw_script(rng: random.Random, protocol: str, *, ambush: bool = False) -> Script:
-    """Draw the settings of a fuzzer run, such as its committee and its Byzantine replica, as a script without steps.
-
-    With `ambush`, the settings suit an attack that tries to make replicas commit conflicting blocks.
-    """
+    """Draw a run's settings as a script without steps. With `ambush`, they suit an attack on agreement."""
     replica = load_protocol(protocol)
     facts, mined = replica.facts, isinstance(replica.facts.shape, Lottery)
     parameters = (
@@ -246,19 +239,13 @@ class Scheduler:
         return None
 
     def _release(self) -> None:
-        """Put all queued and held-back messages back into the list of newly sent ones, to be scheduled again.
-
-        Some or all of the held-back messages may be dropped instead.
-        """
+        """Schedule all queued and held-back messages anew. Held-back ones may be dropped instead."""
         # Only the latest held-back messages are kept, and none if this run is set to lose them.
         self._run.fresh[:0] = ([] if self._loses else self._held[-8 * self._run.n :]) + self._free.drain()
         self._held = []
 
     def _take_next(self) -> Generator[Step, None, Step]:
-        """Choose the fuzzer's next step: deliver a queued message, or fire a timer, possibly early.
-
-        This generator yields the step so that it is executed, and then also returns it.
-        """
+        """Yield the next step, which delivers a message or fires a timer, possibly early. Then return it too."""
         run, rng = self._run, self._rng
         due_ns, owner = run.first_timer(self._frozen) or (0, 0)
         if due_ns <= run.now_ns and rng.random() < 0.5:
@@ -278,10 +265,7 @@ class Scheduler:
         return step
 
     def _find_first_of_kind(self) -> Link | None:
-        """Find a newly sent message whose type has not been seen in its view before, such as the view's first vote.
-
-        Returns the message's (sender, receiver, type), or None if there is no such message.
-        """
+        """Return (sender, receiver, type) of a new message that is the first of its type in its view, or None."""
         for link, envelope in self._run.fresh:
             key = link[2], str(getattr(envelope.message, "view", len(self._run.progress.views)))
             if key not in self._sent:
@@ -357,10 +341,7 @@ class Queue:
         return self._waiting.pop(self._rng.randrange(len(self._waiting)) if at_random else 0)[2:]
 
     def drain(self) -> list[tuple[Link, Envelope]]:
-        """Empty the queue and return its messages.
-
-        The counts of repeated messages are reset, and the random priorities are sometimes drawn again.
-        """
+        """Empty the queue and return its messages."""
         waiting, self._waiting, self._added = self._waiting, [], Counter()
         if self._rng.random() < self._shuffles:
             self.ranks.clear()
@@ -430,10 +411,7 @@ class Ambush(Scheduler):
                 self._leaders += [absent] * self._rng.choice([0, 0, 3])
 
     def _interrupt(self, link: Link) -> Iterator[Step]:
-        """Drop all messages in transit, so that the other replicas do not learn what the senders know.
-
-        Sometimes this also yields steps that restart replicas. `link` is unused.
-        """
+        """Drop all messages in transit, so that their news is lost, and sometimes restart replicas."""
         self._run.fresh.clear()
         self._free.drain()
         yield from self._restart_several(0.15)
@@ -452,10 +430,7 @@ class Liar:
         """Probability that the echo of a vote names a block that does not exist."""
 
     def echo(self, delivery: Step, message: Message) -> Iterator[Step]:
-        """Yield at most one step, in which the Byzantine replica re-sends an honest `message` under its own signature.
-
-        `delivery` is the step that delivers the original message. The copy goes to the same receiver.
-        """
+        """Yield at most one step, in which the Byzantine replica signs `message` and sends it to its receiver too."""
         # This gives votes and timeouts a second signer. Each receiver gets a given copy only once. Proposals and block
         # fetches are not copied.
         if (
@@ -499,8 +474,7 @@ class Liar:
             yield from self.lie(behind if heights[behind] < max(heights) else victim)
 
     def _draw_lies(self) -> list[Step]:
-        """Pick a message that the Byzantine replica has seen, and return steps that send mutated copies of that
-        message."""
+        """Return steps that send mutated copies of a message that the Byzantine replica has seen."""
         # Rare and common kinds of message are equally likely, and the Byzantine replica's own messages are preferred.
         # An honest replica's message may also be re-signed unchanged. Mutations that invalidate a signature are left
         # out.

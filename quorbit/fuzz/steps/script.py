@@ -72,10 +72,7 @@ class Step(NamedTuple):
 
 
 class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A fuzzer run that can be replayed: a committee, and a sequence of steps such as message deliveries and restarts.
-
-    It also has the settings for testing that the replicas recover after those steps.
-    """
+    """A fuzzer run that can be replayed: a committee, its steps, and the settings for testing recovery."""
 
     protocol: str
     replicas: Annotated[int, msgspec.Meta(ge=2, le=1000)]
@@ -96,15 +93,13 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 def format_script(script: Script, comment: str) -> str:
-    """Return `script` as the text of a TOML file, with `comment` at the top."""
     tables = msgspec.to_builtins(msgspec.structs.replace(script, protocol=str(script.protocol)))
     tables = protocol_keys(script.protocol) | tables | {"steps": [*map(str, script.steps)]}
     return "".join(f"# {' '.join(line.split())}\n" for line in comment.splitlines()) + tomli_w.dumps(tables)
 
 
 def read_script(file: Path) -> Script:
-    """Read a fuzzer script from a TOML file. Raises `OSError` if it is unreadable, and `ValueError` if it is
-    invalid."""
+    """Read a script from TOML. Raises `OSError` if the file is unreadable, and `ValueError` if it is invalid."""
     try:
         tables = msgspec.toml.decode(file.read_bytes())
         steps = msgspec.convert(tables.pop("steps", []), list[str])

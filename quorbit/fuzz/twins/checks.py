@@ -24,8 +24,6 @@ for different blocks in one view. Recoveries: all honest replicas committed some
 
 @dataclass(slots=True)
 class Outcome:
-    """The outcome of one Twins schedule."""
-
     choices: Choices
     behaviours: tuple[str, ...] = ()
     """The additional Byzantine behaviours of both copies of the twin."""
@@ -106,13 +104,11 @@ class TwinsWatch:
         return self.outcome
 
     def entered(self, node: int, fact: Entered) -> None:
-        """Record that a node entered a view."""
         if fact.timed_out and node not in self._copies:
             self.outcome.features.add(VIEW_CHANGES)
 
     def committed(self, node: int, block: Block, now_ns: int) -> None:
-        """Record that `node` committed `block`, and check that the block fits the chain that honest replicas
-        committed."""
+        """Record a commit, and check that `block` fits the chain that honest replicas committed."""
         if node in self._copies:
             return
         chain = self.outcome.committed.setdefault(node, [])
@@ -133,10 +129,7 @@ class TwinsWatch:
             self.waiting.discard(node)
 
     def said(self, node: int, message: Message, number: int) -> None:
-        """Check a message that `node` sends for double votes, equivocation and invalid certificates.
-
-        `number` is the round of the Twins schedule to which the message belongs.
-        """
+        """Check a message of the round `number` for double votes, equivocation and invalid certificates."""
         for vote in votes_in(message):
             self._voted(node, vote)
         honest = node not in self._copies
@@ -153,10 +146,7 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _certified(self, certificate: QuorumCertificate, honest: bool) -> None:
-        """Record a violation if `certificate` has too few signers, or conflicts with a certificate for another block.
-
-        Too few signers count as a violation only if the sender is `honest`.
-        """
+        """Record a violation if `certificate` conflicts with another, or an `honest` sender's has too few signers."""
         self._certificates[id(certificate), honest] = certificate
         place = (certificate.phase, certificate.view, certificate.height if self._by_height else 0)
         if (signers := len(set(certificate.signers))) < self._certificate_size:
@@ -186,10 +176,7 @@ class TwinsWatch:
             self.outcome.features.add(LOCKS)
 
     def _compare_copies(self, place: tuple[str, int, int], block: BlockId) -> None:
-        """Record that the Byzantine replica proposed or voted for `block` at `place`, a (phase, view, height) tuple.
-
-        If it has already backed a different block there, note that this run contains an equivocation.
-        """
+        """Record what the Byzantine replica backs at `place` (phase, view, height), and note an equivocation."""
         if self._of_copies.setdefault(place, block) != block:
             self.outcome.features.add(EQUIVOCATIONS)
 

@@ -17,11 +17,7 @@ class Hearing:
     """A table of which nodes receive each node's messages while the network is partitioned."""
 
     def __init__(self, groups: Partition, n: int, twin: int, told: tuple[int, ...] = ()) -> None:
-        """Compute which nodes can hear each other when the network is partitioned into `groups`.
-
-        There are `n` replicas, and the replica `twin` runs as two nodes. The nodes in `told` hear everyone despite the
-        partition.
-        """
+        """Compute who hears whom in `groups`. The replica `twin` is two nodes, and those in `told` hear everyone."""
         self.near = near = {node: group for group in groups for node in group}
         """For each node, the group of nodes that hear it."""
 

@@ -11,10 +11,7 @@ _DOWN_NS = 1_000
 
 
 def schedule_tables(arena: Arena, name: str, outcome: Outcome) -> Tables:
-    """Return the tables of a scenario that reproduces the Twins schedule in `outcome` with the protocol `name`.
-
-    The scenario lasts at least as long as the original simulation.
-    """
+    """Return the tables of a scenario that reproduces the schedule in `outcome`, and lasts at least as long."""
     over_ns = len(outcome.choices) * arena.round_ns
     expect: Tables = {"progress_after_s": over_ns / 1e9} if outcome.stalled else {}
     return {
