@@ -49,10 +49,7 @@ class Key:
 
 
 def described(does: Mapping[str, str]) -> str:
-    """Format a mapping from option names to descriptions as one text for the reference page.
-
-    Example: "crash: replicas stop. loss: messages vanish."
-    """
+    """Format options and their descriptions as one text, such as "crash: replicas stop. loss: messages vanish"."""
     return " ".join(f"{name}: {what}." for name, what in does.items())
 
 

@@ -48,7 +48,6 @@ class RealTimeClock:
 
     @property
     def end_ns(self) -> int:
-        """The time at which the run ends."""
         return self._end_ns
 
     def emulated_ns(self, wall_ns: int) -> int:
@@ -56,16 +55,14 @@ class RealTimeClock:
         return round(wall_ns / self._scale)
 
     def at(self, due_ns: int, action: Action[Cargo], parcel: Cargo | None = None) -> None:
-        """Schedule the call `action(parcel, due_ns)` for the time `due_ns`. If that has passed, it runs as soon as
-        possible."""
+        """Schedule `action(parcel, due_ns)` for `due_ns`, or for as soon as possible if that has passed."""
         self._serial += 1
         heappush(self._heap, (due_ns, self._serial, action, parcel))
         if self._timer is not None and due_ns < self._timer_ns:
             self._arm()
 
     async def run(self, settle: Callable[[], None]) -> None:
-        """Run the scheduled actions in real time until the run ends. The callback `settle` is called after
-        each action."""
+        """Run the scheduled actions in real time until the run ends, and call `settle` after each."""
         self._settle = settle
         self._arm()
         try:

@@ -27,8 +27,7 @@ NOTHING_OUT: Final[frozenset[Edge]] = frozenset()
 
 
 class Leg(NamedTuple):
-    """One hop of a message's route: from node `before` to `node`, during one contact (a period in which the link is
-    up)."""
+    """One hop of a route: from the node `before` to `node`, during one contact."""
 
     arrives_ns: int
     """Arrival time at `node`. For the start node of a search, it is the send time."""
@@ -148,10 +147,7 @@ class ContactGraph:
         return found
 
     def _neighbours(self, node: int, now_ns: int) -> tuple[tuple[int, ...], int]:
-        """Return the nodes to which `node` may have a link at `now_ns`, and the time at which its next link comes up.
-
-        That time is `FAR_NS` if no further link comes up.
-        """
+        """Return the nodes to which `node` may have a link, and when its next link comes up (or `FAR_NS`)."""
         begins_ns = self._begins_ns[node]
         index = bisect_right(begins_ns, now_ns)
         if (node, index) not in self._known_neighbours:
@@ -194,11 +190,7 @@ class ContactGraph:
         return fits_bytes, self._follow(route, now_ns, fits_bytes), limit
 
     def _follow(self, route: Sequence[Leg], now_ns: int, size_bytes: int) -> list[Leg]:
-        """Compute when a message of `size_bytes`, sent at `now_ns`, would cross each hop of `route`, and return the
-        timed hops.
-
-        The list stops early if a link goes down before the whole message has been transmitted.
-        """
+        """Return the hops of `route` timed for a message, up to a link that goes down before it is transmitted."""
         legs = []
         for leg in route:
             assert leg.contact is not None, "only the start of a search has none"
@@ -215,10 +207,7 @@ class ContactGraph:
 
 
 def route_to(goal: int, arrivals: dict[int, Leg]) -> list[Leg]:
-    """Return the hops of the route to node `goal` in order, or an empty list if there is no route.
-
-    `arrivals` is the result of a route search. It maps each node reached to the last hop into that node.
-    """
+    """Return the hops to `goal` in order, or [] without a route. `arrivals` has the last hop into each node."""
     legs: list[Leg] = []
     while goal in arrivals and arrivals[goal].hops:
         legs.append(arrivals[goal])
@@ -227,10 +216,7 @@ def route_to(goal: int, arrivals: dict[int, Leg]) -> list[Leg]:
 
 
 class ContactDelays:
-    """Computes message delays in an idle store-and-forward network.
-
-    Messages wait for links to come up, but have no queueing or transmission time.
-    """
+    """The delays of an idle store-and-forward network: with waits for links, but no queueing or transmission."""
 
     def __init__(self, plan: ContactPlan) -> None:
         self._plan = plan
@@ -242,10 +228,7 @@ class ContactDelays:
         maximum."""
 
     def from_member(self, source: int, sent_ns: int) -> IntArray:
-        """Return the delay to each replica or client of a message that `source` sends at `sent_ns`.
-
-        The entry is `UNREACHABLE` for a receiver that the message never reaches.
-        """
+        """Return the delay to each endpoint of a message sent at `sent_ns`, or `UNREACHABLE` if it never arrives."""
         if (source, sent_ns) in self._known:
             return self._known[source, sent_ns]
         passed = bisect_right(self._changes_ns, sent_ns)

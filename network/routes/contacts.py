@@ -47,10 +47,7 @@ class Contact(NamedTuple):
 
 
 class _LinkSteps(NamedTuple):
-    """A table of which links exist in each time step, the interval between two reconfigurations of the network.
-
-    A link that lasts three steps has three rows.
-    """
+    """The links of each step between two reconfigurations. A link that lasts three steps has three rows."""
 
     pairs: IntArray
     """The two ends of each link, int64[k, 2]."""
@@ -62,10 +59,7 @@ class _LinkSteps(NamedTuple):
 
 
 class ContactFinder:
-    """Computes the periods in which each link of a satellite network is up, which are called contacts.
-
-    Intermediate results are cached between calls.
-    """
+    """Computes and caches contacts: the periods in which each link of a satellite network is up."""
 
     def __init__(
         self,
@@ -97,8 +91,7 @@ class ContactFinder:
         self._periods: dict[int, tuple[_Periods, _Periods]] = {}
 
     def until(self, until_ns: int) -> list[Contact]:
-        """Return all contacts (periods in which a link is up) up to `until_ns`, sorted by sending node, receiving node
-        and time."""
+        """Return all contacts up to `until_ns`, sorted by sending node, receiving node and time."""
         (isl, isl_km, isl_ns), (gsl, gsl_km, gsl_ns) = self._geometric_periods(until_ns)
         if self._scheduled:
             served = self.ground_schedule(until_ns).served
@@ -124,10 +117,7 @@ class ContactFinder:
         return GroundSchedule(in_view, booked, list(assign_antennas(booked, self._stations)))
 
     def _geometric_periods(self, until_ns: int) -> tuple[_Periods, _Periods]:
-        """Find the periods up to `until_ns` in which the satellites' positions allow each link.
-
-        Returns the periods of the inter-satellite links, and those of the ground links.
-        """
+        """Return the periods up to `until_ns` that geometry allows: of inter-satellite links, and of ground links."""
         if until_ns not in self._periods:
             times_ns = np.array([0, *sorted(self._choices.until_ns(until_ns - 1)), until_ns], dtype=np.int64)
             if self._standing is None:
@@ -213,10 +203,7 @@ def _linked_steps(
 
 
 class _ChosenLinks:
-    """Finds a network's links over time by simulating each link reconfiguration in turn.
-
-    This is needed when satellites or ground stations choose among several possible partners.
-    """
+    """Finds links by simulating each reconfiguration in turn, for nodes that choose among possible partners."""
 
     def __init__(self, topology: Topology, choices: ReconfigurationSchedule, acquisition_ns: int) -> None:
         self._topology = topology
@@ -347,16 +334,12 @@ def _connected_components(links: Iterable[tuple[int, int]]) -> list[list[int]]:
 
 
 def contacts_cut(plan: ContactPlan, outages: Sequence[Outage]) -> int:
-    """Count the contacts (periods in which a link is up) that `outages` shorten or prevent.
-
-    Each direction of a link counts separately.
-    """
+    """Count the contacts that `outages` shorten or prevent. Each direction of a link counts separately."""
     return sum(any(_outages_of(plan, contact, outages)) for contact in plan.contacts)
 
 
 def links_in_contact(plan: ContactPlan, outages: Sequence[Outage], from_ns: int) -> IntArray:
-    """Return the directed links that are up at some time after `from_ns` despite `outages`, as rows of (from, to)
-    nodes."""
+    """Return the links that are up at some time after `from_ns` despite `outages`, as rows of (from, to)."""
     ascending, links = sorted(outages, key=attrgetter("begin_ns")), set()
     for contact in plan.contacts:
         if contact[:2] not in links and contact.end_ns > from_ns:

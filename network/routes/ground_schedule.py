@@ -27,10 +27,7 @@ class GroundWindow(NamedTuple):
 
 
 class GroundSchedule(NamedTuple):
-    """The periods in which ground stations can use satellites, as three successively narrower lists.
-
-    The lists have the periods that are in view, those that are also booked, and those that also get an antenna.
-    """
+    """The periods in which stations can use satellites: in view, also booked, and also given an antenna."""
 
     in_view: list[GroundWindow]
     booked: list[GroundWindow]

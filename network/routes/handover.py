@@ -136,10 +136,7 @@ class Handover:
         return max([chosen_ns, *ready_ns[:passed]]), min([next_ns, *ready_ns[passed:]])
 
     def changes_anyway(self, now_ns: int) -> bool:
-        """Return True if the links change at `now_ns` for a reason other than an outage.
-
-        The two such reasons are a regular reconfiguration, and a new inter-satellite link becoming usable.
-        """
+        """Return True if a regular reconfiguration, or a new link that becomes usable, falls on `now_ns`."""
         if grid_ns(now_ns, self.choices.interval_ns, self.choices.offset_ns) == now_ns:
             return True
         chosen_ns = self.choices.last_ns(now_ns - 1)
@@ -153,8 +150,7 @@ class Handover:
         return carries_ns
 
     def changes_ns(self, until_ns: int) -> set[int]:
-        """Return the times in (0, `until_ns`] at which links are reconfigured or newly chosen links may
-        become usable."""
+        """Return the times in (0, `until_ns`] at which links are reconfigured or may become usable."""
         times_ns = self.choices.until_ns(until_ns)
         return times_ns | {ready for time in times_ns if (ready := time + self.acquisition_ns) <= until_ns}
 
@@ -163,10 +159,7 @@ class Handover:
         return len(self.choices.until_ns(until_ns) - self._turns.keys())
 
     def turns(self, until_ns: int) -> list[ReconfigurationCounts]:
-        """Return statistics for each link reconfiguration in (0, `until_ns`], in time order.
-
-        Each entry counts the new ground links, the new inter-satellite links, and all inter-satellite links.
-        """
+        """Return the counts of each reconfiguration in (0, `until_ns`], in time order."""
         times_ns = sorted(self.choices.until_ns(until_ns))
         for at_ns in times_ns:
             if at_ns not in self._turns:
@@ -251,11 +244,7 @@ class Handover:
         return carries_ns
 
     def _ready_ns_from_previous(self, before_ns: int, chosen_ns: int) -> IntArray | None:
-        """Return when each inter-satellite link chosen at `chosen_ns` becomes usable.
-
-        This is a shortcut that starts from the result for the previous reconfiguration, at `before_ns`. Returns None if
-        the shortcut does not apply.
-        """
+        """Return when each link chosen at `chosen_ns` becomes usable, by a shortcut from `before_ns`, or None."""
         # It does not apply if that result is not cached, or if an interrupted permanent link has come back.
         if self._followed is not None and before_ns < self._followed[1]:
             known_ns: IntArray | None = self._followed[0].carries_ns(before_ns)
@@ -288,8 +277,7 @@ class Handover:
         return known
 
     def _known(self, at_ns: int) -> Lasers | None:
-        """Look up the inter-satellite links that were chosen at `at_ns`. Returns None if they still have to be
-        computed."""
+        """Look up the inter-satellite links chosen at `at_ns`; None if they still have to be computed."""
         # After a call of `follow`, the other `Handover` supplies the links before the agreed time.
         if self._followed is not None and at_ns < self._followed[1]:
             return self._followed[0].lasers(at_ns)

@@ -35,11 +35,9 @@ class Lasers:
 
     @property
     def nbytes(self) -> int:
-        """Memory used by the arrays, in bytes."""
         return self.pairs.nbytes + (0 if self.held is self.pairs else self.held.nbytes)
 
     def same_as(self, other: Lasers) -> bool:
-        """Return whether `other` describes exactly the same inter-satellite links as this object."""
         return np.array_equal(self.pairs, other.pairs) and np.array_equal(self.held, other.held)
 
 

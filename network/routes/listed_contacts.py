@@ -25,10 +25,7 @@ _CACHED_STEPS: Final = 256
 
 
 class ListedContacts(DelayMap):
-    """The delays and routes in a network whose links are up only during listed periods, called contacts.
-
-    Every node may relay messages.
-    """
+    """The delays and routes of a network whose links are up only during listed contacts. Every node may relay."""
 
     def __init__(
         self,

@@ -52,7 +52,6 @@ class Mesh:
 
     @property
     def graph(self) -> Graph:
-        """The directed graph of the links."""
         return self.ways.graph
 
 
@@ -85,8 +84,7 @@ class MeshSource(Protocol):
 
 
 class PrivateLinks:
-    """Presents a matrix of delays as a graph of links, with a direct link from each sender to each receiver and no
-    relaying."""
+    """A matrix of delays as a graph, with a direct link from each sender to each receiver and no relaying."""
 
     def __init__(self, plan: MatrixDelays) -> None:
         self._plan = plan

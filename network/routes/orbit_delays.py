@@ -125,8 +125,7 @@ class OrbitDelays(DelayMap):
         return not moves and not self.outages
 
     def at(self, now_ns: int) -> Snapshot:
-        """Return the delays between all endpoints at `now_ns`. The same object is returned until delays are next
-        updated."""
+        """Return the delays at `now_ns`. The same object is returned until delays are next updated."""
         latest = self._latest
         if latest is not None and latest[0] == now_ns:
             return latest[1]
@@ -143,15 +142,11 @@ class OrbitDelays(DelayMap):
         return snapshot
 
     def forget(self) -> None:
-        """Free the cached delays of all times."""
         self._snapshots.clear()
         self._latest = None
 
     def measured(self, now_ns: int) -> Snapshot:
-        """Return the exact delays between all endpoints at `now_ns`, along the routes in use at that time.
-
-        In contrast, `at` returns the delays as of their latest periodic update.
-        """
+        """Return the exact delays along the routes in use at `now_ns`; `at` returns those of the latest update."""
         return self._snapshot(self._step(now_ns)[0], now_ns)
 
     def struck(self, begin_ns: int) -> IntArray | None:
@@ -238,10 +233,7 @@ class OrbitDelays(DelayMap):
         return self.handover.choices.until_ns(until_ns)
 
     def reuse_links(self, other: DelayMap, until_ns: int | None = None) -> None:
-        """Reuse the inter-satellite links that `other` has computed for the same scenario.
-
-        If `until_ns` is given, only the links chosen before that time are reused.
-        """
+        """Reuse the inter-satellite links that `other` chose for the same scenario, before `until_ns` if given."""
         if not isinstance(other, OrbitDelays):
             return
         if until_ns is None:
@@ -252,8 +244,7 @@ class OrbitDelays(DelayMap):
             self._contacts = other._contacts  # they do not depend on outages
 
     def _step(self, now_ns: int) -> tuple[int, int]:
-        """Return two times, both at or before `now_ns`: the last change of the usable links, and the last update of
-        delays."""
+        """Return the times, at or before `now_ns`, of the last change of links and the last update of delays."""
         # Called for every message, and nearly always for the same step as last time.
         begin_ns, instant_ns, until_ns = self._now
         if not instant_ns <= now_ns < until_ns:
@@ -265,26 +256,21 @@ class OrbitDelays(DelayMap):
         return begin_ns, instant_ns
 
     def _interval(self, begin_ns: int) -> OrbitInterval:
-        """Return the links and routes that apply from `begin_ns` until the next link change, from the cache if
-        possible."""
+        """Return the cached links and routes that apply from `begin_ns` until the next link change."""
         interval = self._intervals.get(begin_ns)
         if interval is None:
             interval = self._intervals.put(begin_ns, self._build_interval(begin_ns))
         return interval
 
     def _delays_ns(self, interval: OrbitInterval, begin_ns: int, instant_ns: int) -> IntArray:
-        """Return the delay of each link in `interval` at the time `instant_ns`.
-
-        `interval` is a period in which the usable links stay the same. It starts at `begin_ns`.
-        """
+        """Return the delay at `instant_ns` of each link in `interval`, which starts at `begin_ns`."""
         if instant_ns == begin_ns:
             return interval.delay_ns
         links = self.topology.measured_at(instant_ns / SECOND_NS, interval.links)
         return self._nodes.delays_ns(links)[interval.used]
 
     def _snapshot(self, begin_ns: int, instant_ns: int) -> Snapshot:
-        """Compute the delays between all endpoints, using the routes chosen at `begin_ns` and the link delays at
-        `instant_ns`."""
+        """Compute all delays from the routes chosen at `begin_ns` and the link delays at `instant_ns`."""
         interval = self._interval(begin_ns)
         routes = self._routes.get(begin_ns)
         if routes is None:
@@ -303,10 +289,7 @@ class OrbitDelays(DelayMap):
         )
 
     def _build_interval(self, begin_ns: int) -> OrbitInterval:
-        """Build the graph of usable links for the period from `begin_ns` until the next link change.
-
-        A chosen link is usable if it has finished being set up and is not affected by an outage.
-        """
+        """Build the graph of the chosen links that are set up and not in an outage, from `begin_ns` on."""
         active = [outage for outage in self.outages if outage.active(begin_ns)]
         down = self._nodes.down(name for outage in active for name in outage.endpoints)
         chosen_ns = self.handover.choices.last_ns(begin_ns)
@@ -352,10 +335,7 @@ class OrbitDelays(DelayMap):
         )
 
     def _served_links(self, now_ns: int) -> IntArray:
-        """Return the ground links that may carry traffic at `now_ns`, as sorted (station, satellite) pairs.
-
-        These are the links whose satellite pass is booked and has been given an antenna.
-        """
+        """Return the sorted (station, satellite) pairs whose pass is booked and has an antenna at `now_ns`."""
         if now_ns >= self._served[0]:
             until_ns = max(2 * now_ns, round(DAY_S) * SECOND_NS)
             served = [each[:4] for each in self.ground_schedule(until_ns).served]
@@ -364,10 +344,7 @@ class OrbitDelays(DelayMap):
         return np.unique(rows[(rows[:, 0] <= now_ns) & (now_ns < rows[:, 3]), 1:3], axis=0)
 
     def _classes(self, links: Links) -> IntArray:
-        """Return the kind of each directed link, such as uplink, downlink or fibre, as a `LinkClass` value.
-
-        The links are in the same order as in the result of `RoutingNodes.edges`.
-        """
+        """Return the `LinkClass` of each directed link, in the order of `RoutingNodes.edges`."""
         shell_of = self.topology.constellation.shell_of
         isl = np.where(
             shell_of[links.isl[:, 0]] != shell_of[links.isl[:, 1]],
@@ -384,9 +361,6 @@ class OrbitDelays(DelayMap):
 
 
 class OrbitDelaysBySender(OrbitDelays):
-    """A variant of `OrbitDelays` that computes a sender's routes only when they are first needed.
-
-    This is faster when there are many endpoints but only a few of them send.
-    """
+    """`OrbitDelays` that compute a sender's routes on demand, which is faster if few of many endpoints send."""
 
     _routes_class = SourceRoutes

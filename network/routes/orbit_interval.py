@@ -32,10 +32,7 @@ class OrbitRoutes:
     find: Callable[[], OrbitInterval]
 
     def path(self, source: int, target: int) -> tuple[str, ...]:
-        """Return the endpoint names along the route from `source` to `target`, or () if there is no route.
-
-        If `source` and `target` are at the same endpoint, the result is that single name.
-        """
+        """Return the names along a route: only one if both ends share an endpoint, and () without a route."""
         interval = self.find()
         if interval.together[source, target]:
             return (self.endpoints[source],)
@@ -94,8 +91,7 @@ class OrbitInterval:
 
     @cached_property
     def together(self) -> BoolArray:
-        """A boolean matrix [source, target] that is true where both replicas or clients share an endpoint and need no
-        route."""
+        """A boolean matrix [source, target] that is true where both share an endpoint and need no route."""
         return np.equal(self.senders[:, None], self.senders[None, : len(self.receivers)])
 
     @cached_property
@@ -110,10 +106,7 @@ class OrbitInterval:
 
     @cached_property
     def jitter(self) -> Jitter | None:
-        """The parameters of each route's random extra delay (jitter), or None if no link has jitter.
-
-        Each route has two parameters: how many of its links add jitter, and the mean jitter per such link.
-        """
+        """For each route, how many links add jitter and the mean per such link; None if no link has jitter."""
         if self.jitter_ns is None:
             return None
         draws, total_ns = (
@@ -135,10 +128,7 @@ class OrbitInterval:
 
 
 class LazyMesh(Mesh):
-    """A graph of links whose delays are computed only when first read.
-
-    This saves work when messages are rare: delays may be updated thousands of times between two messages.
-    """
+    """A graph of links whose delays are computed when first read, since most updates may see no message."""
 
     def __init__(self, interval: OrbitInterval, measure: Callable[[], IntArray]) -> None:
         names = ("ways", "ns_per_byte", "link_class", "within_ns", "jitter_ns", "waits_ns")

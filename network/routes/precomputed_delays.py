@@ -68,16 +68,12 @@ class Timetable(DelayMap):
 
     @classmethod
     def without_routes(cls, plan: DelayMap) -> Timetable:
-        """Return a placeholder timetable in which all delays are 0. Only the endpoint names are taken from `plan`.
-
-        This is for network models that do not use end-to-end routes.
-        """
+        """Return a placeholder with the names of `plan` and delays of 0, for models without end-to-end routes."""
         none = np.zeros((1, len(plan.endpoints)), dtype=np.int64)
         return cls(plan.endpoints, np.zeros(1, dtype=np.int64), none, none, none.astype(np.float64))
 
     @property
     def constant(self) -> bool:
-        """True if the delays never change."""
         return len(self.times_ns) == 1
 
     def changes_ns(self, until_ns: int) -> list[int]:
@@ -130,10 +126,7 @@ class RollingTimetable(DelayMap):
 
 
 def _stacked(jitters: Sequence[Jitter | None], source: int | slice) -> Jitter | None:
-    """Combine the jitter (random extra delay) of successive times into one `Jitter` whose first axis is time.
-
-    Only the senders selected by `source` are kept. Returns None if there is no jitter at any time.
-    """
+    """Stack the jitters of the senders `source` along a first axis of time; None if there is never any."""
     known = [jitter for jitter in jitters if jitter is not None]
     if not known:
         return None

@@ -88,8 +88,7 @@ class Graph:
         return np.split(order, np.flatnonzero(np.diff(from_end[order])) + 1)
 
     def costs_from(self, source: int, cost: FloatArray) -> FloatArray:
-        """Return the least total cost from `source` to each node, given each edge's `cost`; inf where there is no
-        route."""
+        """Return the least total `cost` of edges from `source` to each node; inf where there is no route."""
         if not _compiled_search_pays(len(cost)):
             return bellman_ford(self.nodes, self.tail, self.head, cost, np.array([source])).ravel()
         from scipy.sparse import csr_array
@@ -100,10 +99,7 @@ class Graph:
         return np.asarray(dijkstra(forward, directed=True, indices=[source])).ravel()
 
     def costs_to(self, targets: IntArray, cost: FloatArray) -> FloatArray:
-        """Return the least total cost from each node to each of `targets`, given each edge's `cost`.
-
-        The result is indexed by [target, node], and is inf where there is no route.
-        """
+        """Return the least total `cost` of edges, indexed by [target, node]; inf where there is no route."""
         if not _compiled_search_pays(len(targets) * len(cost)):
             return bellman_ford(self.nodes, self.head, self.tail, cost, targets)
         from scipy.sparse import csr_array
@@ -179,20 +175,14 @@ class RouteTrees:
         return np.where(self.state == NOWHERE, 0, np.searchsorted(self.level, self.state, side="right") - 1)
 
     def delays_ns(self, delay_ns: IntArray, unreachable: int) -> IntArray:
-        """Sum the per-edge delays `delay_ns` along each route, and return a matrix indexed by [source, target].
-
-        Pairs without a route get the value `unreachable`.
-        """
+        """Sum the per-edge `delay_ns` along each route, as [source, target]; `unreachable` without a route."""
         total = np.zeros(len(self.edge), dtype=np.int64)
         for begin, end in self._levels():
             total[begin:end] = delay_ns[self.edge[begin:end]] + total[self.following[begin:end]]
         return np.where(self.state == NOWHERE, unreachable, total[self.state])
 
     def slowest(self, ns_per_byte: FloatArray) -> FloatArray:
-        """Return the largest per-edge `ns_per_byte` on each route, as a matrix indexed by [source, target].
-
-        Pairs without a route get 0.
-        """
+        """Return the largest per-edge `ns_per_byte` on each route, as [source, target]; 0 without a route."""
         worst = np.zeros(len(self.edge))
         for begin, end in self._levels():
             here = ns_per_byte[self.edge[begin:end]]
@@ -227,10 +217,7 @@ class RouteTrees:
 
 
 class ShortestPaths:
-    """Least-delay paths over one graph, computed on demand for hop-by-hop forwarding.
-
-    They equal the routes that `find_routes` chooses for the same edge delays.
-    """
+    """Least-delay paths for hop-by-hop forwarding, computed on demand. They equal those of `find_routes`."""
 
     def __init__(self, graph: Graph, delay_ns: IntArray) -> None:
         self.graph = graph
@@ -254,10 +241,7 @@ class ShortestPaths:
         return int(there + onwards) // HOPS if np.isfinite(there + onwards) else None
 
     def towards(self, target: int) -> IntArray:
-        """Return, for each node, the next edge on the shortest path to `target`.
-
-        The entry is `NOWHERE` for `target` itself and for nodes without a route.
-        """
+        """Return each node's next edge towards `target`; `NOWHERE` for `target` and for nodes without a route."""
         found = self._towards.get(target)
         if found is None:
             best = self.graph.costs_to(np.array([target]), self._cost)
@@ -266,10 +250,7 @@ class ShortestPaths:
         return found
 
     def arrivals(self, source: int) -> tuple[IntArray, IntArray]:
-        """Return two arrays: the delay in ns and the hop count from `source` to each node.
-
-        The delay is `UNREACHABLE` for a node without a route.
-        """
+        """Return the delay in ns (or `UNREACHABLE`) and the hop count from `source` to each node, as two arrays."""
         cost = self.graph.costs_from(source, self._cost)
         there = np.isfinite(cost)
         delay_ns, hops = np.divmod(np.where(there, cost, 0.0).astype(np.int64), HOPS)
@@ -355,10 +336,7 @@ class _Block:
 
 
 def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> _Block:
-    """Compute the cheapest paths from each of the nodes `sources` to each of the nodes `ends`.
-
-    `cost` has the cost of each edge. The paths are returned as one tree per end node.
-    """
+    """Compute the cheapest paths from `sources` to `ends`, given each edge's `cost`, as one tree per end."""
     # A code identifies a (node, target) pair by its index in the flattened `best`.
     costs = np.ascontiguousarray(graph.costs_to(ends, cost).T)
     best, next_edge = costs.ravel(), _next_edges(graph, cost, costs).ravel()

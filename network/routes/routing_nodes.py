@@ -92,14 +92,10 @@ class RoutingNodes:
 
     @property
     def fibres(self) -> int:
-        """Number of directed fibre links."""
         return len(self._fibre)
 
     def senders(self, endpoints: Sequence[str]) -> IntArray:
-        """Return the index of the graph node from which each of `endpoints` sends.
-
-        Raises ValueError for a name that is not in the network.
-        """
+        """Return the graph node from which each of `endpoints` sends. Raises ValueError for an unknown name."""
         nodes = [self._node(name) for name in endpoints]
         for name, node in zip(endpoints, nodes, strict=True):
             if node is None:
@@ -113,10 +109,7 @@ class RoutingNodes:
         return self.names.find(endpoint)
 
     def receivers(self, senders: IntArray) -> IntArray:
-        """Return the graph node at which each endpoint receives, given the nodes `senders` from which they send.
-
-        The two nodes are the same, except at ground sites that do not relay messages.
-        """
+        """Return each endpoint's receiving node: that of `senders`, except at ground sites that do not relay."""
         place = np.maximum(senders - self._satellites, 0)
         on_ground = senders >= self._satellites
         return np.where(on_ground, self._receive[place], senders) if len(self._receive) else senders
@@ -142,8 +135,7 @@ class RoutingNodes:
         return np.concatenate((isl, isl, gsl, gsl, self._fibre_ns)) + self._processing_ns
 
     def waits_ns(self, links: Links) -> IntArray | None:
-        """Return the part of each edge's delay that is queueing behind background traffic, or None if there is no such
-        traffic."""
+        """Return each edge's queueing behind background traffic, or None if there is no such traffic."""
         if not np.any(self._isl_wait_ns):
             return None
         isl, others = self._isl_waits_ns(links), np.zeros(2 * len(links.gsl) + self.fibres, dtype=np.int64)
@@ -153,8 +145,7 @@ class RoutingNodes:
         return np.asarray(np.broadcast_to(self._isl_wait_ns, self._satellites)[links.isl].max(axis=1))
 
     def jitter_ns(self, links: Links) -> IntArray | None:
-        """Return the mean random extra delay of each edge, in the order of `edges`, or None if no station has
-        jitter."""
+        """Return each edge's mean jitter, in the order of `edges`, or None if no station has jitter."""
         if not self._jitter_ns.any():
             return None
         isl, gsl = np.zeros(2 * len(links.isl), dtype=np.int64), self._jitter_ns[links.gsl[:, 0]]
@@ -171,17 +162,11 @@ class RoutingNodes:
         return np.concatenate((isl, isl, up, down, fibre))
 
     def within_ns(self, endpoint: str) -> int:
-        """Return the delay between two replicas that are both located at `endpoint`.
-
-        This is the local fibre delay if `endpoint` is a fibre site (net/NAME), and 0 otherwise.
-        """
+        """Return the delay between two replicas at `endpoint`: the local one at a fibre site, and 0 elsewhere."""
         return self._within_site_ns.get(endpoint, 0)
 
     def down(self, endpoints: Iterable[str]) -> BoolArray:
-        """Return a mask over all graph nodes that selects the sending and receiving nodes of `endpoints`.
-
-        Unknown names are ignored.
-        """
+        """Return a mask of the sending and receiving nodes of `endpoints`. Unknown names are ignored."""
         mask = np.zeros(len(self), dtype=np.bool_)
         known = np.array([node for name in endpoints if (node := self._node(name)) is not None], dtype=np.int64)
         mask[known] = mask[self.receivers(known)] = True

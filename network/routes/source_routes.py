@@ -22,10 +22,7 @@ _USUAL_SENDERS: Final = 32
 
 
 class LazyMatrix(NDArrayOperatorsMixin):
-    """A read-only matrix that computes each row when it is first indexed.
-
-    Other uses, such as arithmetic on the matrix, compute all rows.
-    """
+    """A read-only matrix that computes a row when it is first indexed, and all rows for any other use."""
 
     def __init__(self, shape: tuple[int, int], compute: Callable[[int], npt.NDArray[Any]]) -> None:
         self.shape = shape
@@ -97,10 +94,7 @@ class SourceTree:
             self._ancestors.append(higher)
 
     def combine(self, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
-        """Add up the values `per_edge` along the route to each target, and return one total per target.
-
-        `operation` can replace the addition. For example, `np.maximum` gives the largest value on each route.
-        """
+        """Add up `per_edge` along the route to each target, or combine it with `operation`, such as `np.maximum`."""
         total = np.zeros(len(self.edges) + 1, dtype=per_edge.dtype)
         total[1:] = per_edge[self.edges]
         for ancestor in self._ancestors:
@@ -189,10 +183,7 @@ class SourceRoutes:
         return np.asarray(self._senders[: len(self._receivers)] == self._senders[source], dtype=np.bool_)
 
     def _along(self, source: int, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
-        """Add up the values `per_edge` along the route from `source` to each receiver.
-
-        A receiver without a route gets 0. `operation`, such as `np.maximum`, can replace the addition.
-        """
+        """Combine `per_edge` along each route from `source`, by default as a sum; 0 where there is no route."""
         return self._tree(source).combine(per_edge, operation)
 
     def _build_jitter(self, jitter_ns: IntArray) -> Jitter:

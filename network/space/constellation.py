@@ -139,8 +139,7 @@ class Propagator:
             begin += len(errors)
 
     def tracks_itrs_km(self, times_s: FloatArray) -> FloatArray:
-        """Return the satellites' Earth-fixed positions at `times_s`, indexed by [satellite, time, axis]; NaN where SGP4
-        fails."""
+        """Return Earth-fixed positions, indexed by [satellite, time, axis]; NaN where SGP4 fails."""
         return np.concatenate(
             [np.empty((0, len(times_s), 3)), *(place for _, place, _ in self.state_batches_itrs(times_s))]
         )
@@ -213,8 +212,7 @@ class Constellation(Propagator):
         return np.arange(self._first[number], self._first[number + 1])
 
     def subset(self, satellites: IntArray) -> Propagator:
-        """Return a propagator for only the given `satellites`, in that order, to avoid computing the other satellites'
-        positions."""
+        """Return a propagator for only the given `satellites`, in that order."""
         return Propagator(self.epoch, _batch_models(self._models_of(satellites)), len(satellites))
 
     def _models_of(self, satellites: IntArray) -> Iterator[Satrec]:
@@ -236,10 +234,7 @@ def _batch_models(models: Iterable[Satrec]) -> Iterator[SatrecArray]:
 
 
 def _at_epoch(shell: WalkerShell, start: Epoch) -> WalkerShell:
-    """Return a copy of the Walker `shell` with its time-dependent fields filled in for a run that begins at `start`.
-
-    The shell's `epoch` defaults to `start`. Its `age_s` becomes the time from that epoch to `start`.
-    """
+    """Return `shell` with its `epoch`, by default `start`, and `age_s`, the time from that epoch to `start`."""
     # An ascending node that is given as a mean local time or a longitude is also converted to a right ascension.
     epoch = start if shell.epoch is None else Epoch(shell.epoch)
     shell = replace(shell, epoch=epoch.start, age_s=(start.start - epoch.start).total_seconds())

@@ -19,10 +19,7 @@ OTHER_THEORIES: Final = 4
 
 @dataclass(frozen=True)
 class ParsedElements:
-    """The SGP4 models parsed from a file of element sets, with any errors (`mistakes`) and warnings.
-
-    Each error or warning is a pair: (line or record number, message).
-    """
+    """The SGP4 models of a file, with errors (`mistakes`) and warnings as (line or record number, message)."""
 
     models: list[Satrec] = field(default_factory=list)
     mistakes: list[tuple[str, str]] = field(default_factory=list)
@@ -57,10 +54,7 @@ def orbit_mistake(satellite: Satrec) -> str:
 
 
 def theory_mistake(ephemeris_type: int) -> str:
-    """Return an error message if an element set was made for an orbit model other than SGP4, and "" otherwise.
-
-    `ephemeris_type` is the TLE or OMM field that identifies the model.
-    """
+    """Return an error message if a TLE's or OMM's `ephemeris_type` is not that of SGP4, and "" otherwise."""
     if ephemeris_type < OTHER_THEORIES:
         return ""
     which = "SGP4-XP" if ephemeris_type == OTHER_THEORIES else "another theory"

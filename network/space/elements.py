@@ -118,10 +118,7 @@ def _parse_file(file: Path) -> tuple[ParsedElements, Sequence[str]]:
 
 
 def _warnings(file: Path, found: ParsedElements, names: Iterable[str]) -> Iterator[str]:
-    """Yield the warnings about a TLE or OMM `file`: incomplete records, and satellites that share a catalogue number.
-
-    `found` is the result of parsing the file. `names` has the satellite name given to each element set.
-    """
+    """Yield the warnings about a parsed file: incomplete records, and shared catalogue numbers."""
     yield from (f"{file}:{place}: {what}" for place, what in found.warnings[:MISTAKES_SHOWN])
     if len(found.warnings) > MISTAKES_SHOWN:
         yield f"{file}: {len(found.warnings) - MISTAKES_SHOWN} more warnings like these"

@@ -11,8 +11,7 @@ from typing import overload
 
 @dataclass(frozen=True)
 class WalkerNames:
-    """The names sat/SHELL/PLANE/INDEX of a Walker shell's satellites, plane by plane. Numbers are padded to
-    two digits."""
+    """The names sat/SHELL/PLANE/INDEX of a Walker shell, plane by plane. Numbers are padded to two digits."""
 
     shell: str
     planes: int
@@ -31,8 +30,7 @@ class WalkerNames:
             yield from (f"{before}{index:02d}" for index in range(self.satellites_per_plane))
 
     def find(self, plane: str, index: str) -> int | None:
-        """Return the position in this shell of the satellite named "sat/SHELL/{plane}/{index}"; None if there
-        is none."""
+        """Return the position in this shell of "sat/SHELL/{plane}/{index}"; None if there is none."""
         if not (plane.isdecimal() and index.isdecimal()) or int(index) >= self.satellites_per_plane:
             return None
         place = int(plane) * self.satellites_per_plane + int(index)
@@ -40,8 +38,7 @@ class WalkerNames:
 
 
 class Endpoints(Sequence[str]):
-    """A read-only list of endpoint names, made of several parts. Names of satellites in Walker shells are not
-    stored."""
+    """A read-only list of endpoint names, made of parts. The names in Walker shells are not stored."""
 
     # Those names are generated on demand. Looking up a duplicate name returns its first index.
 

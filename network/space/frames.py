@@ -29,8 +29,7 @@ newer table, which would move ground stations by up to 15 m and change every dig
 
 @cache
 def time_scale() -> Timescale:
-    """Return a Skyfield time scale built from the bundled table, so that results do not depend on Skyfield's
-    version."""
+    """Return a Skyfield time scale from the bundled table, so that results do not depend on its version."""
     from skyfield.timelib import Timescale
 
     with np.load(ROTATION) as table:
@@ -72,8 +71,7 @@ class Epoch:
         return float(self._turned_rad(at_s))
 
     def sidereal_angles_rad(self, times_s: float | FloatArray) -> FloatArray:
-        """Return the Earth's rotation angle (Greenwich mean sidereal time) at each of `times_s`, in seconds after the
-        start."""
+        """Return Greenwich mean sidereal time at each of `times_s`, in seconds after the start."""
         return np.asarray(self._turned_rad(times_s))
 
     def _turned_rad(self, at_s: float | FloatArray) -> float | FloatArray:

@@ -22,10 +22,7 @@ LONGEST_ACCESS_MS: Final = 10_000.0
 
 @dataclass(frozen=True)
 class GroundStation:
-    """A ground station: its WGS84 location, and the limits and delays of its links to satellites.
-
-    Raises ValueError for a value out of range.
-    """
+    """A station's WGS84 location, and its links' limits and delays. Raises ValueError for a value out of range."""
 
     name: str
     latitude_deg: float
@@ -62,8 +59,7 @@ class GroundStation:
 
 
 def positions_itrs_km(stations: Sequence[GroundStation]) -> FloatArray:
-    """Convert the stations' latitudes, longitudes and altitudes to Earth-fixed (x, y, z) rows, by Bowring's exact
-    formula."""
+    """Convert the stations' locations to Earth-fixed (x, y, z) rows, by Bowring's exact formula."""
     latitude, longitude, altitude_km = _geodetic_coordinates(stations)
     e2 = EARTH_FLATTENING * (2 - EARTH_FLATTENING)
     normal_km = EARTH_EQUATORIAL_RADIUS_KM / np.sqrt(1 - e2 * np.sin(latitude) ** 2)
@@ -92,10 +88,7 @@ def range_and_sine(
 
 
 def skyline_sine(station: GroundStation, line_km: FloatArray) -> FloatArray:
-    """Return how high the skyline around `station` is in each given direction, as the sine of its elevation.
-
-    `line_km` has the directions, as Earth-fixed vectors from the station.
-    """
+    """Return the sine of the skyline's elevation in each direction `line_km`, an Earth-fixed vector."""
     # The skyline is interpolated linearly between the points of `horizon_deg`. Azimuths count clockwise from north.
     latitude, longitude = np.radians([station.latitude_deg, station.longitude_deg])
     east = np.array([-np.sin(longitude), np.cos(longitude), 0.0])

@@ -36,10 +36,7 @@ LONGEST_PASS_S: Final = 1200.0
 
 @dataclass(frozen=True)
 class GslPolicy:
-    """The rule by which a ground station chooses which of the visible satellites to link to.
-
-    A station links either to all of them, or to the few that rank best by some cost, such as distance.
-    """
+    """The rule by which a ground station chooses which of the visible satellites to link to."""
 
     kind: str = "all"
     """A key of `GSL_RULES`. Ties in cost go to the nearer satellite, then to the lower index."""
@@ -107,10 +104,7 @@ class GroundSegment:
         return seen, range_km
 
     def links(self, at_s: float, satellite_km: FloatArray) -> IntArray:
-        """Choose the ground links at `at_s`, and return them as sorted (station, satellite) index pairs.
-
-        `satellite_km` has the Earth-fixed position of every satellite.
-        """
+        """Choose the ground links, as sorted (station, satellite) pairs, given all Earth-fixed positions."""
         sight = self._sight(satellite_km)
         if self.all_in_sight:
             return sight.pairs
@@ -149,8 +143,7 @@ class GroundSegment:
         return left_s
 
     def serving(self, satellites: int) -> BoolArray:
-        """Return a mask of the satellites that may link to ground stations. `satellites` is the total number of
-        satellites."""
+        """Return a mask, of the length `satellites`, of the satellites that may link to ground stations."""
         found = np.full(satellites, self._chosen is None)
         if self._chosen is not None:
             found[self._chosen] = True
@@ -171,10 +164,7 @@ class GroundSegment:
         return np.maximum(0.0, range_km * sine)
 
     def margin(self, satellite_km: FloatArray, station: int) -> FloatArray:
-        """Return, for each satellite position, a signed measure of how far it is inside the field of view of `station`.
-
-        A negative value means that the satellite is out of view.
-        """
+        """Return how far each position is inside the field of view of `station`; negative if it is outside."""
         range_km, sine = range_and_sine(self.position_km[station], self.up[station], satellite_km)
         return self._margin(satellite_km, range_km, sine, np.full(len(satellite_km), station))
 
@@ -197,10 +187,7 @@ class GroundSegment:
         return np.minimum(1.0 - range_km / self._policy.max_range_km, sine)
 
     def _lowest_sines(self, satellite_km: FloatArray, station: IntArray) -> FloatArray:
-        """Return the sine of the minimum elevation at which each station can see its satellite.
-
-        That minimum is the station's elevation mask, or the skyline in the satellite's direction if that is higher.
-        """
+        """Return the sine of each station's elevation mask, or of its skyline towards the satellite if higher."""
         if not self._with_skyline:
             return self._lowest_sine[station]
         station = np.broadcast_to(station, len(satellite_km))
@@ -227,10 +214,7 @@ class GroundSegment:
         return _VisiblePairs(pairs, range_km, sine)
 
     def _visible(self, block: IntArray, satellite_km: FloatArray) -> tuple[IntArray, FloatArray, FloatArray]:
-        """Find the satellites that are visible from the stations whose indices are in `block`.
-
-        Returns the (station, satellite) pairs, their distances in km, and the sines of their elevations.
-        """
+        """Return the visible (station, satellite) pairs of `block`, their km, and the sines of their elevations."""
         pairs = above_horizon(self.position_km[block], self.up[block], satellite_km)
         pairs[:, 0] = block[pairs[:, 0]]
         pairs = pairs[~self._customer[pairs[:, 0]]]

@@ -32,10 +32,7 @@ NO_PAIRS: Final[IntArray] = np.empty((0, 2), dtype=np.int64)
 
 @dataclass(frozen=True)
 class IslPolicy:
-    """The rule by which the satellites of a shell are linked with each other, and with other shells.
-
-    `kind` names the link pattern, such as `plus_grid` or `nearest`. The other fields are its settings.
-    """
+    """The rule by which the satellites of a shell are linked with each other, and with other shells."""
 
     kind: str = "plus_grid"
     """A name from `ISL_RULES`, or `pairs` to read the links from `pairs_file`. The kind `planes` is for element sets,
@@ -66,8 +63,7 @@ class IslPolicy:
 
     @property
     def strides(self) -> bool:
-        """True if the link pattern is `strides`: each satellite links to partners a fixed number of positions or planes
-        away."""
+        """True if each satellite links to partners a fixed number of positions or planes away."""
         return self.kind == STRIDES
 
     @property
@@ -117,8 +113,7 @@ def lengths_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
 
 
 def closest_approach_km(one_km: FloatArray, other_km: FloatArray) -> FloatArray:
-    """Return, for each pair of positions, how close the straight line segment between them comes to the
-    Earth's centre."""
+    """Return how close the segment between each pair of positions comes to the Earth's centre."""
     along = other_km - one_km
     share = np.clip(-dots(one_km, along) / np.maximum(dots(along, along), 1e-12), 0.0, 1.0)
     closest_km = one_km + share[:, None] * along
@@ -170,10 +165,7 @@ def _strided_pairs(shell: WalkerShell, policy: IslPolicy) -> IntArray:
 
 
 def strides_of(shell: WalkerShell, policy: IslPolicy) -> Strides:
-    """Build the `Strides` link pattern of a Walker `shell` from the settings in `policy`.
-
-    In that pattern, each satellite's partners are a fixed number of positions, planes or altitudes away.
-    """
+    """Build the `Strides` link pattern of a Walker `shell` from the settings in `policy`."""
     return Strides(shell, policy.in_plane_stride, policy.cross_plane_strides, policy.altitude_strides, policy.links_to)
 
 

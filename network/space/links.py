@@ -166,10 +166,7 @@ class Topology:
         return apart
 
     def constant_isls(self) -> IntArray | None:
-        """Return the inter-satellite links if they are certain to be the same at all times, and None otherwise.
-
-        Outages are not considered.
-        """
+        """Return the inter-satellite links if, outages aside, they are certain never to change; else None."""
         if (possible := self.lasers_within_limits()) is not None and not len(possible):
             return possible
         # The satellites of a Walker shell at one altitude keep their formation, so one orbit shows every distance that
@@ -201,10 +198,7 @@ class Topology:
         return coverages(self.constellation, self.ground, until_s)
 
     def _permanent(self) -> IntArray:
-        """Return the permanent links within orbital planes, as rows of two satellite indices.
-
-        The result is empty if any satellite has too few terminals for those links.
-        """
+        """Return the permanent links within planes as pairs; none if any satellite has too few terminals."""
         pairs, lasers = self._pairs[within_plane(self.constellation, self._pairs)], self.rules.isl_terminals
         return pairs if lasers is None or np.bincount(pairs.ravel()).max(initial=0) <= lasers else NO_PAIRS
 
@@ -324,11 +318,7 @@ class Topology:
         return pairs[np.sort(order[grant_terminals(pairs[order], room)])]
 
     def _beyond_polar_cutoff(self, position_km: FloatArray, pairs: IntArray) -> BoolArray:
-        """Return a mask of the satellite `pairs` whose link is switched off near the poles.
-
-        A link between two orbital planes is off while either satellite is beyond its shell's latitude limit,
-        `polar_cutoff_deg`.
-        """
+        """Return a mask of the `pairs` between planes in which a satellite is beyond its `polar_cutoff_deg`."""
         cut = np.zeros(len(pairs), dtype=np.bool_)
         for name, policy in self.rules.isl.items():
             if policy.polar_cutoff_deg is None:
@@ -356,7 +346,6 @@ def _make_symmetric(isl: Mapping[str, IslPolicy]) -> dict[str, IslPolicy]:
 
 
 def _no_planes_warning(name: str, satellites: int, policy: IslPolicy) -> str:
-    """Format the warning that no orbital planes were recognised in a shell's element file."""
     return (
         f'shell {name}: isl = "planes" needs orbital planes, and none was found among its {satellites:,} satellites;'
         f' each links to its {policy.isl_per_satellite} nearest instead, as with isl = "nearest"'

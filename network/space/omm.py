@@ -66,10 +66,7 @@ _YEARS: Final = range(1001, 9999)
 
 
 class OmmSatellite(Satrec):  # type: ignore[misc]
-    """An SGP4 orbit model that accepts catalogue numbers of up to nine digits.
-
-    Its base class `Satrec` accepts only numbers up to 339,999, the limit of the TLE format.
-    """
+    """An SGP4 model that accepts catalogue numbers of nine digits, where `Satrec` ends at 339,999."""
 
     __slots__ = ("satnum",)
     satnum: int

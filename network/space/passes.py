@@ -78,7 +78,6 @@ class _Crossings(NamedTuple):
 
 
 def coverages(constellation: Constellation, ground: GroundSegment, until_s: float) -> list[Coverage]:
-    """Compute the coverage of each ground station from the start until `until_s`."""
     if not len(ground.position_km):
         return []
     return [
@@ -182,10 +181,7 @@ def tracks_near_stations_km(
 
 
 class _Arcs:
-    """Satellite trajectories, interpolated between sampled positions and velocities.
-
-    Both sample arrays are indexed by [satellite, time, axis].
-    """
+    """Trajectories interpolated between positions and velocities, which are indexed by [satellite, time, axis]."""
 
     def __init__(self, times_s: FloatArray, position_km: FloatArray, velocity_km_s: FloatArray) -> None:
         self._times_s = times_s
@@ -247,10 +243,7 @@ def _interpolate(
 
 
 def _coverage(until_s: float, first: int, rises_s: FloatArray, sets_s: FloatArray) -> Coverage:
-    """Compute a station's coverage statistics from the times at which satellites rise and set.
-
-    `first` is the number of satellites in view at the start.
-    """
+    """Compute a station's coverage from the times of rising and setting, with `first` in view at the start."""
     at_s = np.concatenate((rises_s, sets_s))
     change = np.repeat([1, -1], [len(rises_s), len(sets_s)])
     order = np.lexsort((-change, at_s))  # rises first: a simultaneous rise and set leave no gap

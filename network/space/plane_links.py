@@ -77,15 +77,11 @@ class LinkGeometry:
         return self.limits.allow(self.now_km[pairs[:, 0]], self.now_km[pairs[:, 1]])
 
     def keeps(self, pairs: IntArray) -> BoolArray:
-        """Return a mask of the satellite `pairs` that are within range and in sight, both now and `SOON_S` seconds
-        later."""
+        """Return a mask of the `pairs` that are within range and in sight, now and `SOON_S` seconds later."""
         return self.sees(pairs) & self.limits.allow(self.soon_km[pairs[:, 0]], self.soon_km[pairs[:, 1]])
 
     def angles_rad(self, pairs: IntArray) -> tuple[FloatArray, FloatArray]:
-        """Return two arrays: the smallest and the largest separation of each satellite pair during one orbit.
-
-        The separation is the angle between the two satellites as seen from the Earth's centre.
-        """
+        """Return each pair's smallest and largest separation during one orbit, seen from the Earth's centre."""
         one, other = self.course[pairs[:, 0]], self.course[pairs[:, 1]]
         places, headings, crossed, back = (
             dots(one[:, a : a + 3], other[:, b : b + 3]) for a, b in ((0, 0), (3, 3), (0, 3), (3, 0))
@@ -94,8 +90,7 @@ class LinkGeometry:
         return np.arccos(np.clip(middle + swing, -1, 1)), np.arccos(np.clip(middle - swing, -1, 1))
 
     def companions(self, here: IntArray, there: IntArray) -> IntArray:
-        """Pair each satellite in `here` with the few satellites in `there` that are closest to it in position and
-        heading."""
+        """Pair each satellite in `here` with the few in `there` that are closest in position and heading."""
         return _nearest(self.course, here, self.course, there)
 
 
@@ -161,8 +156,7 @@ class PlaneLinks:
         return asked[grant_terminals(asked, selection.free_sides)]
 
     def _link_adjacent_planes(self, selection: _Selection) -> IntArray:
-        """Return new links to adjacent planes, so that each satellite has at most one to the east and one to
-        the west."""
+        """Return new links to adjacent planes: at most one to the east and one to the west per satellite."""
         plane, free, sight = self._plane, selection.free_sides, selection.sight
         taken = np.zeros((2, len(plane)), dtype=np.bool_)
         west, east = self._eastward(selection.lasers)
@@ -210,27 +204,20 @@ class PlaneLinks:
         return self._lasers - np.bincount(lasers.ravel(), minlength=len(self._plane))
 
     def free_sides(self, lasers: IntArray) -> IntArray:
-        """Return how many more links to other orbital planes each satellite can take, given the existing links
-        `lasers`."""
+        """Return how many more links to other planes each satellite can take, beside `lasers`."""
         # Two terminals are reserved for links within the satellite's own plane. A satellite that is in no plane gets 0.
         sideways = lasers[self._plane[lasers[:, 0]] != self._plane[lasers[:, 1]]]
         return np.where(self._flying, np.minimum(self.free(lasers), self.free(sideways) - IN_PLANE), 0)
 
     def _eastward(self, pairs: IntArray) -> tuple[IntArray, IntArray]:
-        """Find the satellite `pairs` that join adjacent orbital planes, and order each from west to east.
-
-        Returns two arrays: the western satellite of each such pair, and the eastern one.
-        """
+        """Return the western and the eastern satellite of those `pairs` that join adjacent planes."""
         one, other = pairs[:, 0], pairs[:, 1]
         onward, back = self._plane[other] == self._east[one], self._plane[one] == self._east[other]
         joins = onward | back
         return np.where(onward, one, other)[joins], np.where(onward, other, one)[joins]
 
     def between_shells(self, sight: LinkGeometry, free: BoolArray) -> IntArray:
-        """Return candidate links between shells, among the satellites in the mask `free`.
-
-        Each satellite is paired with the satellites of other shells that are closest to it in position and heading.
-        """
+        """Pair each `free` satellite with those of other shells that are closest in position and heading."""
         found = [NO_PAIRS]
         for shell in np.unique(self._shell[free]):
             here, there = free & (self._shell == shell), free & (self._shell != shell)
@@ -262,10 +249,7 @@ class PlaneLinks:
 
 
 class _Selection:
-    """The inter-satellite links chosen so far at one instant, with cached values such as the free terminals.
-
-    A new object is built whenever links are added.
-    """
+    """The inter-satellite links chosen so far at one instant, with cached values such as the free terminals."""
 
     def __init__(self, links: PlaneLinks, sight: LinkGeometry, lasers: IntArray) -> None:
         self.sight = sight
@@ -279,7 +263,6 @@ class _Selection:
 
     @cached_property
     def free(self) -> IntArray:
-        """Number of free terminals of each satellite."""
         return self._links.free(self.lasers)
 
     @cached_property
@@ -289,10 +272,7 @@ class _Selection:
 
     @cached_property
     def between_shells(self) -> IntArray:
-        """The satellite pairs that are candidates for a new link between two shells.
-
-        Only satellites with a free terminal for links outside their own orbital plane are included.
-        """
+        """The candidate pairs between shells, among satellites with a free terminal for links out of their plane."""
         return self._links.between_shells(self.sight, self.free_sides > 0)
 
 

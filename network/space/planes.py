@@ -50,8 +50,7 @@ class MeanElements:
 
     @classmethod
     def of(cls, models: Sequence[Satrec]) -> MeanElements:
-        """Read the current mean orbital elements from SGP4 `models`. Each must have been propagated to the
-        wanted time."""
+        """Read the mean elements of SGP4 `models`, which must have been propagated to the wanted time."""
         rows = [(model.am * model.radiusearthkm, model.im, model.Om, model.om + model.mm, model.nm) for model in models]
         axis_km, inclination_rad, node_rad, phase_rad, motion_rad_min = np.array(rows).T
         altitude_km = axis_km - EARTH_EQUATORIAL_RADIUS_KM
@@ -99,8 +98,7 @@ def recognise_planes(elements: MeanElements) -> OrbitalPlanes:
 
 
 def _deviation_from_mean_rad(group: IntArray, angle_rad: FloatArray) -> FloatArray:
-    """Return each angle's absolute deviation from the circular mean of its group. `group` has each angle's group
-    number."""
+    """Return each angle's absolute deviation from the circular mean of its `group`."""
     east, north = (np.bincount(group, weights=part) for part in (np.cos(angle_rad), np.sin(angle_rad)))
     return np.abs((angle_rad - np.arctan2(north, east)[group] + pi) % tau - pi)
 

@@ -31,17 +31,13 @@ class Hazard:
     expected: FloatArray
 
     def mean_crashes(self, reboot_ns: int) -> float:
-        """Estimate the computer's number of crashes over the whole time span, if each reboot takes `reboot_ns`.
-
-        The computer cannot crash while it reboots.
-        """
+        """Estimate the number of crashes, if each reboot takes `reboot_ns`, during which none can occur."""
         step_s, crashes = np.diff(self.times_s), np.diff(self.expected)
         down_s = crashes * reboot_ns / SECOND_NS
         return float((crashes * step_s / np.maximum(step_s + down_s, 1 / SECOND_NS)).sum())
 
     def draw(self, reboot_ns: int, rng: Random) -> list[tuple[int, int]]:
-        """Draw random crashes, and return the intervals [begin, end) in ns in which the computer is down for
-        a reboot."""
+        """Draw random crashes, and return the reboots as intervals [begin, end) in ns."""
         # Rounding to milliseconds hides floating-point differences. With a shorter reboot it could reverse time.
         unit_ns = _MS_NS if reboot_ns >= _MS_NS else 1
         found: list[tuple[int, int]] = []

@@ -89,8 +89,7 @@ class Strides:
         return self._rates_rad_s * (self.shell.age_s + at_s)
 
     def standing(self) -> IntArray:
-        """Return the permanent links as pairs of satellite indices: those within planes, and those between planes at
-        one altitude."""
+        """Return the permanent links as pairs: those within planes, and those between planes at one altitude."""
         shell, places = self.shell, self.shell.satellites_per_plane
         plane, index = np.divmod(np.arange(shell.planes * places), places)
         ahead = plane * places + (index + self.in_plane_stride) % places
@@ -147,8 +146,7 @@ class Strides:
         return (np.arange(self.shell.all_planes)[:, None] * self.shell.satellites_per_plane + index).ravel()
 
     def phases_rad(self, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return each satellite's angle along its orbit from the ascending node at `at_s`, computed from mean
-        elements."""
+        """Return each satellite's angle from the ascending node at `at_s`, computed from mean elements."""
         shell = self.shell
         planes, index = np.divmod(satellites, shell.satellites_per_plane)
         level, plane = np.divmod(planes, shell.planes)
@@ -156,10 +154,7 @@ class Strides:
         return np.asarray(tau * place / shell.satellites_per_plane + self._turned_rad(at_s)[1, level])
 
     def places_km(self, satellites: IntArray, at_s: float) -> FloatArray:
-        """Return the (x, y, z) positions of `satellites` at `at_s` in a non-rotating frame.
-
-        They are computed from mean elements, and are accurate to about 10 km.
-        """
+        """Return (x, y, z) rows in a non-rotating frame, from mean elements, accurate to about 10 km."""
         shell = self.shell
         level, plane = np.divmod(satellites // shell.satellites_per_plane, shell.planes)
         node = radians(shell.first_raan_deg) + plane * radians(shell.spacing_deg) + self._turned_rad(at_s)[0, level]
@@ -184,10 +179,7 @@ class GatewayLinks:
         self._known: dict[int, tuple[int, IntArray]] = {}
 
     def pairs(self, at_s: float) -> Sequence[IntArray]:
-        """Return the links between the two shells at `at_s`, as two arrays of satellite pairs.
-
-        The links form two groups, one per array, so that they do not all change partners at the same time.
-        """
+        """Return the links at `at_s` as two arrays of pairs, which change partners at different times."""
         found = []
         for half in (0, 1):
             meeting = int(at_s / GATEWAY_PERIOD_S + half / 2)

@@ -41,7 +41,6 @@ _ALONE: Final = {
 
 
 def read_tle(text: str) -> ParsedElements:
-    """Parse all TLEs in `text`, in order."""
     found, rows = ParsedElements(), ["", *text.splitlines()]
     for number, lines in _pair_lines(text):
         if len(lines) < 2:

@@ -126,10 +126,7 @@ def _warnings(
 
 
 def _format_reasons(reasons: Mapping[str, str]) -> str:
-    """Summarise for a message why satellites were left out: each reason with its count and the first few satellites.
-
-    `reasons` maps each satellite's name to its reason, or to "" if the satellite is usable.
-    """
+    """Summarise why satellites were left out. `reasons` maps each name to its reason, or to "" if usable."""
     causes: dict[str, list[str]] = {}
     for name, cause in reasons.items():
         causes.setdefault(cause, []).append(name)

@@ -84,7 +84,6 @@ class WalkerShell:
 
     @property
     def altitudes_km(self) -> tuple[float, ...]:
-        """The shell's altitudes as a tuple, even if there is only one."""
         return self.altitude_km if isinstance(self.altitude_km, tuple) else (self.altitude_km,)
 
     @property
@@ -105,10 +104,7 @@ class WalkerShell:
 
     @property
     def goes_round(self) -> bool:
-        """True if the orbital planes are spread over all 360 degrees.
-
-        The last plane is then an ordinary neighbour of the first, with satellites that fly in the same direction.
-        """
+        """True if the planes span all 360 degrees, so that the last is an ordinary neighbour of the first."""
         return self.pattern == "walker_delta" and self.plane_spacing_deg is None
 
 
@@ -125,10 +121,7 @@ def walker_models(shell: WalkerShell, start: datetime, some: Iterable[int] | Non
 
     @cache
     def orbit(level: int) -> tuple[float, float, float]:
-        """Return the inclination, mean motion and phase offset of the satellites at one altitude of the shell.
-
-        `level` is the index of that altitude.
-        """
+        """Return the inclination, mean motion and phase offset at the shell's altitude with the index `level`."""
         # The offset is a lead along the orbit in units of 360/T degrees, where T is the number of satellites per
         # altitude.
         altitude_km = shell.altitudes_km[level]
@@ -176,10 +169,7 @@ def mean_orbit(altitude_km: float, inclination_deg: float) -> Satrec:
 
 
 def kozai_mean_motion_rad_min(altitude_km: float, inclination_deg: float) -> float:
-    """Return the mean motion to give SGP4 so that a circular orbit has the mean altitude `altitude_km`.
-
-    The result is in radians per minute, in Kozai's convention, which SGP4 expects.
-    """
+    """Return the mean motion, in Kozai's convention, at which SGP4 gives a circular orbit this mean altitude."""
     # SGP4 converts Kozai's mean motion to Brouwer's to get the semi-major axis. This function inverts that conversion,
     # which is `initl` in Vallado et al., "Revisiting Spacetrack Report #3" (AIAA 2006-6753). It iterates, and each
     # round gains about three digits.

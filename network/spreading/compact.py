@@ -43,10 +43,7 @@ class CompactRules:
 
 
 class Compact(Forwarding):
-    """A transport wrapper that sends compact blocks, which have references in place of their transactions.
-
-    A receiver that lacks some of the transactions requests them from the sender.
-    """
+    """A transport wrapper that sends references for a block's transactions. Receivers request what they lack."""
 
     def __init__(
         self,
@@ -89,8 +86,7 @@ class Compact(Forwarding):
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        """Send a message to each of a few targets, in compact form where possible, and return a list of
-        arrival times."""
+        """Do what `carry` does for a few targets, and return a list."""
         if self.rules[source] is None or not self.sizes(parcel, size_bytes)[1]:
             return self._transport.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         return [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets]
@@ -98,11 +94,7 @@ class Compact(Forwarding):
     def carry_one(
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> int:
-        """Send the message `parcel` to one target, and return its arrival time, or a `Drop` code if it is lost.
-
-        A block is sent in compact form if both ends support that. Its arrival time is then not known yet, and
-        `UNDER_WAY` is returned instead.
-        """
+        """Do what `carry` does for one target. A block is compact only if both ends support that."""
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
         if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
             return self._transport.carry_one(source, target, size_bytes, parcel, actions, now_ns)

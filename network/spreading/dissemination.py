@@ -62,10 +62,7 @@ class Medium:
 
     @property
     def bodies(self) -> Forwarding:
-        """The transport for the full content of broadcasts. It sends blocks in compact form if that is enabled.
-
-        Gossip announcements and requests do not use it.
-        """
+        """The transport for the full content of broadcasts, compact if enabled. Announcements do not use it."""
         return self.transport if self.compact is None else self.compact
 
 
@@ -100,10 +97,7 @@ class Dissemination(ABC):
 
     @classmethod
     def draw(cls, rng: random.Random) -> dict[str, float]:
-        """Return random values for some of this broadcast method's scenario keys, for `quorbit fuzz`.
-
-        The other keys keep their defaults.
-        """
+        """Return random values for some of this broadcast method's scenario keys, for `quorbit fuzz`."""
         return {}
 
     @abstractmethod
@@ -122,8 +116,6 @@ class Dissemination(ABC):
 
 
 class Unicast(Dissemination):
-    """Sends each receiver its own copy from the source."""
-
     name = "unicast"
     does = "a copy to each receiver over its own route"
     compacts = True
@@ -158,8 +150,7 @@ class Multicast(Dissemination):
         self._receivers = medium.receivers
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Send a message along a multicast tree. For each target, return `UNDER_WAY` (in transit) or a `Drop` code
-        (lost)."""
+        """Send a message along a multicast tree. Return `UNDER_WAY` or a `Drop` code for each target."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         for enter_ns, some in self._fabric.admit(targets, enters_ns):
             self._fabric.when(enter_ns, self._enter, (source, some, size_bytes, parcel))
@@ -226,8 +217,7 @@ class Flood(Dissemination):
         self._beside = by_node(self._senders)
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Start flooding a message from `source`. For each target, return `UNDER_WAY` (in transit) or a `Drop` code
-        (lost)."""
+        """Start flooding a message. Return `UNDER_WAY` or a `Drop` code for each target."""
         enters_ns = self._channel.carry(source, targets, size_bytes, now_ns)
         self._fabric.admit(targets, enters_ns)
         wave = FloodedMessage(source, targets, enters_ns, size_bytes, parcel, self._nodes, now_ns)
@@ -279,10 +269,7 @@ class Flood(Dissemination):
             hop(link, wave.size_bytes, (wave, link), arrive, now_ns)
 
     def _hand_over(self, wave: FloodedMessage, member: int, now_ns: int) -> None:
-        """Schedule the delivery of the flooded message `wave` to the replica `member`.
-
-        Does nothing if that replica's copy was dropped or is already scheduled.
-        """
+        """Schedule the delivery of `wave` to `member`, unless its copy was dropped or is already scheduled."""
         enters_ns = wave.enters_ns.pop(member, Drop.LOSS)
         if enters_ns >= 0:
             # Add any delay that a fault injects. Delivery is always a separate event, so that it never interrupts the

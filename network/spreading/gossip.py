@@ -90,10 +90,7 @@ def regular_peers(count: int, degree: int, seed: int) -> Peers:
 
 
 def _regular_edges(count: int, degree: int, rng: random.Random) -> set[tuple[int, int]] | None:
-    """Try once to draw a random graph in which all `count` nodes have `degree` neighbours.
-
-    Returns the edges, or None if the attempt fails.
-    """
+    """Try once to draw the edges of a random graph in which all nodes have `degree` neighbours; else None."""
     # Edge ends are paired at random, and loops and duplicate edges are redrawn. Source: Steger and Wormald, "Generating
     # random regular graphs quickly", 1999. The graphs equal those of networkx, which is avoided because it is slow to
     # import.
@@ -130,8 +127,7 @@ def _has_free_pair(edges: set[tuple[int, int]], left: Iterable[int]) -> bool:
 
 
 class Rumour:
-    """The state of one gossiped message: which replicas have it, which have requested it, and which peers
-    announced it."""
+    """The state of one gossiped message: who has it, who has requested it, and who announced it."""
 
     __slots__ = ("announced_by", "asked", "have", "parcel", "size_bytes", "told_ns")
 
@@ -151,8 +147,6 @@ SendTo = Callable[[int, Rumour, Sequence[int], int], None]
 
 @dataclass
 class GossipAccount:
-    """Counters of the messages that gossip has sent, by kind."""
-
     rumours: int = 0
     """Number of original broadcasts. The other counters are for the traffic that spreads them."""
     bodies: int = 0
@@ -162,8 +156,7 @@ class GossipAccount:
 
 
 class Gossip(Dissemination):
-    """Broadcasts by gossip: each replica sends a new message to some peers, and announces it to others, who may request
-    it."""
+    """Broadcasts by gossip: a replica sends a message to some peers, and announces it to others, who may ask."""
 
     name = "gossip"
     does = "replicas relay messages to their peers"
@@ -191,15 +184,11 @@ class Gossip(Dissemination):
 
     @classmethod
     def draw(cls, rng: random.Random) -> dict[str, float]:
-        """Return random gossip settings for the fuzzer.
-
-        A replica sends each message in full to between 0 and 4 peers, and announces it to up to 16.
-        """
+        """Return random gossip settings for the fuzzer."""
         return {"push": rng.randint(0, 4), "lazy": 16}
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Start gossiping a message from `source`. Returns `UNDER_WAY` (arrival time not yet known) for every
-        target."""
+        """Start gossiping a message, and return `UNDER_WAY` for every target."""
         rumour = self._new_rumour(source, parcel, size_bytes)
         rumour.have[source] = rumour.asked[source] = True
         self.account.rumours += 1
@@ -210,19 +199,13 @@ class Gossip(Dissemination):
         return Rumour(parcel, size_bytes, len(self._receivers))
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
-        """Return how many bytes `source` sends at once when it gossips a message: full copies plus announcements.
-
-        Copies that peers request later are not counted.
-        """
+        """Return the bytes that `source` sends at once: full copies and announcements, but no requested copies."""
         pushed = min(self._rules.push, len(self.peers[source]))
         told = min(self._rules.lazy, len(self.peers[source]) - pushed)
         return pushed * size_bytes + told * self._rules.announcement_bytes
 
     def _pass_on(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
-        """Relay a gossiped message from replica `me`: send it in full to some peers, and announce it to others.
-
-        `copy` is the pair (message, peer from which `me` received it).
-        """
+        """Send `copy`, a pair (message, peer that sent it), in full to some peers, and announce it to others."""
         rumour, sender = copy
         rules, peers = self._rules, self.peers[me]
         if rules.push:
@@ -287,10 +270,7 @@ class Gossip(Dissemination):
     # Waits for the sleep of a peer's loop and for the flush of its connection
 
     def _send_after_waits(self, send: SendTo, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
-        """Schedule replica `me` to pass the message `rumour` to each of `peers`, each after its own random delay.
-
-        `send` is the function to call when a delay ends.
-        """
+        """Schedule `send` to pass `rumour` from `me` to each of `peers`, each after its own random delay."""
         # The delays model a sender that sleeps and flushes its buffers at intervals.
         sleep_ns, flush_ns, draw, have = self._rules.sleep_ns, self._rules.flush_ns, self._rng.random, rumour.have
         waiting = [

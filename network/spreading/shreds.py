@@ -38,8 +38,7 @@ class ShredRules:
 
 
 class Shredded:
-    """The state of one erasure-coded message: each shred's relay tree, and the number of shreds that each
-    replica has."""
+    """The state of one erasure-coded message: each shred's relay tree, and how many shreds each replica has."""
 
     __slots__ = ("count", "parcel", "places", "size_bytes", "trees")
 
@@ -75,10 +74,7 @@ class Shreds(Dissemination):
         self._take = [partial(self._on_shred, member) for member in range(len(medium.receivers))]
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
-        """Broadcast a message as erasure-coded pieces (shreds), each relayed along its own random tree of replicas.
-
-        A small message is instead sent whole to every target.
-        """
+        """Relay each shred of a message along its own random tree. A small message goes whole to every target."""
         rules = self._rules
         if size_bytes < rules.whole_below_bytes:
             return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
@@ -99,11 +95,7 @@ class Shreds(Dissemination):
         return -(-size_bytes // self._rules.data) + self._rules.header_bytes
 
     def _on_shred(self, me: int, shred: tuple[Shredded, int], now_ns: int) -> None:
-        """Handle one piece (shred) of an erasure-coded message at replica `me`.
-
-        The replica relays the shred to its children in that shred's tree. Once it has enough shreds to decode the
-        message, the message is delivered.
-        """
+        """Relay a shred to the children of `me` in its tree, and deliver the message once it can be decoded."""
         message, number = shred
         if not self._up(me):
             # Its host counts what it misses.

@@ -41,8 +41,7 @@ def parse_toml(text: str) -> dict[str, Any]:
 
 
 def parse_json(text: str, **options: Any) -> Any:
-    """Parse a JSON document with the options of `json.loads`. Raises NestingError, or `json.JSONDecodeError` for a
-    syntax error."""
+    """Parse JSON with the options of `json.loads`. Raises NestingError, or `json.JSONDecodeError` for syntax."""
     return _parse(lambda: json.loads(text, **options))
 
 

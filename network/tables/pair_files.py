@@ -58,10 +58,7 @@ def _names(table: TableFile, cells: list[str]) -> list[str]:
 
 
 def _integer(table: TableFile, cell: str) -> str:
-    """Return the text of `cell` as a plain integer if it holds a whole number: "12.0" becomes "12".
-
-    Any other cell is returned unchanged.
-    """
+    """Return a whole number in `cell` as a plain integer ("12.0" becomes "12"), and any other cell unchanged."""
     if (cell.isascii() and cell.isdecimal()) or not table.is_number(cell):
         return cell
     number = table.number(cell)

@@ -87,7 +87,6 @@ class Column:
 
     @cached_property
     def stem(self) -> str:
-        """The column's name without its unit suffix, such as "altitude" for "altitude_km"."""
         return self.name.removesuffix(f"_{self.unit}") if self.units else self.name
 
     @property
@@ -189,11 +188,7 @@ class Header:
         return [name for name, column in self.columns.items() if column.needed and name not in self.matches]
 
     def with_units(self, cells: Sequence[str]) -> Header:
-        """Return this header with a row of units, such as `-,deg,deg,km`, merged into its column names.
-
-        `cells` is the row directly below the header. If it is not a usable row of units, the header is returned
-        unchanged.
-        """
+        """Return this header with the next row merged into its names, if that holds units such as `-,deg,km`."""
         keys = [name_key(cell) for cell in cells[: len(self.names)]]
         is_unit = (key in _ALL_UNITS or not cell.strip("-[]() ") for key, cell in zip(keys, cells, strict=False))
         if any(cells[len(self.names) :]) or not all(is_unit):
@@ -207,15 +202,10 @@ class Header:
         return self if extended.missing else extended
 
     def only(self, names: Collection[str]) -> Header:
-        """Return a copy of this header in which only the columns `names` are read."""
         return replace(self, matches={name: found for name, found in self.matches.items() if name in names})
 
     def unread(self) -> Iterator[tuple[str, str]]:
-        """Yield (name, hint) for each column of the table that will be ignored.
-
-        If the name looks like a misspelling of a missing column, the hint suggests the correct name. Otherwise the hint
-        is empty.
-        """
+        """Yield (name, hint) for each ignored column. The hint corrects a likely misspelling, or is empty."""
         read = {match.place for matches in self.matches.values() for match in matches}
         missing = [column for name, column in self.columns.items() if name not in self.matches]
         spellings = {

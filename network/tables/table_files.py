@@ -105,10 +105,7 @@ class TableFile:
         return self._split(self._separator, comments=comments, check_quotes=True)
 
     def captions(self) -> list[Row]:
-        """Return the comment rows above the table, which may describe its contents.
-
-        For a JSON file, return the keys under which the table is nested instead.
-        """
+        """Return the comment rows above the table or, for JSON, the keys under which the table is nested."""
         if self._converted is not None:
             return [(1, [key]) for key in self._converted.outer_keys]
         return list(takewhile(lambda row: _is_comment(row[1]), self.rows(comments=True)))
@@ -162,11 +159,7 @@ class TableFile:
     def _layout_headers(
         self, rows: list[Row], columns: Sequence[Column], layouts: Sequence[Layout]
     ) -> Iterator[Header]:
-        """Guess the column names of a table that has no header row.
-
-        `layouts` lists known file formats. A `Header` is yielded for each format that matches the table's first data
-        row.
-        """
+        """Yield a `Header` for each of `layouts` that matches the first row of a table without a header."""
         titles = sum(1 for _ in takewhile(lambda row: sum(map(bool, row[1])) <= _TITLE_CELLS, rows))
         for line, cells in rows[titles : titles + 1]:
             filled = [place for place, cell in enumerate(cells) if cell]
@@ -220,10 +213,7 @@ class TableFile:
             yield line, cells
 
     def _one_cell(self, header: Header, column: Column, matches: Sequence[Match], row: Row) -> str:
-        """Return the value of `column` in `row`, for a table in which several headings may mean that column.
-
-        `matches` lists those headings. Raises TableError if the cells under them disagree.
-        """
+        """Return the value of `column` under the headings `matches`. Raises TableError if their cells disagree."""
         # A number that is not in the column's default unit gets its unit appended, as in "12 km".
         line, cells = row
         filled = [
@@ -279,7 +269,6 @@ class TableFile:
         return True
 
     def is_number(self, cell: str) -> bool:
-        """Tell whether a cell holds a number and nothing else."""
         return self.is_quantity(cell, {})
 
     def refusal(self, line: int, column: str, cell: str, wanted: str) -> TableError:

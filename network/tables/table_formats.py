@@ -36,10 +36,7 @@ _NESTED_PLACES: Final = ("location", "position", "coordinates", "coords", "geo")
 
 
 class FormatError(ValueError):
-    """A file does not contain a table in a supported format.
-
-    The message, such as "is not JSON", is meant to be printed after the file's name.
-    """
+    """A file holds no table in a supported format. The message, such as "is not JSON", follows its name."""
 
     def __init__(self, line: int, text: str) -> None:
         super().__init__(text)
@@ -61,8 +58,7 @@ class ConvertedTable:
 
 
 def convert_table(text: str) -> ConvertedTable | None:
-    """Convert JSON or Markdown to rows; return None for delimited text. Raises FormatError if invalid or
-    unsupported."""
+    """Convert JSON or Markdown to rows; None for delimited text. Raises FormatError if invalid or unsupported."""
     if JSON_START.match(text):
         return _json_table(text)
     if "|" in text and _MARKDOWN_RULE.search(text):
@@ -103,8 +99,6 @@ def _markdown_cells(line: str) -> list[str]:
 
 
 class _Object(dict[str, Any]):
-    """A JSON object with the line on which it begins."""
-
     __slots__ = ("line",)
     line: int
 
@@ -278,10 +272,7 @@ def _cloudping_averages(regions: Iterable[_Object]) -> Iterator[tuple[int, _Fiel
 
 
 def _keyed_rows(content: dict[str, _Object]) -> list[Row]:
-    """Convert a JSON object of objects to table rows: one row per inner object, with its key in the first column.
-
-    This serves both for matrices and for records that are keyed by name.
-    """
+    """Convert a JSON object of objects to rows: one per inner object, with its key in the first column."""
     keys = {key.lower() for record in content.values() for key in record}
     corner = next((name for name in ("name", "id") if name not in keys), "")
     records = [(record.line, [(corner, key), *_flatten(record)]) for key, record in content.items()]
