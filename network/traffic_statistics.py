@@ -24,10 +24,7 @@ from quorbit.network.transport.over_links import LinkTransport
 
 @dataclass(frozen=True)
 class LinkUse:
-    """Traffic statistics of one directed link.
-
-    If the link is simulated without a queue, only `messages` and `bytes` are filled in.
-    """
+    """Traffic statistics of one directed link. Without a queue, only `messages` and `bytes` are filled in."""
 
     messages: int
     bytes: int
@@ -105,16 +102,12 @@ class RouteCounter(Traffic):
         self.count(source, targets, due_ns, size_bytes, now_ns)
 
     def usage(self) -> NetworkUsage:
-        """Return the load of the links so far."""
         loads = self.loads()
         return NetworkUsage({link: LinkUse(*use) for link, use in loads.per_link().items()}, self.drops, loads=loads)
 
 
 class ContactCounter(RouteCounter):
-    """Reports the link loads, waiting times and dropped messages of a store-and-forward network.
-
-    Only the drops are counted here. The other figures are read from the object that simulates the network.
-    """
+    """Reports the link loads, waiting times and dropped messages of a store-and-forward network."""
 
     count = Traffic.count_drops
 
@@ -131,7 +124,6 @@ class ContactCounter(RouteCounter):
         self._channel.carry(source, targets, size_bytes, now_ns)
 
     def loads(self) -> Loads:
-        """Return the traffic on each link over time, as recorded by the store-and-forward channel."""
         return self._channel.loads()
 
     def usage(self) -> NetworkUsage:

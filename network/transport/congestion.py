@@ -77,10 +77,7 @@ class Reno:
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window for resuming bulk data after a period of light traffic, such as occasional votes.
-
-        Light traffic does not change Reno's window, so this is the current window.
-        """
+        """The window for resuming bulk data after light traffic, which leaves Reno's window unchanged."""
         # The model does not update `window` for such messages. `Bbr` adds the growth that they would have caused.
         return self.window
 
@@ -96,21 +93,16 @@ class Reno:
         return segments, max(segments - self.rules.initial_window, 0) * round_trip_ns / (1.25 * self.window)
 
     def on_sent(self, flight: Flight, in_flight: int) -> None:
-        """Record that the group of segments `flight` is sent. `in_flight` counts all unacknowledged segments, these
-        included."""
+        """Record that `flight` is sent. `in_flight` counts all unacknowledged segments, these included."""
         if flight.start_ns >= self._peak_until_ns or (in_flight > self._peak and not self._limited):
             self._limited, self._peak, self._peak_until_ns = False, in_flight, flight.last_ack_ns
 
     def on_window_full(self, until_ns: float) -> None:
-        """Record that the sender is blocked because its congestion window is full.
-
-        `until_ns` is the time at which the data that it sends next will be acknowledged.
-        """
+        """Record that a full window blocks the sender. Its next data will be acknowledged at `until_ns`."""
         self._limited, self._peak_until_ns = True, until_ns
 
     def on_ack(self, flight: Flight, round_trip_ns: float) -> None:
-        """Update the congestion window when the group of segments `flight` is acknowledged: grow it, or shrink it on a
-        loss."""
+        """Grow the congestion window when `flight` is acknowledged, or shrink it on a loss."""
         if flight.start_ns < self._reduced_ns:  # one reduction answers all losses of a round trip
             return
         if flight.first_lost:
@@ -131,8 +123,7 @@ class Reno:
             self._reduce(now_ns)
 
     def on_timeout(self, now_ns: float) -> None:
-        """Reset the congestion window to its minimum after a retransmission timeout (RFC 5681, 3.1; RFC 9002,
-        7.6.2)."""
+        """Reset the window to its minimum after a retransmission timeout (RFC 5681, 3.1; RFC 9002, 7.6.2)."""
         self._reduce(now_ns)
         self.window = 2.0 if self.rules.quic else 1.0
 
@@ -174,8 +165,7 @@ class Cubic(Reno):
         self._plateau = self._plateau_ns = self._reno_window = 0.0
 
     def on_idle(self, idle_ns: float, timeouts: float) -> None:
-        """Shrink the congestion window after an idle period as Reno does, and pause the cubic growth curve for
-        `idle_ns`."""
+        """Shrink the window after an idle period as Reno does, and pause the cubic curve for `idle_ns`."""
         if self._plateau:
             self._plateau_ns += idle_ns
         super().on_idle(idle_ns, timeouts)
@@ -228,10 +218,7 @@ class Bbr(Reno):
 
     @property
     def sparse_window(self) -> float:
-        """The congestion window for resuming bulk data after a period of light traffic, such as occasional votes.
-
-        During BBR's STARTUP state, it is at least twice the initial window. Otherwise it is the current window.
-        """
+        """The window for resuming bulk data: the current one, but in STARTUP at least twice the initial one."""
         # The model does not update `window` for such one-packet messages, but real BBR grows it during STARTUP.
         return max(self.window, 2 * self.rules.initial_window) if self._phase is None else self.window
 
@@ -257,8 +244,7 @@ class Bbr(Reno):
         return segments, max(segments - at_once, 0) / rate
 
     def on_ack(self, flight: Flight, round_trip_ns: float) -> None:
-        """Update the bandwidth estimate from the acknowledged segments in `flight`, and adjust the congestion window to
-        it."""
+        """Update the bandwidth estimate from the acknowledged `flight`, and adjust the window to it."""
         self._measure(flight.delivery_rate, flight.start_ns, flight.first_ack_ns, flight.app_limited)
         if flight.first_lost:  # the first delivered segment of a message ends the application-limited time
             app_limited = flight.app_limited and flight.segments == 1
@@ -273,16 +259,12 @@ class Bbr(Reno):
             self._phase = (self._phase + 1) % self._PHASES
 
     def on_timeout(self, now_ns: float) -> None:
-        """Reset the congestion window to its minimum after a retransmission timeout. The next acknowledgement restores
-        it."""
+        """Reset the window to its minimum. The next acknowledgement restores it."""
         self._prior_window, self._full_rate = max(self.window, self._prior_window), 0.0
         super().on_timeout(now_ns)
 
     def _probed(self, flight: Flight, round_trip_ns: float) -> bool:
-        """Return True if the group of packets `flight` counts as a completed bandwidth probe.
-
-        To count, the packets must have kept the connection busy for at least one round trip.
-        """
+        """Return True if `flight` completes a bandwidth probe: it kept the connection busy for a round trip."""
         return not flight.app_limited and flight.end_ns - flight.start_ns >= round_trip_ns
 
     def _measure(self, rate: float, sent_ns: float, acked_ns: float, app_limited: bool) -> None:

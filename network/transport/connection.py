@@ -177,8 +177,7 @@ class Connection:
         return left_ns
 
     def broken(self, handed_ns: float) -> bool:
-        """Return True if a message submitted at `handed_ns` is lost, because the connection fails before it can be
-        sent."""
+        """Return True if the connection fails before a message submitted at `handed_ns` can be sent."""
         return handed_ns < self._broken_until_ns
 
     def begin(self, now_ns: float, size_bytes: int, path: Path, *, lost: bool = False) -> None:
@@ -288,8 +287,7 @@ class Connection:
             self._acknowledge()
 
     def _delivery_rate(self, sent_ns: float) -> float:
-        """Return the delivery rate, in segments per ns, that the sender measures from the ACK of a segment sent at
-        `sent_ns`."""
+        """Return the delivery rate, in segments per ns, measured from the ACK of a segment sent at `sent_ns`."""
         # As in Linux's tcp_rate.c.
         # Rate = segments in flight / (one round trip + the time from the previous ACK to `sent_ns`).
         segments, acked_ns = float(self._in_flight), self._acked_ns if self._acked_ns <= sent_ns else self._busy_from_ns
@@ -315,10 +313,7 @@ class Connection:
                 self.clock_ns = sent_ns + self.rules.handshake_trips * self.path.round_trip_ns
 
     def _hold_last_segment(self, end_ns: float) -> float:
-        """Return the time at which Nagle's algorithm lets the last, partly filled packet of a message leave.
-
-        `end_ns` is the time at which the packet would leave otherwise.
-        """
+        """Return when Nagle's algorithm releases a message's last, partial packet, otherwise due at `end_ns`."""
         # The packet is held until the previous partly filled one is acknowledged, or until the next message fills it
         # up.
         # This is Minshall's variant, as in Linux's tcp_nagle_check.

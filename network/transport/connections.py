@@ -58,7 +58,6 @@ class TransportAccount:
         connection.retransmitted_bytes = 0.0
 
     def add(self, other: TransportAccount) -> None:
-        """Add the statistics of `other`, such as those of another replica's process, to these."""
         self.retransmitted_bytes += other.retransmitted_bytes
         for large in (False, True):
             delay_ns = other.delay_ns[large]
@@ -84,10 +83,7 @@ class Connections:
         self._reset_ns: dict[Connection, float] = {}
 
     def of(self, source: int) -> dict[int, Connection]:
-        """Return the open connections from `source`, as a dict by target.
-
-        Each class of messages can have its own connections. `self.lane` selects the class.
-        """
+        """Return the open connections from `source` by target, for the class of messages `self.lane`."""
         found = self._open.get((source, self.lane))
         return self._open.setdefault((source, self.lane), {}) if found is None else found
 
@@ -111,7 +107,6 @@ class Connections:
         return crashes_ns[index] if index < len(crashes_ns) else math.inf
 
     def is_down(self, member: int, at_ns: float) -> bool:
-        """Return True if replica `member` is down at `at_ns`."""
         index = bisect_right(self.crashes_ns.get(member, ()), at_ns)
         if not index:
             return False

@@ -301,8 +301,7 @@ class LinkTransport(Forwarding):
     # Messages that are given up
 
     def _is_reset(self, stream: _Stream, now_ns: int) -> bool:
-        """Return True if either end of the connection `stream` has crashed, and in that case drop its unsent
-        messages."""
+        """Return True if either end of `stream` has crashed, and in that case drop its unsent messages."""
         if now_ns < stream.reset_ns:
             return False
         # A partly sent message counts as unsent. Under TCP, all messages after a dropped one are dropped too.

@@ -28,10 +28,7 @@ _CACHED_PAIRS: Final = 1 << 14
 
 
 class Phase(NamedTuple):
-    """A period during which the set of links and the set of active faults stay the same.
-
-    `impairments` holds the effects of those faults on messages.
-    """
+    """A period in which the links and the active faults, whose effects are `impairments`, stay the same."""
 
     begin_ns: float
     until_ns: float
@@ -55,8 +52,7 @@ class Paths:
         """A cache of the delays in both directions between pairs of endpoints, according to `_snapshot`."""
 
     def phase(self, at_ns: float) -> Phase:
-        """Return the phase that contains `at_ns`. A phase is a period in which links and active faults stay
-        the same."""
+        """Return the phase that contains `at_ns`."""
         phase = self._phase
         if not phase.begin_ns <= at_ns < phase.until_ns:
             index = max(1, bisect_right(self._edges_ns, at_ns))
@@ -125,10 +121,7 @@ class Paths:
         return added_ns, np.maximum(round_trip_ns, LEAST_ROUND_TRIP_NS), loss
 
     def count_affected(self, source: int, targets: IntArray | int, now_ns: int) -> None:
-        """Count a message from `source` to `targets` in the statistics of each fault that affects it.
-
-        The message counts once per affected target.
-        """
+        """Count a message in the statistics of each fault that affects it, once per affected target."""
         for each in self.phase(now_ns).impairments:
             hit = each.touched[source][targets]
             if each.loss >= 1:
@@ -136,10 +129,7 @@ class Paths:
             each.fault.affected += int(np.count_nonzero(hit))
 
     def why_down(self, source: int, target: int, at_ns: int) -> Drop:
-        """Return why the connection from `source` to `target` failed to deliver a message sent at `at_ns`.
-
-        The reason is a partition, packet loss or a missing route.
-        """
+        """Return why a message sent at `at_ns` was not delivered: a partition, packet loss or a missing route."""
         for each in (*self.phase(at_ns).impairments, *self.phase(self.end_ns).impairments):
             if (each.loss and each.touched[source][target]) or (each.loss >= 1 and each.touched[target][source]):
                 return Drop.PARTITION if each.fault.divides else Drop.FAULT_LOSS
@@ -161,10 +151,7 @@ def _delays_ns(snapshot: Snapshot, source: int, target: int) -> tuple[float, flo
 
 
 def _row_ns(snapshot: Snapshot, source: IntArray | int, target: IntArray | int) -> FloatArray:
-    """Return the mean delay from `source` to `target`, either of which may be an array of endpoints.
-
-    A negative delay means that there is no route.
-    """
+    """Return the mean delay from `source` to `target`, either of which may be an array; negative for no route."""
     delay_ns: FloatArray = snapshot.delay_ns[source, target].astype(np.float64)
     if (jitter := snapshot.jitter) is not None:
         delay_ns += (delay_ns >= 0) * jitter.draws[source, target] * jitter.mean_ns[source, target]

@@ -35,7 +35,6 @@ class TransportRules:
 
     @cached_property
     def segment_bytes(self) -> int:
-        """The number of payload bytes in a full packet."""
         # TCP with timestamps carries 1,448 bytes in a 1,500-byte packet. QUIC carries 1,160 in a 1,200-byte datagram.
         return 1160 if self.quic else 1448
 
@@ -57,5 +56,4 @@ class TransportRules:
 
     @cached_property
     def holds_small_segments(self) -> bool:
-        """True if Nagle's algorithm is in force."""
         return self.nagle and not self.quic

@@ -33,8 +33,7 @@ class SparseRow:
         self._fields[target] = of.sent_ns, of.delivered_ns, of.sparse_from_ns, of.idle_timeouts
 
     def ready(self, targets: IntArray, now_ns: int) -> BoolArray:
-        """Return a mask of the `targets` whose connections may send a one-packet message now, bypassing congestion
-        control."""
+        """Return a mask of the `targets` that may be sent one packet now, bypassing congestion control."""
         ready: BoolArray = self._fields[:, 2].take(targets) <= now_ns
         return ready
 

@@ -36,7 +36,6 @@ class Arrivals:
     light_ns: IntArray
 
     def among(self, satellites: IntArray) -> Arrivals:
-        """Return a new `Arrivals` that covers only the satellites with the given indices."""
         return Arrivals(self.delay_ns[satellites], self.hops[satellites], self.light_ns[satellites])
 
 

@@ -38,10 +38,7 @@ class VotingGraph:
     quorum: int
 
     def largest_group(self, down: BoolArray) -> BoolArray:
-        """Return a mask of the connected group of nodes that has the most votes.
-
-        The nodes in the mask `down` have failed, and belong to no group.
-        """
+        """Return a mask of the connected group with the most votes, without the nodes in the mask `down`."""
         from scipy.sparse import coo_array
         from scipy.sparse.csgraph import connected_components
 
@@ -93,10 +90,7 @@ class VotingGraph:
         return found
 
     def ends(self) -> tuple[IntArray, IntArray]:
-        """Find the links of the nodes that do not relay other nodes' messages.
-
-        Returns two arrays with one entry per link: the non-relaying node, and the node at the link's other end.
-        """
+        """Return the links of the nodes that do not relay, as two arrays: that node, and the other end."""
         outer = self.links[~self.relays[self.links].all(axis=1)]
         turned: IntArray = np.where(self.relays[outer[:, :1]], outer[:, ::-1], outer)
         return turned[:, 0], turned[:, 1]

@@ -55,17 +55,11 @@ class Domains:
     stations: Mapping[str, int] = field(default_factory=dict)
 
     def named(self, domains: Sequence[int]) -> list[str]:
-        """Return the names of the failure domains with the numbers `domains`, such as plane/s1/4.
-
-        A scenario can use these names as the target of a fault.
-        """
+        """Return the names, such as plane/s1/4, by which a fault can target the `domains` with these numbers."""
         return [name for domain in domains for name in self.targets[domain]]
 
     def of_nodes(self, plan: MeshSource) -> IntArray:
-        """Return, for each node of the network `plan`, the number of its failure domain (a group that fails together).
-
-        The satellites come first, then the ground stations.
-        """
+        """Return the domain number of each node of `plan`: the satellites first, then the ground stations."""
         on_ground = islice(plan.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
@@ -94,7 +88,6 @@ def _altitudes(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 
 def _altitudes_km(constellation: Constellation) -> FloatArray:
-    """Return an array with the mean altitude of each satellite."""
     found: list[FloatArray] = []
     for shell, planes in zip(constellation.shells, constellation.planes, strict=True):
         if isinstance(shell, WalkerShell):
@@ -126,10 +119,7 @@ def _shells(plan: OrbitDelays, scenario: Scenario) -> Domains:
 
 
 def _operators(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    """Group shells and ground stations into one failure domain per operator.
-
-    All shells and stations that name no operator form one more domain.
-    """
+    """Group shells and stations into a failure domain per operator, and one for all that name none."""
     stations = _active_stations(plan, scenario)
     names = {f"shell/{table.name}": table.operator for table in scenario.shell}
     names |= {f"gs/{table.name}": table.operator for table in stations}
@@ -253,18 +243,12 @@ def _smallest_cut(graph: VotingGraph, two_way: VotingGraph, domain_of: IntArray,
 
 
 def _failures_tolerated(coding: Coding, domains: Domains, holders: IntArray) -> int:
-    """Return how many failure domains, such as orbital planes, can fail without losing an erasure-coded block.
-
-    `holders` says which satellite stores each piece of the block.
-    """
+    """Return how many domains can fail without losing a coded block, whose pieces `holders` store."""
     return coding.tolerated_failures(_sum_by_domain(domains.satellites[holders], len(domains.targets)), len(holders))
 
 
 def _votes(world: World, committee: Committee, at_s: float) -> IntArray:
-    """Return an array with each replica's voting weight at `at_s`.
-
-    The weight is the replica's stake, or 1 in a committee without stakes. A replica that a fault has stopped gets 0.
-    """
+    """Return each replica's voting weight at `at_s`: its stake or 1, and 0 if a fault has stopped it."""
     # In a store-and-forward network, short stops are ignored: the fault must last for the whole time that messages can
     # wait for a link.
     votes, at_ns = _stakes(committee), round(at_s * SECOND_NS)
@@ -315,10 +299,7 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
 
 
 def _sum_by_domain(domain_of: IntArray, count: int, amount: IntArray | int = 1) -> IntArray:
-    """Return a total for each of `count` failure domains (groups of nodes that fail together), such as its votes.
-
-    Item i adds its `amount` to the domain `domain_of[i]`. Items in no domain are ignored.
-    """
+    """Return the total `amount` of the items in each of `count` domains. Items in no domain are ignored."""
     held = np.zeros(count + 1, dtype=np.int64)
     np.add.at(held, domain_of, amount)  # those in no domain come last
     return held[:count]

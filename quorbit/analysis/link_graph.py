@@ -72,7 +72,6 @@ def _satellite_nodes(constellation: Constellation, at_s: float) -> Iterator[tupl
 
 
 def station_place(station: GroundStation) -> dict[str, float]:
-    """Return a station's longitude, latitude and altitude as graph node attributes."""
     return _place(station.longitude_deg, station.latitude_deg, station.altitude_m / 1000)
 
 

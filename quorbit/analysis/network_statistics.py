@@ -97,10 +97,7 @@ def _shell_rows(world: World) -> Iterator[dict[str, object]]:
 
 
 def _plane_rows(world: World) -> Iterator[dict[str, object]]:
-    """Yield a JSON row per group of orbital planes with equal altitude and inclination.
-
-    Only shells that are loaded from orbital element sets, such as TLEs, are covered.
-    """
+    """Yield a JSON row per group of planes with equal altitude and inclination, in shells of element sets."""
     constellation = world.constellation
     for shell, found in zip(constellation.shells, constellation.planes, strict=True) if constellation else ():
         if found is None:
@@ -242,9 +239,6 @@ def _handovers(paths: Sequence[tuple[str, ...]]) -> int:
 
 
 def _serving(path: tuple[str, ...]) -> str | None:
-    """Return the satellite that the ground station at the start of `path` sends to.
-
-    Returns None if the path does not begin with a hop from the ground to a satellite.
-    """
+    """Return the satellite that the station at the start of `path` sends to; None if it starts otherwise."""
     stands = len(path) > 1 and not path[0].startswith("sat/") and path[1].startswith("sat/")
     return path[1] if stands else None

@@ -336,10 +336,7 @@ def _check_block_bounds(bounds: BlockBounds) -> BoundComparison:
 
 
 def _ratios(measured_ns: IntArray, bound_ns: IntArray) -> FloatArray:
-    """Divide each block's measured finality time by its lower bound.
-
-    If both are zero, as when all replicas share one location, the ratio is 1.
-    """
+    """Divide each measured time by its bound. If both are zero, as at a single location, the ratio is 1."""
     at_once = np.where(measured_ns == 0, 1.0, math.inf)
     return np.divide(measured_ns, bound_ns, out=at_once, where=bound_ns != 0)
 
@@ -394,10 +391,7 @@ def _check_against_samples(setup: Setup, ledger: Ledger, difference_ns: float, s
 
 
 def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
-    """Return why the run's mean finality cannot be compared with the Monte-Carlo estimate of its lower bound.
-
-    Return "" if the two can be compared.
-    """
+    """Return why the mean finality cannot be compared with the Monte-Carlo estimate of its bound, or ""."""
     if ledger.view_changes_ns:
         return "there were view changes"
     if unsupported := setup.features.outside(MONTE_CARLO_SUPPORTS):

@@ -12,33 +12,23 @@ from quorbit.network.routes.contacts import ContactPlan
 
 
 class ContactArrivals:
-    """A callable that gives the earliest arrival times of messages in a store-and-forward network.
-
-    It searches the contact plan, which lists the periods in which each link is available.
-    """
+    """Gives the earliest arrival times of messages in a store-and-forward network, from its contact plan."""
 
     def __init__(self, plan: ContactPlan) -> None:
         self._delays = ContactDelays(plan)
         self._members = len(plan.members)
 
     def steps(self, times_ns: IntArray) -> IntArray:
-        """Return the number of the period that contains each time. It is always 0, because this class has only one
-        period."""
+        """Return the number of the period that contains each time: always 0, because there is only one."""
         # The method exists for compatibility with `PlanArrivals`, which splits a run into periods of constant delay.
         return np.zeros(len(times_ns), dtype=np.int64)
 
     def within(self, first: int, last: int, times: int = 0) -> ContactArrivals:
-        """Return this object unchanged, because it is valid at all times.
-
-        The arguments are ignored. They exist for compatibility with `PlanArrivals.within`.
-        """
+        """Return this object, which is valid at all times. The arguments are those of `PlanArrivals.within`."""
         return self
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """Return the earliest arrival time at `target` of each message that is ready at `source` at `sent_ns`.
-
-        A message that cannot arrive gets the sentinel time `FAR`.
-        """
+        """Return the earliest arrival at `target` of each message ready at `source` at `sent_ns`, or `FAR`."""
         # Search once per sender and send time, regardless of the number of receivers.
         times_ns, time = np.unique(sent_ns, return_inverse=True)
         message = source * len(times_ns) + time.reshape(sent_ns.shape)

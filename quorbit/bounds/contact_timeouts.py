@@ -80,10 +80,7 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
 
 
 def timing_span_ns(world: World) -> int:
-    """Return for how long, in ns, a store-and-forward network's links must be computed to derive its default timeouts.
-
-    Returns 0 for other kinds of network.
-    """
+    """Return for how long store-and-forward links must be computed to derive the timeouts; 0 for other networks."""
     if world.network.contacts is None:
         return 0
     return wait_horizon_ns(world) + max(DAY_NS, MAX_DECISION_STEPS * (longest_wait_s(world) or 0) * SECOND_NS)

@@ -58,10 +58,7 @@ class EarliestArrivals:
             np.minimum(self._later_ns[step + 1], sent_next_ns, out=self._later_ns[step])
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """Return the earliest arrival time at `target` of each message that is ready at `source` at `sent_ns`.
-
-        A message that cannot arrive gets the sentinel time `FAR`.
-        """
+        """Return the earliest arrival at `target` of each message ready at `source` at `sent_ns`, or `FAR`."""
         step = np.searchsorted(self._begins_ns, sent_ns, side="right") - 1
         arrival_ns: IntArray = sent_ns + self._delay_ns[step, source, target]
         if self._longer_ns is not None:
@@ -87,10 +84,7 @@ class SparseArrivals:
         self._jumps = jumps
 
     def __call__(self, sent_ns: IntArray, source: IntArray, target: IntArray) -> IntArray:
-        """Return the earliest arrival time at `target` of each message that is ready at `source` at `sent_ns`.
-
-        A message that cannot arrive gets the sentinel time `FAR`.
-        """
+        """Return the earliest arrival at `target` of each message ready at `source` at `sent_ns`, or `FAR`."""
         sent_ns, source, target = np.broadcast_arrays(sent_ns, source, target)
         step = np.searchsorted(self._begins_ns, sent_ns, side="right").ravel() - 1
         order = np.argsort(step, kind="stable")
@@ -189,10 +183,7 @@ class PlanArrivals:
         return max(step + 1, int(self.steps(self.begins_ns[step + 1] + longest_ns)))
 
     def _least_ns(self, first: int, last: int) -> IntArray:
-        """Return the lowest possible delay between each pair of replicas during the steps `first` to `last`.
-
-        A step is a numbered period of the run in which the network's delays are constant.
-        """
+        """Return the lowest possible delay between each pair of replicas during the steps `first` to `last`."""
         # Every hop is given its lowest delay of these periods.
         delay_ns = self._known.get((first, last))
         if delay_ns is None:

@@ -23,10 +23,7 @@ def bound_ignores(kind: str, behaviour: str | None, *, waits: bool) -> bool:
 
 
 def ignored_faults(network: NetworkModel, effects: Iterable[FaultEffect]) -> list[str] | None:
-    """Return the names of the faults that affected a run but that the lower bound on finality does not model.
-
-    Return None if there are no such faults.
-    """
+    """Return the names of the faults that affected a run but that the bound does not model, or None."""
     waits = network.contacts is not None
     ignored = [each for each in effects if each.count and bound_ignores(each.kind, each.behaviour, waits=waits)]
     return [each.name for each in ignored] or None

@@ -165,10 +165,7 @@ def mean_delay_s(world: World, weights: FloatArray, duration_ns: int) -> float |
 
 
 def shape_of(facts: ProtocolFacts) -> Shape | None:
-    """Return a protocol's message pattern, such as all-to-all voting, for computing its lower bound on finality.
-
-    Return None if the protocol has no known bound.
-    """
+    """Return a protocol's message pattern, such as all-to-all voting, or None if it has no known bound."""
     shape = facts.shape
     has_none = isinstance(shape, Dag) and not isinstance(shape, LaneCuts) and shape.decided_after is None
     return None if has_none else shape
@@ -229,10 +226,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
 def _add_leader_bounds(
     found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
 ) -> ScenarioBound:
-    """Compute the lower bound on finality of a leader-based protocol, and return a copy of `found` that includes it.
-
-    `found` is the prediction so far. The function `still` gives message arrival times.
-    """
+    """Return `found` with a leader-based protocol's bound added. `still` gives message arrival times."""
     # The statistics cover a sample of leaders, each of which proposes at time 0.
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
     commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee), committee, epoch_ns)
@@ -240,10 +234,7 @@ def _add_leader_bounds(
 
 
 def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
-    """Compute a DAG protocol's lower bound on finality, and return a copy of the prediction `found` that includes it.
-
-    The function `still` gives message arrival times. `slots` is the number of leaders per round.
-    """
+    """Return `found` with the bound of a DAG with `slots` leaders per round. `still` gives arrival times."""
     # The statistics cover a sample of proposers, in rounds after the warm-up.
     assert shape.decided_after is not None, "shape_of() has asked"
     some = np.arange(0, committee.n, max(1, committee.n // LEADERS))

@@ -68,10 +68,7 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
 
 
 def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
-    """Yield a warning for each time setting that is too short for a network in which messages wait for links.
-
-    The settings are the run's duration, the assumed maximum message delay Δ, and the view timeout.
-    """
+    """Yield a warning for each time setting that is too short for a network in which messages wait for links."""
     # Each must cover the longest time that a message waits. The run must also last at least one view timeout.
     consensus, duration_s = world.scenario.consensus, world.scenario.duration_s
     longest_s = longest_wait_s(world)

@@ -63,7 +63,6 @@ class Proposals:
     up: BoolArray
 
     def some(self, chosen: slice) -> Proposals:
-        """Return a slice of the proposals."""
         return Proposals(self.start_ns[chosen], self.leaders[chosen], self.up[chosen])
 
 
@@ -199,10 +198,7 @@ def plane_by_plane(arrive: Arrive, proposals: Proposals, committee: Committee) -
 
 
 def _restrict_to(arrive: Arrive, members: IntArray) -> Arrive:
-    """Wrap the arrival-time function `arrive` for a subgroup of replicas, which are renumbered 0, 1, 2 and so on.
-
-    `members` has the subgroup's original replica numbers.
-    """
+    """Wrap `arrive` for the replicas `members`, which are renumbered from 0."""
     return lambda sent_ns, source, target: arrive(sent_ns, members[source], members[target])
 
 
@@ -280,10 +276,7 @@ def chained(arrive: Arrive, proposals: Proposals, committee: Committee, returned
 
 
 def star(arrive: Arrive, proposals: Proposals, committee: Committee) -> IntArray:
-    """Return each block's earliest commit time at each replica in Raft.
-
-    The proposer collects the votes and announces the decision.
-    """
+    """Return each block's earliest commit time at each replica in Raft, whose proposer collects the votes."""
     leader = proposals.leaders[:, 0]
     held_ns = _broadcast_ns(arrive, proposals.start_ns, leader, proposals.up)
     return np.maximum(held_ns, _quorum_announced_ns(arrive, held_ns, leader, proposals.up, committee))
@@ -367,10 +360,7 @@ def _relay_certificates(arrive: Arrive, held_ns: IntArray, done_ns: IntArray, fr
 
 
 def rank(times_ns: IntArray, counted: BoolArray, share: float) -> IntArray:
-    """Return the `share` quantile of each row of `times_ns`; 0.5 gives the median.
-
-    Entries for which the mask `counted` is False are ignored.
-    """
+    """Return the `share` quantile of each row of `times_ns`, among the entries in the mask `counted`."""
     # Of m counted entries, the ⌈share·m⌉-th smallest is returned.
     ascending = np.sort(np.where(counted, times_ns, 2 * FAR), axis=1)
     position = np.maximum(1, np.ceil(share * counted.sum(axis=1) - 1e-9).astype(np.int64)) - 1

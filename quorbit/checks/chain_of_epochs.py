@@ -157,10 +157,7 @@ class EpochVoters(Check):
         return seats[epoch].get(host) if 0 <= epoch < len(seats) else None
 
     def _check_start(self, now_ns: int, replica: ReplicaId, epoch: int) -> None:
-        """Record a violation if `replica` starts `epoch` too early.
-
-        The previous epoch's last block must first have enough signatures for a proof of finality.
-        """
+        """Record a violation if `replica` starts `epoch` before the previous one's last block can be proven final."""
         if epoch < len(self._chain.anchors):
             last, _ = self._chain.anchors[epoch]
             seats = [seat for seat, position in self._attested[epoch - 1].items() if position >= last]
@@ -197,10 +194,7 @@ class InEachEpoch(Check):
         self._first_verdict: Verdict | None = None
 
     def begin(self, epoch: int, check: Check, voters: Sequence[ReplicaId]) -> None:
-        """Register the instance of the check that observes `epoch`.
-
-        `voters` translates that epoch's replica numbers, which start at 0, to the run's host numbers.
-        """
+        """Register the check of `epoch`. `voters` maps that epoch's replica numbers to host numbers."""
         self._running[epoch] = check, voters
 
     def finish(self, epoch: int) -> None:

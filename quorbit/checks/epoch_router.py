@@ -48,15 +48,11 @@ class _EpochNotary:
         self._notary, self._wrap, self._epoch = notary, wrap, epoch
 
     def check(self, envelope: SeatedEnvelope) -> bool:
-        """Return True if all signatures in a message are valid. They are checked on the original, which names its
-        epoch."""
+        """Return True if all signatures are valid on the original message, which names its epoch."""
         return self._notary.check(envelope.wrapped)
 
     def vouches(self, evidence: Iterable[Evidence]) -> bool:
-        """Return True if all signatures in `evidence` are valid for this epoch.
-
-        Each entry is (signer's position in the committee, statement, signature).
-        """
+        """Return True if every (position in the committee, statement, signature) is valid for this epoch."""
         voters, epoch = self._wrap.committees[self._epoch], self._epoch
         return self._notary.vouches((voters[seat], self._wrap(epoch, said), proof) for seat, said, proof in evidence)
 
@@ -71,10 +67,7 @@ class _EpochPool:
         self._pool, self._anchors, self._epoch = pool, chain.anchors, epoch
 
     def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
-        """Return True if a block's `payload` is valid at `now_ns`.
-
-        Its transactions must have been submitted, and must directly follow those of the block `parent`.
-        """
+        """Return True if the transactions were submitted by `now_ns` and directly follow those of `parent`."""
         if not parent.height and self._epoch < len(self._anchors):
             _, parent = self._anchors[self._epoch]
         return self._pool.valid(payload, parent, now_ns)
@@ -118,8 +111,7 @@ class EpochRouter(Observer):
 
     @property
     def ledgers(self) -> dict[int, Ledger]:
-        """Each epoch's record of when blocks were received and committed, by epoch number. Epochs without events have
-        none."""
+        """Each epoch's record of block times, by epoch number. Epochs without events have none."""
         return {number: epoch.ledger for number, epoch in sorted(self._epochs.items())}
 
     def honest_seats(self, epoch: int) -> frozenset[int]:
@@ -160,10 +152,7 @@ class EpochRouter(Observer):
         return self._epochs[number]
 
     def _route(self, epoch: int, host: ReplicaId) -> tuple[Trace, ReplicaId] | None:
-        """Return where to report an event of `host`: the epoch's observers, and the host's position in that committee.
-
-        Return None if the host is not on the committee of `epoch`.
-        """
+        """Return the observers of `epoch` and the position of `host` in its committee, or None if it has none."""
         seats = self._membership.seats
         seat = seats[epoch].get(host) if 0 <= epoch < len(seats) else None
         return None if seat is None else ((self._epochs.get(epoch) or self._open(epoch)).trace, seat)
@@ -265,10 +254,7 @@ class EpochRouter(Observer):
             observer.restarted(now_ns, seat)
 
     def _seats_of(self, host: ReplicaId) -> Sequence[tuple[Observer, ReplicaId]]:
-        """Return (observer, replica number) for each observer that must be told when `host` crashes or restarts.
-
-        The replica number is the host's position in the committee that the observer watches.
-        """
+        """Return (observer, position in its committee) for each observer to tell when `host` crashes or restarts."""
         seats, terms = self._membership.seats, self._membership.terms.get(host, ())
         found: list[tuple[Any, ReplicaId]] = [
             (self._epochs[e].trace, seats[e][host]) for e in terms if e in self._epochs
@@ -279,10 +265,7 @@ class EpochRouter(Observer):
 
 
 class _Arrivals(Observer):
-    """An observer that passes message arrivals on to the message recorder.
-
-    It converts each receiver's host number to its position in the committee.
-    """
+    """Passes message arrivals on to the message recorder, with host numbers converted to committee positions."""
 
     def __init__(self, membership: Membership, unwrapped: Cache[int, SeatedEnvelope], recorder: Recorder) -> None:
         self._seats, self._unwrapped, self._recorder = membership.seats, unwrapped, recorder

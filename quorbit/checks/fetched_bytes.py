@@ -116,7 +116,6 @@ def _why_not_applicable(setup: Setup) -> str:
 
 
 def _slowest_bits_per_s(setup: Setup) -> float:
-    """Return the lowest rate of any kind of link in the scenario."""
     scenario, network = setup.scenario, setup.scenario.network
     gbps = [network.terrestrial_rate_gbps, *map(network.isl_rate_of, scenario.shell)]
     ground = [rates for each in scenario.ground_station for rates in (each.gsl_rate_mbps, network.gsl_rate_mbps)]

@@ -47,8 +47,6 @@ class Violation(ReportPart, frozen=True, kw_only=True):
 
 @dataclass(frozen=True)
 class Verdict:
-    """The outcome of one check."""
-
     name: str
     ok: bool
     """True if the check found nothing wrong, also because it does not apply."""
@@ -61,7 +59,6 @@ class Verdict:
 
 
 def _not_applicable(name: str, why: str) -> Verdict:
-    """Return the verdict of a check that does not apply to the run, with the reason."""
     return Verdict(name, True, f"not applicable: {why}", applies=False)
 
 
@@ -162,8 +159,7 @@ class Agreement(Check):
 
 
 class CommitOrder(Check):
-    """Checks that each replica commits each height once, in ascending order, and that each block extends the previous
-    one."""
+    """Checks that each replica commits each height once, in order, and that each block extends the last."""
 
     name = "commit order"
     subject = "commits"
@@ -433,8 +429,7 @@ class CertificateSoundness(Check):
                 self._compare(now_ns, envelope.sender, certificate, place)
 
     def _blame(self, now_ns: int, sender: ReplicaId, certificate: Certificate, sentence: str) -> None:
-        """Record a violation for an invalid certificate, unless its `sender` is Byzantine. `sentence` is the
-        message."""
+        """Record the violation `sentence` for an invalid certificate, unless its `sender` is Byzantine."""
         # An honest replica must not even forward such a certificate. If the sender is Byzantine, the certificate is
         # marked as unchecked, so that it is checked again when another replica sends it.
         if sender in self._honest:

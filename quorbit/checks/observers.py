@@ -165,8 +165,7 @@ def _first_epoch_with(warn: Callable[[Setup, Sequence[int], int], Iterator[str]]
 
 
 def _verification_warning(setup: Setup) -> Iterator[str]:
-    """Yield a warning if the scenario selects aggregate or batch signature verification but the protocol
-    cannot use it."""
+    """Yield a warning if the protocol cannot use the scenario's aggregate or batch verification."""
     verification, messages, name = setup.scenario.compute.verification, setup.protocol.messages, setup.facts.name
     if verification == "aggregate" and not can_aggregate(messages):
         yield f'compute.verification = "aggregate" only makes signatures longer: {name} sends no certificates'

@@ -25,10 +25,7 @@ def proposer_rule(setup: Setup) -> ProposerRule:
 
 
 class RecentVoterProposers:
-    """A callable that returns the replicas that are allowed to propose a given block.
-
-    It is for protocols that choose each leader from the replicas that voted recently.
-    """
+    """Returns the replicas that may propose a block, where leaders are chosen from recent voters."""
 
     # The voters come from the certificate in the previous proposal. Several replicas may be allowed, because the
     # previous leader may have sent the same block with different certificates.

@@ -152,10 +152,7 @@ def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:
 
 
 def _round_trip_ns(setup: Setup) -> int:
-    """Estimate how long the slowest leader needs to send a message and get replies from a quorum.
-
-    Return 0 if no leader reaches a quorum.
-    """
+    """Estimate how long the slowest leader needs for replies from a quorum; 0 if no leader reaches one."""
     # The estimate uses a sample of leaders, and the delays at time 0.
     delay_ns, committee = setup.world.plan.at(0).delay_ns, setup.committee
     leaders = slice(0, None, 1 + committee.n // MAX_SAMPLED_LEADERS)
@@ -166,10 +163,7 @@ def _round_trip_ns(setup: Setup) -> int:
 
 
 def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Yield a warning if the largest block needs several satellite passes to reach some replica.
-
-    This applies only to store-and-forward networks.
-    """
+    """Yield a warning if, with store-and-forward, the largest block needs several passes to reach a replica."""
     contacts, blocks = setup.world.network.contacts, metrics.ledger.blocks
     if contacts is None or not blocks:
         return

@@ -47,10 +47,7 @@ class StateRoots(Check):
 
 
 def _describe_difference(first: ReplicaId, expected: Execution, second: ReplicaId, found: Execution) -> str:
-    """Describe how two replicas' application results differ at the same chain height, and name the cause.
-
-    Replica `first` got the result `expected`, and replica `second` got `found`.
-    """
+    """Describe how the results of the replicas `first` and `second` differ at one height, and name the cause."""
     again = "after its restart " if first == second else ""
     difference = f"replica {first} has root {_format_root(expected.root, found.root)}, {again}replica {second} has "
     difference += _format_root(found.root, expected.root)

@@ -130,10 +130,7 @@ def _fuzz_protocol(
     out: Path,
     as_json: bool,
 ) -> int:
-    """Fuzz a protocol, print the results, and return the exit code.
-
-    The first failure is shrunk to a small example and saved in the folder `out`.
-    """
+    """Fuzz a protocol, print the results, save the shrunk first failure in `out`, and return the exit code."""
     from quorbit.commands.fuzz_findings import campaign_table, first_failure, protocol_report
     from quorbit.fuzz.campaign import STEPS_PER_SCENARIO, find_hidden_randomness, run_campaign
     from quorbit.fuzz.twins.enumeration import has_schedules
@@ -171,10 +168,7 @@ def _fuzz_protocol(
 
 
 def _report_nondeterminism(protocol: str, sentence: str, as_json: bool) -> int:
-    """Print that a protocol's external program is not deterministic, and return a failing exit code.
-
-    `sentence` describes the evidence.
-    """
+    """Print that a protocol's external program is not deterministic, and return a failing exit code."""
     if as_json:
         print_json({"protocol": protocol, "failure": {"checks": ["determinism"], "sentences": [sentence]}})
     print(f"{protocol} FAILED: {sentence}", file=sys.stderr)
@@ -226,8 +220,7 @@ def _exit_code(campaign: "Campaign") -> int:
 
 
 def _load_fuzzable(protocol: str) -> "type[Replica]":
-    """Load the class of `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a
-    default."""
+    """Load `protocol`. Raises `typer.BadParameter` if it is unknown or has a parameter without a default."""
     from quorbit.node.protocol_registry import load_protocol
 
     try:

@@ -46,10 +46,7 @@ class Failure(TypedDict):
 
 
 def first_failure(campaign: Campaign, out: Path) -> Failure | None:
-    """Shrink a fuzzing campaign's first failure to a small example, and write that example to the folder `out`.
-
-    Returns a description of the failure, or None if nothing failed.
-    """
+    """Shrink a campaign's first failure, write it to `out`, and describe it. Return None if nothing failed."""
     kinds: dict[str, tuple[str, str, Mapping[int, Outcome | Trial | Stall]]] = {
         "twins": ("twins", "Twins schedule", campaign.twins.failures),
         "aimed": (f"{campaign.seed}-aimed", "aimed schedule", campaign.aimed.failures),
@@ -76,10 +73,7 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
 
 
 def _script_failure(campaign: Campaign, out: Path) -> Failure:
-    """Shrink the first failing step schedule, and write it to the folder `out` as a script that can be replayed.
-
-    A step schedule is an explicit sequence of events, such as message deliveries and timeouts.
-    """
+    """Shrink the first failing step schedule, and write it to `out` as a script that can be replayed."""
     number = min(campaign.steps.failures)
     script, first = campaign.steps.failures[number]
     print(f"step schedule {number} fails; making it smaller …", file=sys.stderr)
@@ -183,10 +177,7 @@ def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "G
 
 
 def _inapplicable(name: str) -> dict[str, str]:
-    """Return {attack: reason} for the attacks that the fuzzer cannot use against the protocol `name`.
-
-    Only protocols that run as external programs are examined. A protocol written in Python gives {}.
-    """
+    """Return {attack: reason} for the attacks that cannot be used against an external program; {} for Python."""
     if command_of(name) is None:
         return {}
     protocol = load_protocol(name)

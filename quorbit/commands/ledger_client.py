@@ -75,10 +75,7 @@ def balance(
 
 
 def _query_number(node: str, path: str, account: str) -> tuple[int, str]:
-    """Ask a node for a number about an account, and return the number and the block height at which it was read.
-
-    `path` selects the number: the account's balance or its next nonce.
-    """
+    """Ask a node for an account's balance or next nonce, as `path` says. Return it and the height of reading."""
     if not account:
         raise typer.BadParameter("an account needs a name, such as alice")
     response = _call(node, "abci_query", path=path, data=address_of(account).hex().encode().hex())["response"]

@@ -11,7 +11,6 @@ import typer
 
 
 def complete_example(typed: str) -> list[str]:
-    """Return the names of examples that start with `typed`, for tab completion."""
     from quorbit.example_menu import example_names
 
     return [name for name in example_names() if name.startswith(typed)]
@@ -24,14 +23,12 @@ def complete_scenario(typed: str) -> list[str]:
 
 
 def complete_protocol(typed: str) -> list[str]:
-    """Return the names of protocols that start with `typed`, for tab completion."""
     from quorbit.node.protocol_registry import protocol_names
 
     return [name for name in protocol_names() if name.startswith(typed)]
 
 
 def complete_run(typed: str) -> list[str]:
-    """Return the run folders whose paths start with `typed`, for tab completion."""
     from quorbit.commands.run_folder import RUNS
 
     found = (str(file.parent) for file in RUNS.glob("*/result.json"))

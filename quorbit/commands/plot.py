@@ -133,10 +133,7 @@ def _save(figure: "Figure", file: Path) -> None:
 
 
 def _run_and_figure(words: Sequence[str], figures: Collection[str]) -> tuple[Path, str | None]:
-    """Parse the arguments `[RUN] [FIGURE]` into a run's folder and a figure name.
-
-    A single argument is taken as the figure if it is in `figures`, and as the run otherwise.
-    """
+    """Parse `[RUN] [FIGURE]` into a folder and a figure name. A single word is the figure if it is in `figures`."""
     if len(words) > 2:
         raise typer.BadParameter(f"{words[2]}: give at most one run and one figure", param_hint="FIGURE")
     *before, last = words or [str(LATEST_RUN)]
@@ -174,10 +171,7 @@ def _width_mm(width: str) -> float:
 
 
 def _block_row(result: "Result", figure: str, name: str) -> int:
-    """Return the row number, in the table `result.blocks`, of the block chosen with `--block`.
-
-    `name` is the block's height or a prefix of its hash.
-    """
+    """Return the row in `result.blocks` of the block whose height or hash prefix is `name`."""
     if figure != "messages":
         raise typer.BadParameter("goes with the figure messages", param_hint="--block")
     from quorbit.report.trace.excerpts import find_blocks

@@ -80,7 +80,6 @@ class ProgressLine:
             yield step
 
     def say(self, text: str) -> None:
-        """Replace the text of the status line."""
         self.text = lambda: text
 
     def tell(self, sentence: str) -> None:
@@ -101,10 +100,7 @@ class Forecast:
     """Prints a one-time estimate of a study's remaining time, if that time is long."""
 
     def __init__(self, line: ProgressLine, at_once: int) -> None:
-        """Create a forecast for a study that executes `at_once` runs in parallel.
-
-        No estimate is printed until at least `at_once` runs have finished.
-        """
+        """Create a forecast that prints nothing until `at_once` runs, the number in parallel, have finished."""
         self._line = line
         self._at_once = at_once
         self._said = False
@@ -137,10 +133,7 @@ def virtual_text(progress: "Progress | NodesProgress") -> str:
 
 
 def eta_text(passed_s: float, share: float) -> str:
-    """Format the estimated time left, such as `ETA 0:08`.
-
-    `share` is the fraction of the work that is done, and `passed_s` is the elapsed time.
-    """
+    """Format the time left, such as `ETA 0:08`, when `share` of the work took `passed_s`."""
     return f"ETA {clock_text(passed_s * (1 / share - 1))}"
 
 
@@ -167,7 +160,6 @@ class NodesTable:
         self._live.update(nodes_table(progress), refresh=True)
 
     def clear(self) -> None:
-        """Remove the table from the terminal."""
         self._live.stop()
 
 

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
 
 def names_beginning(typed: str) -> list[str]:
-    """Return the names of experiments that begin with `typed`, for tab completion."""
     return [name for name in published_names() if name.startswith(typed)]
 
 
@@ -57,10 +56,7 @@ def reproduce(
 
 
 def _select_names(ids: Sequence[str]) -> Sequence[str]:
-    """Return the names of the published experiments to reproduce: `ids`, or all of them if `ids` is empty.
-
-    Raises BadParameter for an unknown name.
-    """
+    """Return `ids`, or the names of all experiments if it is empty. Raises BadParameter for an unknown name."""
     from quorbit.scenario.quantities import unknown_name_message
 
     known = published_names()

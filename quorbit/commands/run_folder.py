@@ -33,10 +33,7 @@ LATEST_RUN: Final = RUNS / LATEST
 
 
 def run_folder(name: str, scenario: "Scenario", bus: str) -> Path:
-    """Return the default output folder of a run: `runs/NAME-seedN-HASH`.
-
-    HASH has eight digits and identifies the run's inputs.
-    """
+    """Return a run's default folder, `runs/NAME-seedN-HASH`, where eight digits of HASH identify the inputs."""
     # The hash covers the resolved scenario, the files that it refers to, the code that it names, and the bus.
     from quorbit.scenario.files.bundle_files import input_files
 
@@ -68,10 +65,7 @@ def link_latest(folder: Path) -> None:
 
 
 def resolve_run_folder(folder: Path) -> Path:
-    """Return the run folder that a command's RUN argument refers to.
-
-    The argument may be the folder itself, a link such as `runs/latest`, or a file in the folder.
-    """
+    """Return the run folder for a RUN argument: the folder, a link such as `runs/latest`, or a file in it."""
     if folder.name == LATEST and folder.is_file():
         with suppress(OSError, ValueError):
             return folder.with_name(folder.read_text(encoding="utf-8").strip())

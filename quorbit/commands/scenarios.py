@@ -41,10 +41,7 @@ def scenarios(
 
 
 def _list_examples(as_json: bool) -> None:
-    """Print each example's name, running time and question, grouped by topic.
-
-    JSON output also includes each example's expected outcome and its file.
-    """
+    """Print each example's name, running time and question, grouped by topic."""
     examples = all_examples()
     topics = group_by_topic(examples)
     if as_json:
@@ -67,7 +64,6 @@ def _list_examples(as_json: bool) -> None:
 
 
 def _command(example: Example) -> str:
-    """Return the command that runs an example."""
     return "sweep" if isinstance(example, ExampleStudy) else "emulate" if "program" in example.tables else "run"
 
 
@@ -115,7 +111,6 @@ def _settings(example: Example) -> list[str]:
 
 
 def _differs(file: Path, source: Path) -> bool:
-    """Return True if `file` exists and is not an identical copy of `source`."""
     if not file.is_file():
         return file.exists() or file.is_symlink()
     return file.read_bytes() != source.read_bytes()
