@@ -22,8 +22,7 @@ _RETRY_S: Final = 0.01
 
 
 def stopped(error: BaseException) -> bool:
-    """Return True if Ctrl-C caused `error`. In that case, print that nothing was written, and ignore further
-    interrupts."""
+    """If Ctrl-C caused `error`, print that nothing was written, ignore further interrupts, and return True."""
     origin: BaseException | None = error
     while origin is not None and not isinstance(origin, KeyboardInterrupt):
         origin = origin.__cause__ or origin.__context__

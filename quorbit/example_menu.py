@@ -34,7 +34,6 @@ class Example:
 
     @property
     def file(self) -> Path:
-        """The scenario file."""
         return FOLDER / f"{self.name}.toml"
 
     @cached_property
@@ -80,7 +79,6 @@ class ExampleStudy(Example):
 
     @property
     def file(self) -> Path:
-        """The study file."""
         return (FOLDER if "/" in self.name else STUDIES) / f"{self.name}.toml"
 
     def text(self, key: str) -> str:

@@ -21,7 +21,6 @@ class TimeUnit(NamedTuple):
 
     @property
     def s(self) -> float:
-        """The unit's length in seconds."""
         return self.ms / 1e3
 
 

@@ -69,11 +69,7 @@ class Elections(Check):
                 self._compare(now_ns, view, block, later)
 
     def _compare(self, now_ns: int, earlier: View, final: Block, later: View) -> None:
-        """Check that the leader of the view `later` started with the block `final`, which was committed in the view
-        `earlier`.
-
-        This is Raft's Leader Completeness rule: a new leader's log must contain all committed blocks.
-        """
+        """Check Leader Completeness: the leader of the view `later` started with `final`, committed in `earlier`."""
         if later <= earlier:
             return
         block = first = self._first[later]

@@ -81,10 +81,7 @@ def show_domains(
 
 
 def _coding_of(written: str | None) -> Coding:
-    """Parse the erasure code given to `--data`: "64/128" means that 64 of 128 pieces suffice.
-
-    Returns the default code if `written` is None.
-    """
+    """Parse `--data`: "64/128" means that 64 of 128 pieces suffice. None gives the default code."""
     if written is None:
         return Coding()
     needed, _, columns = written.partition("/")

@@ -237,7 +237,6 @@ def _run_missing_jobs(
 
 
 def check_form(form: str) -> None:
-    """Raise BadParameter if `form` is not an output format of studies."""
     if form not in FORMS:
         raise typer.BadParameter(f"{form}: must be one of {', '.join(FORMS)}", param_hint="--format")
 

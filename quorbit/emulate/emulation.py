@@ -59,8 +59,6 @@ LOGS_UNREAD: Final = "events are missing: this result was stored before the logs
 
 @dataclass
 class _Member:
-    """The runtime state of one emulated host."""
-
     network: MemberNetwork
     isolated: IsolatedMember | None = None
     """The member's namespace process, or None while the member is down."""
@@ -156,10 +154,7 @@ class Emulation:
         (self._folder / "logs").mkdir()
 
     def _forward_until_end(self, interrupted: Callable[[], bool]) -> tuple[float, bool]:
-        """Start the programs, and forward their packets until the run ends.
-
-        Return the CPU seconds spent on forwarding, and whether the run was interrupted.
-        """
+        """Start the programs and forward packets. Return (CPU seconds of forwarding, whether interrupted)."""
         clock = self._clock
         for number, windows in enumerate(crashes_of(self._world)):
             for begin_ns, end_ns in windows_down(windows):
@@ -402,7 +397,6 @@ class Emulation:
         return f"{names}: the run was over when {waited_for.title} was ready"
 
     def _link_usage(self, account: PacketAccount, lasted_ns: int) -> NetworkUsage:
-        """Return the traffic statistics of the links."""
         if self._network.fabric is not None:
             return fabric_usage(self._network.fabric, lasted_ns)
         traffic = RouteCounter(self._world.plan, lasted_ns)

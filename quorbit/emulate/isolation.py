@@ -137,7 +137,6 @@ def environment_inside() -> dict[str, str]:
 
 
 def in_container() -> bool:
-    """Return whether this process runs inside a Docker or Podman container."""
     return any(mark.exists() for mark in _CONTAINER_MARKS)
 
 

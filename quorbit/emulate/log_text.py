@@ -15,7 +15,6 @@ _COLOURS: Final = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|
 
 
 def without_colours(line: str) -> str:
-    """Remove terminal escape sequences from a line."""
     return _COLOURS.sub("", line) if "\x1b" in line else line
 
 

@@ -55,10 +55,7 @@ class StepError(Exception):
 
 
 def unshare(flags: int, step: str) -> None:
-    """Move this process into new Linux namespaces of the kinds in `flags`.
-
-    On failure, raises `StepError` with `step` as the name of the failed operation.
-    """
+    """Move this process into the new namespaces `flags`. Raises `StepError`, which names `step`."""
     if _LIBC.unshare(flags):
         raise StepError(step, ctypes.get_errno())
 

@@ -72,8 +72,7 @@ class PacketAccount:
         self.windows.append(PacketWindow(now_ns, self._square(self._packets), self._square(self._bytes)))
 
     def miss(self, packets: int) -> None:
-        """Count packets that were lost because a device's queue overflowed. Statistics treat them as
-        infinitely late."""
+        """Count packets that a device's full queue lost. Statistics treat them as infinitely late."""
         self._missed += packets
         if packets:
             self.lost["too_late"] += packets
@@ -108,10 +107,7 @@ class PacketAccount:
         return self._lateness_of(min(ceil(0.99 * packets), packets - TOLERATED_OUTLIERS))
 
     def _lateness_of(self, wanted: int) -> float:
-        """Sort the packets by how late they were delivered, and return the `wanted`-th smallest lateness in ns.
-
-        The result is infinite if fewer packets than that were delivered.
-        """
+        """Return the `wanted`-th smallest lateness in ns; infinite if fewer packets were delivered."""
         reached = np.cumsum(np.array(self._lateness, dtype=np.int64))
         if wanted <= 0:
             return 0.0

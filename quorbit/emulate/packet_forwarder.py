@@ -48,18 +48,12 @@ class InOrder(Channel):
         self._last_ns: dict[tuple[int, int], int] = {}
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Return a packet's arrival time in ns at each of `targets`; a negative value means that it is dropped there.
-
-        The packet never overtakes an earlier one between the same two hosts.
-        """
+        """Return a packet's arrival time at each target, never before an earlier packet's; negative if dropped."""
         each_ns = [self.carry_one(source, target, size_bytes, now_ns) for target in targets.tolist()]
         return np.array(each_ns, dtype=np.int64)
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """Return a packet's arrival time in ns at `target`; a negative value means that it is dropped.
-
-        The packet never overtakes an earlier one between the same two hosts.
-        """
+        """Do what `carry` does for one target."""
         due_ns, pair = self._inner.carry_one(source, target, size_bytes, now_ns), (source, target)
         if due_ns >= 0:
             self._last_ns[pair] = due_ns = max(due_ns, self._last_ns.get(pair, 0))
@@ -97,7 +91,6 @@ class PacketForwarder:
 
     @property
     def now_ns(self) -> int:
-        """Nanoseconds since the start."""
         return time.monotonic_ns() - self._began_ns
 
     def begin(self) -> None:
@@ -142,7 +135,6 @@ class PacketForwarder:
             os.close(device)
 
     def close(self) -> None:
-        """Close all devices."""
         for member in range(len(self._devices)):
             self.detach(member)
         self._poll.close()
@@ -181,8 +173,7 @@ class PacketForwarder:
             self._overslept_ns += (overslept_ns - self._overslept_ns) / 16
 
     def _read_packets(self, source: int, device: int) -> None:
-        """Read up to `_BURST` packets from the TUN `device` of the host `source`, and pass them to the
-        network model."""
+        """Read up to `_BURST` packets from the TUN `device` of `source`, and pass them to the network model."""
         for _ in range(_BURST):
             try:
                 content = os.read(device, _LARGEST)

@@ -23,10 +23,7 @@ if TYPE_CHECKING:
 
 
 def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
-    """Build the network model that carries packets while programs start up.
-
-    It has no faults, and its delays stay as they are at time 0.
-    """
+    """Build the network model for the programs' start-up: no faults, and the delays of time 0."""
     conditions = conditions_of(world).undisturbed()
     plan = build_delay_map(world.scenario, world.plan.endpoints, world.topology, ())
     stack = channels(conditions, Timetable.of(plan, EVERYBODY, 0), partial(numpy_random, world.scenario.seed))

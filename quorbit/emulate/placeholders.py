@@ -32,7 +32,6 @@ class Place:
 
     @property
     def address(self) -> IPv4Address:
-        """The IP address of this emulated host."""
         return NETWORK + self.number + 1
 
 

@@ -60,7 +60,6 @@ class ProgramLogs:
             ) from None
 
     def close(self) -> None:
-        """Stop watching all logs."""
         if self._clock is not None:
             self._clock.close()
 

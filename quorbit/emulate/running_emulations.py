@@ -28,7 +28,6 @@ class FolderError(Exception):
 
 
 def runs_in(folder: Path) -> bool:
-    """Return whether an emulation is currently running in `folder`."""
     try:
         with (folder / RUNNING_FILE).open("r+", encoding="utf-8") as file:
             return not _lock(file)

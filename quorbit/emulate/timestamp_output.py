@@ -65,7 +65,6 @@ class LogClock:
             self._growth[watch].note()
 
     def close(self) -> None:
-        """Stop watching all logs."""
         os.close(self.file)
 
     def _checked(self, returned: int) -> int:

@@ -23,8 +23,7 @@ from quorbit.node.signing import SigningKey
 
 @dataclass(frozen=True)
 class Access:
-    """The connection details of a run's MQTT broker. The launcher and each node have their own address and
-    credentials."""
+    """The details of a run's broker: the launcher and each node have their own address and credentials."""
 
     name: str
     """The name of an embedded broker, or the URL of an external one."""

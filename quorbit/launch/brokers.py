@@ -114,8 +114,6 @@ def write_privately(path: Path, text: str) -> None:
 
 
 class Mosquitto:
-    """Eclipse Mosquitto, as distributions package it."""
-
     name = "mosquitto"
     hint = "looked for it on PATH and in /usr/sbin, where Debian's package mosquitto puts it"
     warning = ""
@@ -237,10 +235,7 @@ class Nats:
 
     @staticmethod
     def subjects(topic: str) -> list[str]:
-        """Translate an MQTT topic filter into NATS subjects.
-
-        In MQTT, `a/#` also matches `a` itself, so it becomes the two subjects `a` and `a.>`.
-        """
+        """Translate an MQTT topic filter into NATS subjects. `a/#` also matches `a`, so it gives `a` and `a.>`."""
         words = {"+": "*", "#": ">", "": "/"}
         levels = [words.get(level, level.replace(".", "//")) for level in topic.split("/")]
         above = [".".join(levels[:-1])] if levels[-1] == ">" and levels[1:] else []
@@ -248,8 +243,6 @@ class Nats:
 
 
 class Amqtt:
-    """The broker amqtt, which is written in Python."""
-
     name = "amqtt"
     hint = "it is the Python package amqtt"
     warning = (

@@ -58,10 +58,7 @@ class CleanupProcess:
         return self.folder.absolute() / BROKER_LOG
 
     def keep_running(self, command: Sequence[str], log: Path | None = None) -> None:
-        """Ask the cleanup process to start `command` and to restart it whenever it exits.
-
-        The command's output goes to `log`, by default the broker's log.
-        """
+        """Have `command` started, and restarted whenever it exits. Its output goes to `log`, or the broker's."""
         self._instruct({"command": list(command), "log": str(log or self.log)})
 
     def restart(self, log: Path) -> None:
@@ -112,8 +109,7 @@ def last_exit_code(log: Path) -> int | None:
 
 
 def tail(log: Path) -> str:
-    """Return the last lines of a log for an error message. For an empty log, return a hint that the disk may
-    be full."""
+    """Return the last lines of a log or, for an empty one, a hint that the disk may be full."""
     try:
         lines = log.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:

@@ -50,10 +50,7 @@ class ClientTraffic(Observer):
 
 
 def client_configs(setup: Setup) -> list[ClientConfig | None]:
-    """Precompute the transactions that clients will send, and return one configuration per receiving replica.
-
-    Every entry is None if the run has no clients.
-    """
+    """Precompute the clients' transactions, as one configuration per replica: None in a run without clients."""
     rules, n = setup.submissions, setup.hosts
     if rules is None:
         return [None] * n

@@ -97,7 +97,6 @@ class Cluster:
         return [worker for worker in self._workers if worker.copies]
 
     def is_lost(self, replica: int) -> bool:
-        """Return True if `replica` was on a worker that is lost."""
         return any(worker.loss and replica in worker.copies for worker in self._workers)
 
     def place(self, spec: NodeSpec) -> RemoteProcess:

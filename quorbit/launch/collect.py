@@ -43,8 +43,6 @@ _decode = msgspec.msgpack.Decoder(NodeReport).decode
 
 
 class ReportAssembler:
-    """Reassembles one node's report from the pieces in which it is sent."""
-
     def __init__(self) -> None:
         self._pieces: dict[int, bytes] = {}
         self.node_report: NodeReport | None = None
@@ -237,10 +235,7 @@ def replay(
 
 
 def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> Ledger:
-    """Build a `Ledger` of block times for a run that is still in progress.
-
-    `blocks` has the encoded block events that each replica has reported so far.
-    """
+    """Build the `Ledger` of a run in progress, from the encoded block events that each replica has reported."""
     # Nodes report at different times, so records about a block are skipped until its proposal has been reported.
     traces = {ReplicaId(replica): list(map(decode, tuple(records))) for replica, records in enumerate(blocks)}
     proposed = {each.block.id for records in traces.values() for each in records if isinstance(each, ProposedRecord)}

@@ -25,7 +25,6 @@ class Grouping:
 
 
 def usable_cores() -> int:
-    """Return the number of CPU cores on which this process may run."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 

@@ -181,10 +181,7 @@ def _estimate(setup: Setup, grouping: Grouping, options: Options) -> float:
 
 
 def _with_time_scale(setup: Setup, scale: float) -> Setup:
-    """Return `setup` with its slowdown factor, `mqtt.time_scale`, set to `scale`.
-
-    The saved scenario then repeats the run at the same speed.
-    """
+    """Return `setup` with `mqtt.time_scale` set, so that the saved scenario repeats the run at this speed."""
     scenario = setup.scenario
     scenario = scenario.model_copy(update={"mqtt": scenario.mqtt.model_copy(update={"time_scale": scale})})
     return replace(setup, world=replace(setup.world, scenario=scenario))
@@ -260,10 +257,7 @@ class _Run:
         return all(map(self._channel.has_report, replicas))
 
     async def gather(self) -> Gathered | None:
-        """Start the nodes, wait for the run to end, and return their reports.
-
-        Returns None if the user interrupts before the run has begun.
-        """
+        """Start the nodes, and return their reports at the end; None if the user interrupts before the run begins."""
         channel, cluster = self._channel, self._cluster
         async with asyncio.TaskGroup() as group:
             background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]

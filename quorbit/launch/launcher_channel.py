@@ -121,7 +121,6 @@ class LauncherChannel:
         return refusal_text(sum(map(Counter, self.refused_by.values()), self.refused))
 
     def has_report(self, replica: int) -> bool:
-        """Return whether the complete report of `replica` has arrived."""
         return self.collections[replica].node_report is not None
 
     def add_report(self, replica: int, report: NodeReport) -> None:
@@ -199,10 +198,7 @@ class LauncherChannel:
             self._confirm_report(frame.sender)
 
     def _answer_last_will(self) -> None:
-        """Republish the run status, to show the nodes that the launcher is still alive.
-
-        This answers an MQTT last-will message, which claims that the launcher has disconnected.
-        """
+        """Republish the run status, to refute a last will that claims that the launcher has disconnected."""
         # Any client of the broker can trigger this call, so the replies are rate-limited.
         if time.monotonic() - self._will_answered_s > WILL_REPLY_INTERVAL_S:
             self._will_answered_s = time.monotonic()

@@ -88,8 +88,7 @@ class Gathered:
 
 
 class _CountTraffic(Observer):
-    """An observer that adds each sent message to the traffic counts of the links on its route, and of its
-    sender and receivers."""
+    """Adds each sent message to the traffic of the links on its route, and of its sender and receivers."""
 
     def __init__(self, counter: RouteCounter, n: int, endpoints: int) -> None:
         self._n = n
@@ -113,7 +112,6 @@ class _CountTraffic(Observer):
         self._add(sender, np.array(record.targets), np.array(record.due_ns), record.size_bytes, record.now_ns)
 
     def usage(self) -> NetworkUsage:
-        """Return the traffic counts so far."""
         return with_endpoint_bytes(self._counter.usage(), self._meter, self._n)
 
     def _add(self, source: int, targets: IntArray, due_ns: IntArray, size_bytes: int, now_ns: int) -> None:

@@ -175,10 +175,7 @@ class ServedRun:
                 self._cleanup.restart(log)
 
     def application_log(self, message: str) -> str:
-        """Return the end of an ABCI application's log, to add to the error `message`.
-
-        The application is the one whose address appears in the message. Returns "" if there is none.
-        """
+        """Return the end of the log of the ABCI application whose address is in the error `message`, or ""."""
         logs = [log for address, log in self._logs.items() if f"{address} " in message]
         return f"\nthe application's log ends:\n{tail(logs[0])}" if logs else ""
 

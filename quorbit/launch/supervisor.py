@@ -29,10 +29,7 @@ class NodeSupervisor:
     """
 
     def __init__(self, number: int, process: NodeProcess, finished: Callable[[], bool]) -> None:
-        """Prepare to run `process`, the node with the given `number`.
-
-        Once `finished()` returns True, an exit of the process is not treated as a crash.
-        """
+        """Prepare to run the node `number`. Once `finished()` is True, an exit of `process` is not a crash."""
         self.number = number
         self.process = process
         self.crashes_ns: list[int] = []
@@ -53,11 +50,9 @@ class NodeSupervisor:
             self.kill()
 
     def kill(self) -> None:
-        """Send SIGKILL to the process, if there is one."""
         self.process.send_signal(signal.SIGKILL)
 
     def terminate(self) -> None:
-        """Send SIGTERM to the process, if there is one."""
         self.process.send_signal(signal.SIGTERM)
 
     async def run(self) -> None:

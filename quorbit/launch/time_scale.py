@@ -105,10 +105,7 @@ class _Workload(Observer):
                 self._add_frame(now_ns, replica, None)
 
     def _add_frame(self, now_ns: int, sender: int, to: int | None) -> list[int]:
-        """Record the CPU work of sending and receiving one MQTT message, and return the processes that receive it.
-
-        `to` is the receiving replica, or None for a broadcast.
-        """
+        """Record the CPU work of one MQTT message to `to` (None for all), and return the receiving processes."""
         receivers = list(range(len(self._verified))) if to is None else [self._process_of[to]]
         self.steps.append((now_ns, self._process_of[sender], SEND, False))
         self.steps += ((now_ns, process, RECEIVE, False) for process in receivers)

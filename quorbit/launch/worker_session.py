@@ -65,10 +65,7 @@ async def open_session(name: str, bundle: RunBundle) -> None:
 
 
 async def call_session(name: str, method: Callable[..., Any], *arguments: object) -> Any:
-    """Call `method` on this worker's `WorkerSession` called `name`, and return its result.
-
-    The call also keeps the session from expiring.
-    """
+    """Call `method` on this worker's session `name`, which keeps it from expiring, and return the result."""
     if name not in _SESSIONS:
         raise LookupError(f"it was restarted, or had no call from the launcher for {LEASE_S:g} s")
     _SESSIONS[name].called_s = time.monotonic()
@@ -98,8 +95,7 @@ class WorkerSession:
         self._lease = asyncio.create_task(self._clean_up_at_end())
 
     async def _clean_up_at_end(self) -> None:
-        """Wait until the session is closed or the launcher goes silent, then end its processes and remove its
-        folder."""
+        """Once the session is closed or the launcher goes silent, end its processes and remove its folder."""
         try:
             while not self._closing.is_set() and (left_s := self.called_s + LEASE_S - time.monotonic()) > 0:
                 with suppress(TimeoutError):

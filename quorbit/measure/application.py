@@ -46,7 +46,6 @@ class ExecutionCounter(Observer):
             self._duplicates += execution.duplicates
 
     def metrics(self) -> ApplicationMetrics:
-        """Return the `application` part of the result."""
         return ApplicationMetrics(
             position=max(0, self._last.position),
             state_root=self._last.root.hex(),

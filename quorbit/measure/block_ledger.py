@@ -164,10 +164,7 @@ class Ledger(Observer):
             self.commits += 1
 
     def set_all_times(self, held_ns: IntArray, committed_ns: IntArray) -> None:
-        """Set at once when each replica received and committed each block, instead of reporting individual events.
-
-        Both arrays are indexed [block, replica].
-        """
+        """Set at once when each replica received and committed each block, as arrays indexed [block, replica]."""
         self._held_ns, self._committed_ns = (
             self._never + array("q", np.ascontiguousarray(times_ns, np.int64).tobytes())
             for times_ns in (held_ns, committed_ns)

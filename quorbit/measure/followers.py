@@ -43,8 +43,6 @@ class FollowerMetrics(ReportPart, frozen=True, kw_only=True):
 
 
 class FollowerRecord(Observer):
-    """An observer that records when each follower committed each block."""
-
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
         self._column = {host: ReplicaId(column) for column, host in enumerate(membership.followers)}

@@ -189,16 +189,12 @@ class Recorder(Observer):
         return table, rows
 
     def account(self, messages: int, blocks: int) -> KeptMessages:
-        """Describe for the run's result how large the recorded sample of messages is.
-
-        The sample has `messages` messages, and is complete for `blocks` blocks.
-        """
+        """Describe for the result a sample of `messages` messages that is complete for `blocks` blocks."""
         lanes = self.ledger.n if self._lanes is None else MAX_RECORDED_REPLICAS
         return KeptMessages(messages=messages, of=self._messages, blocks=blocks, replicas=lanes)
 
     def _view_and_block_row(self, message: Message) -> tuple[int, int]:
-        """Return a message's view, and the index in the ledger of the block that it is about. Each is -1 if there is
-        none."""
+        """Return a message's view and the ledger row of its block. Each is -1 if there is none."""
         block = message.proposes()
         if block is not None:
             return block.view, self.ledger.row(block.id)

@@ -268,8 +268,7 @@ class BlockMetrics:
 
     @cached_property
     def finality_ms(self) -> Summary | None:
-        """Summary statistics of the time from a block's proposal to its commit by the median replica; None without
-        data."""
+        """Statistics of the time from a block's proposal to its commit by the median replica; None without data."""
         return summary(self.finality_ns[1] / MS)
 
     @cached_property
@@ -354,19 +353,13 @@ class BlockMetrics:
         return sum(self.ledger.transaction_bytes(self.ledger.blocks[row].payload) for row in self.chain.rows.tolist())
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
-        """Yield (block, proposal time, `times_ns[i]`) for each block `rows[i]` of the ledger.
-
-        For example, pass the times at which the blocks became final.
-        """
+        """Yield (block, proposal time, `times_ns[i]`) for each block `rows[i]` of the ledger."""
         proposed_ns = self.ledger.proposed_ns
         for row, at_ns in zip(rows.tolist(), times_ns.tolist(), strict=True):
             yield self.ledger.blocks[row], int(proposed_ns[row]), at_ns
 
     def _quorum_ns(self, quorum: int, stakes: Sequence[int] | None) -> IntArray:
-        """Return, for each block of the final chain, the time from its proposal until a quorum has committed it.
-
-        The time is `NEVER_NS` if that never happens.
-        """
+        """Return each final block's time from proposal until a quorum has committed it, or `NEVER_NS`."""
         # Only replicas that were honest and up at the proposal count. If they are fewer than a quorum, all must commit.
         rows = self.chain.rows
         base = self._base[rows]
@@ -530,10 +523,7 @@ def _effective_mbps(sizes: IntArray, at_ns: IntArray) -> Summary | None:
 
 
 def _at_share(ascending: IntArray, sizes: IntArray, share: float) -> IntArray:
-    """Return one quantile of each sorted row of `ascending`. For example, `share` = 0.5 gives the medians.
-
-    Only the first `sizes[i]` values of row i count.
-    """
+    """Return the `share` quantile of the first `sizes[i]` values of each sorted row i of `ascending`."""
     # Of m values, the quantile is the ⌈share·m⌉-th smallest.
     return _at_rank(ascending, np.maximum(1, np.ceil(share * sizes - 1e-9).astype(np.int64)))
 

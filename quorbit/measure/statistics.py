@@ -121,10 +121,7 @@ def wilson(hits: float, of: float) -> tuple[float, float]:
 
 
 def gini(shares: FloatArray) -> float | None:
-    """Return the Gini coefficient, a measure of inequality that is 0 if all values are equal.
-
-    Return None if all values are zero.
-    """
+    """Return the Gini coefficient, which is 0 if all values are equal, or None if all are zero."""
     # G = Σᵢⱼ|xᵢ-xⱼ| / (2n²x̄)
     total = shares.sum()
     if not total:

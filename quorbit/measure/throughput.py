@@ -140,10 +140,7 @@ def workload_metrics(metrics: BlockMetrics, pool: Pool, reached_ns: int, bytes_s
 
 
 def workload_warnings(found: WorkloadMetrics, cause: str | None = None) -> Iterator[str]:
-    """Yield a warning if the metrics `found` show a growing backlog of transactions.
-
-    The warning gives `cause` as the reason. Without a cause, it says that the protocol is overloaded.
-    """
+    """Yield a warning if the backlog of transactions grows, with `cause` or else overload as the reason."""
     if found.stable is False:
         refused = found.dropped.get(FULL, 0)
         more = f", and full mempools refused {refused:,}" if refused else ""

@@ -62,7 +62,6 @@ class Answer(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The headline and the details as one paragraph."""
         return " ".join((self.headline, *self.details))
 
     def with_details(self, *sentences: str) -> Answer:
@@ -132,10 +131,7 @@ def describe_propagation(result: Result) -> str:
 
 
 def other_violations(result: Result) -> list[str]:
-    """Return the texts of a run's violated checks, without duplicates.
-
-    The first violation is left out, because the summary's headline already reports it.
-    """
+    """Return the distinct texts of a run's violated checks, except the first, which the headline reports."""
     first = result.safety.first_violation
     shown = "" if first is None else f"{first.check}: {first.sentence}"
     return [violation_text(sentence) for sentence in dict.fromkeys(result.safety.violations) if sentence != shown]

@@ -65,10 +65,7 @@ _BOUND_ROWS = {
 
 
 def bound_table(found: ScenarioBound) -> RenderableType:
-    """Format a scenario's predicted lower bounds (`found`) as the tables that `quorbit bound` prints.
-
-    One table lists plain values. A second shows how the bounds vary with the choice of leader.
-    """
+    """Format a scenario's predicted lower bounds (`found`) as the tables that `quorbit bound` prints."""
     reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings")]
     summaries = [(_BOUND_ROWS.get(key, key), value) for key, value in reported if isinstance(value, Summary)]
     unit = _common_unit([value for _, value in summaries])
@@ -101,10 +98,7 @@ def _common_unit(rows: Sequence[Summary]) -> TimeUnit:
 
 
 def _add_statistics(table: Table, rows: Sequence[tuple[str, Summary]], unit: TimeUnit) -> None:
-    """Add a table row for each (label, statistics) pair in `rows`, with times converted to `unit`.
-
-    All rows show the same number of decimals.
-    """
+    """Add a row for each (label, statistics) in `rows`, in `unit` and with the same number of decimals."""
     # The least precise row sets the decimals, but the smallest median keeps at least two significant digits.
     known = [known_decimals(values.p50 / unit.ms, median_width(values) / unit.ms) for _, values in rows]
     smallest = min((values.p50 / unit.ms for _, values in rows if values.p50 > 0), default=10.0)
@@ -257,8 +251,7 @@ def _describe_most_stale_replica(result: Result) -> str | None:
 
 
 def _add_reversals(table: Table, consensus: ConsensusMetrics) -> None:
-    """Add table rows on chain reorganisations and miners' revenue. Does nothing unless the protocol is
-    longest-chain."""
+    """Add rows on reorganisations and miners' revenue, if the protocol is longest-chain."""
     rates = consensus.reversals
     if rates is None:
         return
@@ -409,10 +402,7 @@ def _of_all_sent(share: float | None) -> str:
 
 
 def _add_load(table: Table, network: NetworkMetrics) -> None:
-    """Add rows about network load to a run's table: the breakdown of message delay, the busiest link, and gossip.
-
-    A row is omitted if the run did not measure it.
-    """
+    """Add rows for the parts of the message delay, the busiest link and gossip, where the run measured them."""
     if network.delays_ms is not None:
         delays = network.delays_ms
         unit = unit_of(delays.one_way or 0.0)
@@ -442,10 +432,7 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
 
 
 def add_nodes(table: Table, engine: EngineMetrics) -> None:
-    """Add table rows for a run on real processes: how late messages were, broker outages and killed processes.
-
-    Does nothing for a simulated run.
-    """
+    """For a run on real processes, add rows on late messages, broker outages and killed processes."""
     late = engine.lateness_ms
     if late is None:
         return
@@ -488,5 +475,4 @@ def cells(table: Table) -> list[list[str]]:
 
 
 def head(table: Table) -> list[str]:
-    """Return the column headings of a table."""
     return [str(column.header) for column in table.columns]

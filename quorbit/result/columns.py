@@ -151,7 +151,6 @@ def arrivals_table(metrics: BlockMetrics) -> Table:
 
 
 def links_table(carried: NetworkUsage) -> Table:
-    """Build the table `links`: the total traffic of each directed link."""
     import pyarrow as pa
 
     uses = list(carried.links.values())
@@ -170,7 +169,6 @@ def links_table(carried: NetworkUsage) -> Table:
 
 
 def loads_table(carried: NetworkUsage) -> Table:
-    """Build the table `loads`: the traffic of each link per time window."""
     loads = carried.loads
     row = {link: number for number, link in enumerate(carried.links)}
     rows = np.array([row[link] for link in loads.links], dtype=np.int32)

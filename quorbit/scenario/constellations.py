@@ -152,10 +152,7 @@ def _merge_shell(shells: list[ShellTable], written: ShellTable, position: int) -
 
 
 def _renamed(shells: list[ShellTable], names: list[object]) -> list[ShellTable]:
-    """Return copies of the `[[shell]]` tables, renamed in order to `names`. Shells beyond that list keep their names.
-
-    References in `links_to` are renamed too.
-    """
+    """Return copies of the shells, the first ones renamed to `names`, in their `links_to` too."""
     new = {shell["name"]: name for shell, name in zip(shells, names, strict=False)}
     copies = deepcopy(shells)
     for shell in copies:

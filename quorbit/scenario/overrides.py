@@ -46,8 +46,7 @@ class Setting(NamedTuple):
 
 
 def settings_of(values: Mapping[str, object], seed: int | None) -> list[Setting]:
-    """Convert a dictionary of Python values and an optional seed into overrides. The seed comes last, so it takes
-    precedence."""
+    """Convert Python values and an optional seed into overrides. The seed comes last, and takes precedence."""
     found = [
         Setting(key, _to_toml_types(value), f"set {key} = {_to_toml_types(value)!r}") for key, value in values.items()
     ]
@@ -55,8 +54,7 @@ def settings_of(values: Mapping[str, object], seed: int | None) -> list[Setting]
 
 
 def _to_toml_types(value: Any) -> object:
-    """Convert a value to the types that TOML parsing yields: paths to strings, tuples to lists, numpy scalars to
-    Python's."""
+    """Convert a value to TOML's types: paths to strings, tuples to lists, numpy scalars to Python's."""
     if isinstance(value, Mapping):
         return {key: _to_toml_types(entry) for key, entry in value.items()}
     if isinstance(value, (list, tuple)):

@@ -293,8 +293,7 @@ _ALTITUDE_SCHEMA = {"type": "number", "minimum": 120, "maximum": 50_000}
 
 
 def _expand_altitudes(value: object) -> object:
-    """Convert a list of altitudes, or a range such as "500..2000:50", to a tuple. Return a single altitude
-    unchanged."""
+    """Convert a list of altitudes, or a range such as "500..2000:50", to a tuple; leave a single one as it is."""
     if isinstance(value, str):
         try:
             values = values_of(value)
@@ -372,12 +371,10 @@ VALUES: Final[Mapping[Values, Any]] = {
 
 
 def milliseconds(value: float) -> int:
-    """Convert milliseconds to integer nanoseconds."""
     return round(value * 1e6)
 
 
 def seconds(value: float) -> int:
-    """Convert seconds to integer nanoseconds."""
     return round(value * 1e9)
 
 

@@ -30,7 +30,6 @@ only a few."""
 
 
 def build_lanes(rules: SubmissionRules, n: int) -> Lanes:
-    """Create the mempools of n replicas."""
     if rules.batches is not None:
         return BatchedLanes(n, rules.mempool_max_bytes, with_content=rules.with_content)
     return Lanes(n, rules.mempool_max_bytes, side_by_side=rules.side_by_side, with_content=rules.with_content)

@@ -136,10 +136,7 @@ def build_messaging(
 
 def _build_compact(blocks: CompactBlocks, seed: int, transport: Forwarding, hosts: Sequence[Host]) -> Compact:
     def sizes(parcel: object, size_bytes: int) -> tuple[int, int]:
-        """Return (bytes sent, bytes saved) if the message `parcel` is sent as a compact block.
-
-        `parcel` may also be a gossip wrapper around the message.
-        """
+        """Return (bytes sent, bytes saved) if `parcel`, possibly wrapped for gossip, is sent as a compact block."""
         # A copy of gossip is (rumour, sender).
         return sizes_of(parcel[0].parcel if type(parcel) is tuple else parcel, size_bytes)
 

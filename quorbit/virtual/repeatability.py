@@ -87,8 +87,7 @@ def _compare_answers(process: ProgramProcess, inputs: list[bytes], outputs: list
 
 
 def _parse(line: bytes) -> object:
-    """Parse a line of JSON, so that two lines can be compared regardless of key order. Invalid JSON is
-    returned as is."""
+    """Parse a line of JSON, to compare lines regardless of key order. Invalid JSON is returned as is."""
     try:
         return msgspec.json.decode(line)
     except (ValueError, msgspec.MsgspecError, RecursionError):

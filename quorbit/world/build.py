@@ -178,8 +178,7 @@ class World:
         return alike[0] if alike else self._terrestrial_endpoint(name)
 
     def _terrestrial_endpoint(self, name: str) -> str:
-        """Return `name` if it is a valid terrestrial endpoint (net/NAME). Otherwise raise ValueError with the
-        reason."""
+        """Return `name` if it is a valid net/NAME endpoint. Otherwise raise ValueError with the reason."""
         scenario, kind = self.scenario, name.partition("/")[0]
         if kind not in ("sat", "gs", "net", "lab"):
             known = [station.name for station in scenario.ground_station] or self._examples()

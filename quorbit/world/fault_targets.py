@@ -121,10 +121,7 @@ class Directory:
 
     @staticmethod
     def _located_at(everybody: Mapping[str, set[int]], places: Iterable[str]) -> frozenset[int]:
-        """Return the ids of the replicas or clients that are at any of the endpoints in `places`.
-
-        `everybody` maps each endpoint to the ids located there.
-        """
+        """Return the ids at any of the endpoints `places`. `everybody` maps each endpoint to the ids there."""
         return frozenset[int]().union(*(everybody.get(place, ()) for place in places))
 
     def _named(self, kind: str, rest: str, target: str) -> frozenset[str]:

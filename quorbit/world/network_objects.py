@@ -80,7 +80,6 @@ def isl_policy_of(table: ShellTable) -> IslPolicy:
 
 
 def rules_of(scenario: Scenario) -> LinkRules:
-    """Build a scenario's policies and limits for inter-satellite and ground links."""
     network = scenario.network
     serving = tuple(table.name for table in scenario.shell if table.ground_links)
     return LinkRules(
@@ -258,8 +257,7 @@ def _processing_ns(scenario: Scenario) -> int:
 
 
 def _laboratory_delays_ns(scenario: Scenario, count: int) -> IntArray:
-    """Return the matrix of mean delays in ns between `count` endpoints, for a synthetic model such as "fixed" or
-    "normal"."""
+    """Return the matrix of mean delays between `count` endpoints, for a synthetic model such as "fixed"."""
     network = scenario.network
     if network.regions_file is not None:
         regions = read_regions(network.regions_file)

@@ -100,7 +100,6 @@ class Setup:
         return self.config.hosts
 
     def view_name(self, view: int) -> str:
-        """Format a view number for messages, using the protocol's own word for a view."""
         return self.protocol.view_name(self.committee, view)
 
     def proposers(self, view: int) -> Collection[ReplicaId]:
@@ -114,7 +113,6 @@ class Setup:
 
 
 def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
-    """Build the configuration that all hosts share in a run of `world.scenario`."""
     scenario = world.scenario
     timeout_ms, folder = scenario.consensus.timeout_ms, scenario.consensus.protocol_folder
     return RunConfig(
@@ -275,7 +273,6 @@ def _downtimes(world: World) -> Iterator[tuple[tuple[int, int | None], ...]]:
 
 
 def adversaries_of(world: World, protocol: type[Replica]) -> tuple[Adversary, ...]:
-    """Build the `Adversary` records for all Byzantine faults of the scenario."""
     round_ns = TIMEOUTS_PER_VIEW * protocol.facts.views_per_turn * view_ns_of(world.scenario, protocol.facts)
     return tuple(
         adversary

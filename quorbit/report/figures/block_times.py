@@ -31,7 +31,6 @@ class BlockTimes:
 
 
 def block_times(result: Result) -> BlockTimes:
-    """Read the blocks' proposal, reception and commit times from a result's tables."""
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
     shape = len(proposed_ns), result.committee_size
 

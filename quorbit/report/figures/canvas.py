@@ -164,10 +164,7 @@ def shorten_labels(names: Sequence[str], width_in: float) -> tuple[list[str], fl
 
 
 def set_axes_title(axes: Axes, text: str, *, from_edge: bool = False, **more: Any) -> None:
-    """Write a left-aligned title above the axes, which replaces a rotated y-axis label.
-
-    With `from_edge`, the title starts at the edge of the figure instead of the edge of the axes.
-    """
+    """Write a left-aligned title above the axes, starting with `from_edge` at the figure's edge."""
     place, figure = axes.get_position(), axes.get_figure()
     assert isinstance(figure, Figure)
     begin = (0.12 / figure.get_figwidth() - place.x0) / place.width if from_edge else 0.0
@@ -328,10 +325,7 @@ def _inside(box: Bbox, track: FloatArray) -> bool:
 
 
 def segments(*ends: Any) -> tuple[FloatArray, FloatArray]:
-    """Combine many line segments into one pair of x and y arrays, so that they can be plotted as a single line.
-
-    `ends` is four arrays: x0, y0, x1 and y1. In the result, NaN values separate the segments.
-    """
+    """Combine segments, given as arrays x0, y0, x1 and y1, into the x and y of one line, separated by NaN."""
     # One such line takes a tenth of the file size of separate lines.
     x0, y0, x1, y1 = (np.asarray(each, dtype=np.float64) for each in ends)
     gap = np.full(len(x0), np.nan)

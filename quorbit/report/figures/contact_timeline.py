@@ -96,7 +96,6 @@ def timeline(result: Result, width_in: float = FULL_IN) -> Figure:
 
 
 def timeline_summary(result: Result) -> str:
-    """Describe the timeline in one sentence."""
     final, pause_ms = int(result.blocks["final"].to_numpy().sum()), result.consensus.longest_pause_ms
     gap = f"; the longest gap between commits lasted {time_text(pause_ms)}" if final and pause_ms else ""
     return f"In {format_duration(result.engine.virtual_s)} the chain grew by {counted(final, 'block')}{gap}."

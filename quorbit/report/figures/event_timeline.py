@@ -80,7 +80,6 @@ def event_durations(result: EmulationResult, event: str) -> tuple[FloatArray, Fl
 
 
 def event_summary(result: EmulationResult, event: str) -> str:
-    """Describe the timeline of `event` in one sentence."""
     took = next(each.after_ms for each in result.events if each.event == event)
     assert took is not None, "it has a figure"
     return f"Half of the {took.count:,} events came within {time_text(took.p50)}, 99 % within {time_text(took.p99)}."

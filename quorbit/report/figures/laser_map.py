@@ -68,10 +68,7 @@ class LaserMap(NamedTuple):
 
 @styled
 def lasers(result: Result, width_in: float = FULL_IN) -> Figure:
-    """Draw a flat map of the traffic on the inter-satellite links of the busiest orbital shell.
-
-    The x-axis shows a satellite's orbital plane, and the y-axis shows its position within that plane.
-    """
+    """Draw a flat map of the traffic on the inter-satellite links of the busiest orbital shell."""
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
     sky, (across, up) = chart.sky, chart.sky.size
@@ -137,10 +134,7 @@ def carried_by_few(result: Result) -> bool:
 
 
 def _busiest(result: Result, directed: Mapping[tuple[str, str], float]) -> set[tuple[str, str]]:
-    """Return the busiest 10 % of the directed inter-satellite links, as pairs of endpoints.
-
-    `directed` maps each link that was used to its traffic.
-    """
+    """Return the busiest 10 % of the links in `directed`, a mapping to traffic, as pairs of endpoints."""
     # The 10 % refers to all links, including idle ones. If at most 10 % were used at all, it refers to the used ones.
     # Idle links are not stored, so the size of the top 10 % is unknown here. The result does record their share of the
     # bytes, so links are taken, busiest first, until that share is reached.
@@ -215,7 +209,6 @@ def busiest_links(result: Result) -> tuple[list[str], FloatArray]:
 
 
 def lasers_summary(result: Result) -> str:
-    """Describe the map of inter-satellite link loads in one sentence."""
     chart = laser_map(result)
     assert chart is not None, "see `applies` in the menu"
     one, other = chart.lasers[int(chart.megabytes.argmax())]
@@ -227,6 +220,5 @@ def lasers_summary(result: Result) -> str:
 
 
 def links_summary(result: Result) -> str:
-    """Describe the bar chart of link loads in one sentence."""
     names, megabytes = busiest_links(result)
     return f"The busiest of {len(result.links):,} links, {names[0]}, carried {number(float(megabytes[0]))} MB."

@@ -53,10 +53,7 @@ MAX_BOUND_REPLICAS: Final = 400
 
 @styled
 def finality(result: Result, width_in: float = HALF_IN) -> Figure:
-    """Plot the cumulative distribution of the time from a block's proposal to its commit.
-
-    Separate curves show the first, the median and the last replica to commit.
-    """
+    """Plot the cumulative distribution of the time from a block's proposal to its commit."""
     figure, axes = new_figure(width_in, 2.5)
     curves = finality_curves(result)
     unit = unit_of(max(_finite(ms)[-1] for ms in curves.values()))
@@ -113,7 +110,6 @@ def finality_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def finality_summary(result: Result) -> str:
-    """Describe the finality figure in one sentence."""
     took, bound = result.consensus.finality_ms, result.bound.finality_ms
     assert took is not None
     least = "" if bound is None else f"; the lower bound is {time_text(bound)} on average"
@@ -217,7 +213,6 @@ def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArra
 
 
 def propagation_summary(result: Result) -> str:
-    """Describe the propagation figure in one sentence."""
     shares = (("half", result.propagation.t50_ms), ("90 %", result.propagation.t90_ms))
     reached = [f"{share} of the replicas within {time_text(ms.p50)}" for share, ms in shares if ms is not None]
     return f"A typical block reaches {' and '.join(reached)}."

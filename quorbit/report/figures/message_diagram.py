@@ -82,10 +82,7 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
 
 
 def default_block(result: Result, log: MessageLog) -> int:
-    """Return the index in `log` of the block that the message diagram shows by default.
-
-    This is the block with the median latency, or the slowest block if the run failed.
-    """
+    """Return the index in `log` of the block with the median latency, or of the slowest if the run failed."""
     took_ms = log.end_ms if is_mined(result) else _median_ms(log)
     if not result.ok:
         return int(np.where(np.isfinite(took_ms), took_ms, -1.0).argmax())
@@ -184,7 +181,6 @@ def _legend(axes: Axes, log: MessageLog) -> None:
 
 
 def messages_summary(result: Result) -> str:
-    """Describe the message diagram in one sentence."""
     log = message_log(result)
     chosen = default_block(result, log)
     held_ms, final_ms = (each[chosen, :-1][np.isfinite(each[chosen, :-1])] for each in (log.held_ms, log.final_ms))

@@ -61,7 +61,6 @@ class MessageLog:
 
 
 def message_log(result: Result) -> MessageLog:
-    """Read the recorded blocks and their messages out of a result's tables."""
     table = result.messages.filter(pc.not_equal(result.messages["sender"], result.messages["target"])).sort_by(
         "sent_ns"
     )

@@ -50,7 +50,6 @@ class _ClockLocator(MaxNLocator):
         self._hands = steps
 
     def tick_values(self, vmin: float, vmax: float) -> Sequence[float]:
-        """Return the tick positions between the limits of the axis."""
         assert self.axis is not None
         most = min(max(self.axis.get_tick_space(), 2), 9)  # as many as matplotlib would draw
         step = next((step for step in self._hands if vmax - vmin <= most * step), None)
@@ -81,10 +80,7 @@ def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
 
 
 def limits_for_equal_values(low: float, high: float) -> tuple[float, float] | None:
-    """Return axis limits with a 5 % margin if `low` and `high` are almost, but not exactly, equal.
-
-    Otherwise return None, because matplotlib's default limits are adequate.
-    """
+    """Return limits with a 5 % margin if `low` and `high` are almost, but not exactly, equal; else None."""
     return (0.95 * low, 1.05 * high) if 0 < high - low < EQUAL_TOLERANCE * high else None
 
 

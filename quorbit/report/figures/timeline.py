@@ -192,7 +192,6 @@ def _legend(axes: Axes) -> None:
 
 
 def blocks_summary(result: Result) -> str:
-    """Describe the figure of block latencies in one sentence."""
     _, took_ms = block_durations(result)
     discarded = _is_discarded(result)
     known, stale = took_ms[np.isfinite(took_ms)], block_tree(result).stale[np.isinf(took_ms) & ~discarded]
@@ -269,7 +268,6 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
 
 
 def block_tree(result: Result) -> Tree:
-    """Lay out the tree of a run's blocks."""
     table = result.blocks
     row = {block: number for number, block in enumerate(table["block"].to_pylist())}
     parent = np.array([row.get(block, -1) for block in table["parent"].to_pylist()], dtype=np.int64)
@@ -317,7 +315,6 @@ def forks_window(result: Result, tree: Tree, width_in: float) -> tuple[float, fl
 
 
 def forks_summary(result: Result) -> str:
-    """Describe the fork figure in one sentence."""
     stale, depth = result.consensus.stale_rate, result.consensus.max_reorg_depth
     took_back = f"the deepest reorganisation reverted {counted(depth, 'block')}"
     return f"{stale.count:,} of {stale.of:,} blocks went stale; {took_back}."

@@ -103,8 +103,7 @@ class DrawnNetwork:
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
     def _link_lifetimes(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> LinkLifetimes:
-        """Find the periods up to `until_ns` in which each link is up, by sampling the network whenever its links may
-        change."""
+        """Find when each link is up until `until_ns`, by sampling the network whenever its links may change."""
         moments: list[tuple[int, _LinkSnapshot]] = []
         positions_km = self.position_function(np.arange(len(self.names)))
         choices_ns = [0, *sorted(at_ns for at_ns in delays.link_changes_ns(until_ns) if at_ns < until_ns)]

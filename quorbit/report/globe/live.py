@@ -201,7 +201,6 @@ class LiveView:
 
     @property
     def scenes(self) -> int:
-        """Number of scenes published so far."""
         return self._server.number
 
     def wants_scene(self) -> bool:

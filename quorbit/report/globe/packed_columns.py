@@ -38,7 +38,6 @@ class PackedColumns:
         self._size = 0
 
     def copy(self) -> PackedColumns:
-        """Return a copy to which more columns can be added without changing this object."""
         other = PackedColumns()
         other.manifest, other._parts, other._size = dict(self.manifest), list(self._parts), self._size
         return other
@@ -70,10 +69,7 @@ class PackedColumns:
         self.add(name, _coded(values / scale, kind), scale=scale, none=NO_VALUE[kind])
 
     def add_coded_rows(self, name: str, values: FloatArray) -> None:
-        """Store a matrix of non-negative floats as the column `name`, quantising each row to 16 bits separately.
-
-        NaN is stored as a missing value.
-        """
+        """Store a matrix of non-negative floats, each row quantised to 16 bits separately; NaN is missing."""
         # Each row has its own scale factor, so that a huge value in one row does not reduce the precision of the
         # others.
         largest = np.nanmax(values, axis=1, initial=0.0)

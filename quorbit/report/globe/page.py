@@ -87,10 +87,7 @@ def _script_safe_json(value: object) -> Markup:
 
 
 def _describe_hosts(scene: Scene) -> Iterator[str]:
-    """Yield phrases that count a run's nodes for the globe's header, such as "4 replicas" and "2 followers".
-
-    Followers are nodes that track the chain without voting.
-    """
+    """Yield phrases for the globe's header that count a run's nodes, such as "4 replicas" and "2 followers"."""
     columns = scene.manifest["columns"]
     (_, seats), (followers,) = columns["epoch_voters"]["shape"], columns["followers"]["shape"]
     yield f"{counted(seats, 'voter')} per epoch" if scene.manifest["has_epochs"] else counted(seats, "replica")

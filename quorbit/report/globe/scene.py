@@ -291,10 +291,7 @@ def load_window_ns(loads: Table) -> int:
 
 
 def _add_loads(columns: PackedColumns, run: SceneRun, links: LinkLifetimes, names: Sequence[str]) -> None:
-    """Add the traffic on each link in each time window to the globe's data (`columns`).
-
-    Of a link's two directions, the busier one is used.
-    """
+    """Add each link's traffic per time window, in its busier direction, to the globe's `columns`."""
     begin_ns, size = (run.loads[name].to_numpy() for name in ("begin_ns", "bytes"))
     begins_ns = np.unique(begin_ns)
     window_ns = load_window_ns(run.loads)

@@ -73,10 +73,7 @@ def emulation_page(result: EmulationResult, folder: Path) -> str:
 
 
 def _figure(result: EmulationResult, event: str, place: int) -> Markup:
-    """Render the latency timeline of one kind of log event as SVG.
-
-    `place` is the figure's number on the page, which keeps the SVG's element ids unique.
-    """
+    """Render the latency timeline of `event` as SVG. Its number on the page, `place`, keeps its ids unique."""
     figure = event_timeline(result, event)
     return Markup(themed_svg(figure, f"event-{place}", event, event_summary(result, event)))
 
@@ -221,10 +218,7 @@ def _event_units(result: EmulationResult) -> dict[str, TimeUnit]:
 
 
 def pair_rows(result: EmulationResult) -> list[tuple[str, ...]]:
-    """Return a table row of packets, MB and delay for each directed pair of emulated hosts.
-
-    Only the `MOST_PAIRS` busiest pairs are listed.
-    """
+    """Return a row of packets, MB and delay for each of the `MOST_PAIRS` busiest directed pairs of hosts."""
     chosen = sorted(result.pairs, key=lambda pair: -pair.packets)[:MOST_PAIRS]
     return [
         (pair.source, pair.target, number(pair.packets), number(pair.bytes / 1e6), f"{pair.delay_ms:.2f}")

@@ -128,7 +128,6 @@ def _keep_units_together(text: str) -> str:
 
 
 def report_style() -> str:
-    """Return the CSS of report pages."""
     return "".join((_HERE / name).read_text(encoding="utf-8") for name in _STYLES)
 
 
@@ -207,8 +206,7 @@ def _table_context(result: Result) -> dict[str, Any]:
 
 
 def _command_context(result: Result, folder: Path) -> dict[str, Any]:
-    """Return the page's template variables for commands that repeat or explore the run, its Quorbit version and its
-    hash."""
+    """Return the template variables for the commands that repeat or explore the run, its version and its hash."""
     scenario = folder / "scenario.toml"
     return {
         "repeat": command_line("quorbit", "run", scenario),

@@ -21,8 +21,7 @@ _HASH_BYTES: Final = 32
 
 
 class Phrase(NamedTuple):
-    """The description of what a replica did, without the subject: a verb such as "vote", and the words that
-    follow it."""
+    """What a replica did, without the subject: a verb such as "vote", and the words that follow it."""
 
     verb: str
     rest: str = ""

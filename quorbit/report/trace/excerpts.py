@@ -48,10 +48,7 @@ class Selection(NamedTuple):
 
 
 def around_failure(result: Result, progress: Callable[[Progress], None] | None = None) -> Excerpt | None:
-    """Replay a run up to its first violation and return the events that led to it.
-
-    Returns None if the result records no first violation.
-    """
+    """Replay a run up to its first violation, and return the events that led to it; None without one."""
     violation = result.safety.first_violation
     if violation is None:
         return None

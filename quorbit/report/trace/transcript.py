@@ -53,10 +53,7 @@ class ReplicaEvent:
 
     @property
     def kind(self) -> Hashable:
-        """A hashable key for the kind of event, such as a vote's phase or a message's type.
-
-        It is used to keep only the latest event of each kind per replica.
-        """
+        """A hashable key for the kind of event, such as a vote's phase or a message's type."""
         if isinstance(self.what, str):  # a restart must not hide the crash before it
             return self.what
         if isinstance(self.what, Vote):
@@ -154,7 +151,6 @@ class Transcript(Observer):
         return sorted(self._kept.values(), key=lambda each: each.at_ns)
 
     def _was_down(self, replica: int, at_ns: int) -> bool:
-        """Return True if the replica's node was down at `at_ns`."""
         changes = [change for change in self._changes if change[0] == replica and change[1] <= at_ns]
         return bool(changes) and changes[-1][2] == CRASHED
 

@@ -74,10 +74,7 @@ class Portable(NamedTuple):
 
 
 def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
-    """Collect the source files of a user's protocol, or return None if there are none.
-
-    The result is their folder, and each file's content by relative path.
-    """
+    """Return the folder of a user's protocol and its source files' contents by relative path, or None."""
     name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if folder is not None and is_kept_in(name, folder):
         return folder, _kept_files(folder)
@@ -90,10 +87,7 @@ def _protocol_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
 
 
 def _application_files(scenario: Scenario) -> tuple[Path, dict[str, bytes]] | None:
-    """Collect the source files of a user's application, or return None if there are none.
-
-    The result is their folder, and each file's content by relative path.
-    """
+    """Return the folder of a user's application and its source files' contents by relative path, or None."""
     table = scenario.application
     if table is None:
         return None

@@ -122,7 +122,6 @@ class DelayMatrix:
 
     @cached_property
     def has_jitter(self) -> bool:
-        """True if some pair has jitter at some time."""
         return bool(self.jitter_ns.any()) or any(rows[:, 3].any() for _, rows in self.changes)
 
     def steps(self) -> Iterator[tuple[int, IntArray, IntArray]]:

@@ -86,10 +86,7 @@ def _kind_and_unit(table: TableFile, corner: tuple[int, str], titles: list[Row],
 
 
 def _parse_kind_and_unit(label: str) -> tuple[bool | None, str]:
-    """Parse a label into (whether it means round-trip times, unit): "RTT (ms)" gives (True, "ms").
-
-    A label that states neither gives (None, "").
-    """
+    """Parse "RTT (ms)" into (True, "ms"): round trips, and the unit. A label with neither gives (None, "")."""
     text = re.sub(r"[-_\s]+", " ", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", label)).casefold()
     kind = False if _ONE_WAY.search(text) else not _HALVED.search(text) if _ROUND_TRIP.search(text) else None
     unit = _unit_in(label)

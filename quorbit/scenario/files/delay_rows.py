@@ -79,8 +79,7 @@ class TabledDelays:
 
 
 def parse_delay_rows(table: TableFile) -> TabledDelays | None:
-    """Parse a table with one row per pair of locations. Return None if the table has another layout. Raises
-    TableError."""
+    """Parse a table with one row per pair of locations; None for another layout. Raises TableError."""
     header = table.find(_PING_COLUMNS, [_PING_LAYOUT]) or table.find(_DELAY_COLUMNS)
     return None if header is None else _parse_rows(table, header)
 

@@ -181,8 +181,7 @@ class Replay:
     # Reporting to observers
 
     def tell(self, watch: Watch, mined_blocks: Sequence[MinedBlock]) -> None:
-        """Report the run's reconstructed events to all observers in `watch`, such as the ledger and the
-        safety checks."""
+        """Report the run's reconstructed events to all observers in `watch`."""
         self._report_in_order(watch, mined_blocks)
         committed_ns = np.full_like(self.held_ns, FAR_NS)
         commits = self._commits

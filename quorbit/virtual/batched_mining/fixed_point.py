@@ -156,7 +156,6 @@ class FixedPoint:
             report_progress(int(self._at_ns[self._reached]), self._reached + 1)
 
     def _truncate(self, count: int) -> None:
-        """Truncate an interrupted run to its first `count` blocks."""
         self.end_ns, self._settled, self._reached = int(self._at_ns[count]) - 1, 0, 0
         self._spreading.forget(np.arange(len(self._timers)) >= count)
         self._timers = self._timers[:count]

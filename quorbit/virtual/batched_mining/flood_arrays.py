@@ -50,7 +50,6 @@ class LinkCrossings(NamedTuple):
 
     @staticmethod
     def together(parts: Sequence[LinkCrossings]) -> LinkCrossings:
-        """Concatenate several tables of link transmissions into one."""
         return LinkCrossings._make(np.concatenate(column) for column in zip(*parts, strict=True))
 
 
@@ -162,8 +161,7 @@ class FloodArrays:
         return LinkCrossings(block.astype(np.int32), life.astype(np.int32), now_ns, wait_ns, free_ns, due_ns)
 
     def _deliver(self, crossed: LinkCrossings, turns: IntArray) -> None:
-        """Process the arrivals of the block transmissions in `crossed`. Each node uses only the first copy of
-        a block."""
+        """Process the arrivals of the transmissions `crossed`. Each node uses only the first copy of a block."""
         come = (crossed.due_ns >= 0) & (crossed.due_ns < self._links.ends_ns[crossed.life])
         goals = crossed.block.astype(np.int64) * self._nodes + self._links.head[crossed.life]
         come &= self.passed_ns[goals] == FAR_NS

@@ -61,7 +61,6 @@ class GossipMessages(NamedTuple):
 
     @staticmethod
     def together(parts: Sequence[GossipMessages]) -> GossipMessages:
-        """Concatenate several sets of messages."""
         return GossipMessages(*[np.concatenate(column) for column in zip(*parts, strict=True)])
 
 
@@ -192,10 +191,7 @@ class GossipBatch:
         return compact.lack(self._asked_peer[cells], member, self._mined.left_out_bytes[block], now_ns)
 
     def _request_missing(self, cells: IntArray, now_ns: IntArray) -> None:
-        """Let miners request the transactions that they lack from the peers that sent them compact blocks.
-
-        Each entry of `cells` is the index of a (block, miner) pair.
-        """
+        """Let the miners of the (block, miner) `cells` ask the senders of compact blocks for missing transactions."""
         block, member = np.divmod(cells, self._n)
         sizes, whom = self._gossip.question_bytes[member], self._asked_peer[cells]
         due_ns = self._gossip.internet.small_due_ns(member, whom, sizes, now_ns)
@@ -237,10 +233,7 @@ class GossipBatch:
         self._look_ahead(cells, due_ns, causes == HEADER)
 
     def _note_requests(self, cells: IntArray, due_ns: IntArray) -> None:
-        """Add miners' requests for blocks to the traffic statistics.
-
-        Each entry of `cells` is the index of a (block, requesting miner) pair. `due_ns` says when each request arrives.
-        """
+        """Count the requests of the (block, requesting miner) `cells`, which arrive at `due_ns`, as traffic."""
         # A request is recorded only once it has arrived. Until then, the simulation may find an earlier announcement,
         # which changes the request's time and target.
         block, member = np.divmod(cells, self._n)
@@ -313,10 +306,7 @@ class GossipBatch:
         self._request(goals[first])
 
     def _request(self, cells: IntArray) -> None:
-        """For each (block, miner) pair in `cells`, schedule the miner's request for the block.
-
-        The request is sent when the first announcement of the block reaches the miner.
-        """
+        """Schedule the request of each (block, miner) in `cells` for when the first announcement arrives."""
         heard_ns, sizes = self._heard_ns[cells], np.full(len(cells), self._gossip.rules.request_bytes)
         self._next_ns[cells] = self._gossip.internet.small_due_ns(
             cells % self._n, self._asked_peer[cells], sizes, heard_ns

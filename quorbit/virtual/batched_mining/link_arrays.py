@@ -120,10 +120,7 @@ class LinkArrays:
         return lives
 
     def delay_ns(self, step: IntArray, edge: IntArray) -> IntArray:
-        """Look up link delays: entry i is the delay of the link `edge[i]` during the time step `step[i]`.
-
-        Call `least_ns(step)` first, which loads these delays.
-        """
+        """Return the delay of each link `edge[i]` during `step[i]`. Call `least_ns(step)` first, to load them."""
         delay_ns: IntArray = self._delay_ns[self._row[step], edge]
         return delay_ns
 

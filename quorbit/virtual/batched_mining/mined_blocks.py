@@ -21,8 +21,6 @@ from quorbit.virtual.assemble import Machine
 
 
 class Timers:
-    """A priority queue of all miners' mining timers."""
-
     def __init__(self, machine: Machine) -> None:
         config = machine.setup.config
         self._sign_ns = config.cpu.sign_ns
@@ -45,10 +43,7 @@ class Timers:
         return due_ns, ReplicaId(me), self._drawn[me]
 
     def go_on(self, now_ns: int) -> None:
-        """Schedule the next block of the miner that has just mined one at `now_ns`, at a random later time.
-
-        This replaces the earliest timer in the queue.
-        """
+        """Schedule the next block of the miner that has just mined one at `now_ns`, at a random later time."""
         _, me = self._due[0]
         instant_ns = self._miners[me].draw_instant()
         assert instant_ns is not None, "who has mined has a share"

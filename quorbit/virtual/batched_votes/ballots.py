@@ -250,10 +250,7 @@ class Ballots:
     # Completing quorums
 
     def recount(self, poll: Poll, receiver: int, sender: ReplicaId, votes: int) -> None:
-        """Update the vote table `poll` after a vote from `sender` was delivered individually to `receiver`.
-
-        `votes` is the receiver's new vote total.
-        """
+        """Update `poll` after a vote of `sender`, delivered individually, brought `receiver` a total of `votes`."""
         # The receiver may now reach its quorum sooner, so the event for reaching it is rescheduled.
         poll.note(receiver, sender)
         if votes >= poll.quorum[receiver]:
@@ -338,10 +335,7 @@ class Ballots:
         return found
 
     def settle(self) -> None:
-        """Add to the run's delivery count the batched votes that have arrived but are not counted yet.
-
-        Call this once, when the run ends.
-        """
+        """Count the batched votes that have arrived as deliveries. Call this once, when the run ends."""
         for poll in self.open:
             come = sum(int(np.count_nonzero(poll.come(member, self.now))) for member in self.members)
             self.clock.aside -= come

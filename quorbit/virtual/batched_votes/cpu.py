@@ -66,10 +66,7 @@ class BatchedCpu(Processor):
         in `_seen` or `_seen_before`, unless they have been evicted."""
 
     def check(self, envelope: Envelope, due_ns: int, now_ns: int) -> int:
-        """Spend simulated CPU time on verifying and hashing a message, and return the time at which that work ends.
-
-        Batched votes that arrived earlier are verified first.
-        """
+        """Verify the batched votes that arrived earlier, then check the message, and return when that ends."""
         self._catch_up()
         counted = self._ballots.counted_in(envelope) if self._verifies and not self._ballots.bringing else ()
         for poll, numbers in counted:
@@ -82,19 +79,12 @@ class BatchedCpu(Processor):
         return now_ns
 
     def take(self, size_bytes: int, due_ns: int, now_ns: int) -> int:
-        """Spend simulated CPU time on hashing `size_bytes` of transactions, and return the time at which that work
-        ends.
-
-        Batched votes that arrived earlier are verified first.
-        """
+        """Verify the batched votes that arrived earlier, then hash the transactions, and return when that ends."""
         self._catch_up()
         return super().take(size_bytes, due_ns, max(now_ns, self.busy_until_ns))
 
     def ready_ns(self, now_ns: int) -> int:
-        """Return the first time at or after `now_ns` at which the CPU is free.
-
-        The CPU first verifies the batched votes that have arrived.
-        """
+        """Return the first time from `now_ns` at which the CPU is free, after verifying the arrived votes."""
         self._catch_up()
         return max(now_ns, self.busy_until_ns)
 
@@ -120,10 +110,7 @@ class BatchedCpu(Processor):
             self._early.pop(poll, None)
 
     def _load_into_cache(self, poll: Poll, numbers: IntArray) -> None:
-        """Mark the signatures of some votes as already verified by this CPU.
-
-        `numbers` has the indices of those votes in the vote table `poll`.
-        """
+        """Mark the signatures of the votes with the indices `numbers` in `poll` as verified by this CPU."""
         # Votes that have not arrived, or are too old for the cache, are skipped.
         come = poll.come(self._me, self._until)
         if early := self._early.get(poll):
@@ -134,8 +121,7 @@ class BatchedCpu(Processor):
             seen.update(poll.envelopes[number].message.signature for number in numbers[which[numbers]].tolist())
 
     def _catch_up(self) -> None:
-        """Spend simulated CPU time on verifying the batched votes that have arrived since the replica's
-        previous event."""
+        """Verify the batched votes that have arrived since the replica's previous event."""
         after, (now_ns, turn) = self._until, self._ballots.now
         by = now_ns, turn - 1
         if by > after:

@@ -86,7 +86,6 @@ class Poll:
         return self._arrived is not None
 
     def stake(self, sender: ReplicaId) -> int:
-        """Return the voting weight of `sender`."""
         return 1 if self._stakes is None else int(self._stakes[sender])
 
     def enter(self, envelope: Envelope, receivers: IntArray, after_ns: IntArray, place: int, serial: int) -> IntArray:
@@ -136,8 +135,7 @@ class Poll:
         return np.flatnonzero((self.ahead >= self.quorum) & (self.waking_ns == LOST))
 
     def note(self, receiver: int, sender: ReplicaId) -> None:
-        """Record that the vote of `sender` was delivered to `receiver` individually, and add it to the receiver's
-        count."""
+        """Count the vote of `sender`, which was delivered to `receiver` individually."""
         brought = self.brought.setdefault(receiver, set())
         if sender not in brought:
             brought.add(sender)
