@@ -35,7 +35,11 @@ class ChainServer:
     """
 
     def __init__(self, retry_ns: int, export_state: ExportState) -> None:
-        """Create an empty log of committed blocks."""
+        """Create an empty log of committed blocks.
+
+        `retry_ns` is the time that must pass before a peer gets the same answer again. `export_state` supplies the
+        state for snapshots.
+        """
         self.entries: dict[int, LogEntry] = {}
         self.newest: FinalityProof | None = None
         """The proof with the highest position."""

@@ -259,7 +259,11 @@ def wrapper_type(inner: tuple[type[Message], ...], committees: tuple[tuple[Repli
 
 
 def wire_messages(inner: tuple[type[Message], ...], membership: Membership | None) -> tuple[type[Message], ...]:
-    """Return all message types of a run, given the protocol's own, `inner`. Epochs and followers add to them."""
+    """Return all message types that hosts send in a run, given the protocol's own message types `inner`.
+
+    A run with epochs or followers wraps those messages, and adds types for catching up. In other runs, `membership` is
+    None.
+    """
     if membership is None:
         return inner
     wrapper = wrapper_type(inner, membership.committees)

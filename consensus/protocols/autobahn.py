@@ -380,7 +380,10 @@ class Autobahn(LaneReplica):
         return promise
 
     def _learn(self, cut: LaneCut) -> None:
-        """Remember `cut` as the latest known proposal, and start any slot that was waiting for it."""
+        """Remember `cut` as the latest known proposal, and start any slot that was waiting for it.
+
+        Nothing happens if a proposal for a later slot is already known.
+        """
         if cut.slot >= self._known.slot:
             self._known = cut
             self._begin()

@@ -301,7 +301,10 @@ class MonadBft(ChainedReplica):
             self._consider(sender, tip, again.view, again)
 
     def _consider(self, sender: ReplicaId, tip: FreshProposal, view: View, message: FreshProposal | Reproposal) -> None:
-        """Store a proposed block, and vote for it in `view` if that is safe."""
+        """Store a proposed block, and vote for it in `view` if that is safe.
+
+        `tip` is the proposal, already validated, and `message` is the message that brought it.
+        """
         # If the block's parent is missing, `message` is handled again once the parent has been fetched.
         block, justify = tip.block, tip.justify
         if not self.holds_or_waits(justify.block, justify.height, sender, message):

@@ -415,7 +415,11 @@ class Raft(ChainReplica):
         return True
 
     def _adopt_log(self, leader: ReplicaId, block: Block, final: Height) -> None:
-        """Adopt the leader's log up to `block`, and acknowledge that block to the leader."""
+        """Adopt the leader's log up to `block`, and acknowledge that block to the leader.
+
+        `final` is the height up to which the leader has committed; this replica commits that far too, but not past
+        `block`.
+        """
         # Later blocks in this replica's log are kept unless they conflict with `block`.
         if not self.tree.extends(self.tip, block):
             self.tip = block

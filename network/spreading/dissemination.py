@@ -97,7 +97,10 @@ class Dissemination(ABC):
 
     @classmethod
     def draw(cls, rng: random.Random) -> dict[str, float]:
-        """Return random values for some of this broadcast method's scenario keys, for `quorbit fuzz`."""
+        """Return random values for some of this broadcast method's scenario keys, for `quorbit fuzz`.
+
+        The other keys keep their defaults.
+        """
         return {}
 
     @abstractmethod

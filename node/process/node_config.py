@@ -118,7 +118,11 @@ def node_config_for(
     gossip: GossipConfig | None = None,
     clients: ClientConfig | None = None,
 ) -> NodeConfig:
-    """Build the configuration for the process that runs `replica`."""
+    """Build the configuration for the process that runs `replica`.
+
+    `timetable` holds the delays from that replica to all others, and `members` the public keys of all replicas.
+    `windows_down` lists the (begin, end) times in ns of the replica's scheduled downtimes.
+    """
     jitter = timetable.jitter
     return NodeConfig(
         run=run,

@@ -48,12 +48,18 @@ class InOrder(Channel):
         self._last_ns: dict[tuple[int, int], int] = {}
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        """Return a packet's arrival time at each target, never before an earlier packet's; negative if dropped."""
+        """Return a packet's arrival time in ns at each of `targets`; a negative value means that it is dropped there.
+
+        The packet never overtakes an earlier one between the same two hosts.
+        """
         each_ns = [self.carry_one(source, target, size_bytes, now_ns) for target in targets.tolist()]
         return np.array(each_ns, dtype=np.int64)
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
-        """Do what `carry` does for one target."""
+        """Return a packet's arrival time in ns at `target`; a negative value means that it is dropped.
+
+        The packet never overtakes an earlier one between the same two hosts.
+        """
         due_ns, pair = self._inner.carry_one(source, target, size_bytes, now_ns), (source, target)
         if due_ns >= 0:
             self._last_ns[pair] = due_ns = max(due_ns, self._last_ns.get(pair, 0))

@@ -341,7 +341,10 @@ class Queue:
         return self._waiting.pop(self._rng.randrange(len(self._waiting)) if at_random else 0)[2:]
 
     def drain(self) -> list[tuple[Link, Envelope]]:
-        """Empty the queue and return its messages."""
+        """Empty the queue and return its messages.
+
+        The counts of repeated messages are reset, and the random priorities are sometimes drawn again.
+        """
         waiting, self._waiting, self._added = self._waiting, [], Counter()
         if self._rng.random() < self._shuffles:
             self.ranks.clear()
