@@ -1,26 +1,106 @@
-"""`python -m benchmarks` measures every performance figure and prints it with its goal and its regression limit.
+"""`python -m benchmarks` runs each job with a baseline commit and with the working tree in turn, and compares them.
 
-The exit code is 1 if a figure is worse than its limit.
+The exit code is 1 if a figure has regressed, and 2 if a job or the baseline could not run.
 """
 
 from __future__ import annotations
 
+import argparse
 import sys
+import time
+from collections.abc import Callable, Iterator
+from operator import methodcaller
+from pathlib import Path
+from subprocess import CalledProcessError
+from tempfile import TemporaryDirectory
+from typing import Final
 
-from benchmarks import contacts, engine, geometry, globe, languages, links, nodes, schedules, sky, sweeps
-from benchmarks.limits import HEADER, LIMITS
+from benchmarks import engine
+from benchmarks.figures import CONFIRMING_PAIRS, FIGURES, HEADER
+from benchmarks.trees import WORKING, Tree, check_out, last_release, machine
+
+Job = Callable[[Tree], dict[str, float]]
+"""Measures figures with the code of a tree, and returns them by their keys in `FIGURES`."""
+
+QUICK: Final[dict[str, Job]] = {
+    "start-up": engine.start_up,
+    "fibre": engine.fibre,
+    "short-runs": engine.short_runs,
+    "gossip": engine.gossip,
+    "outages": engine.outages,
+    "votes": engine.votes,
+}
+_INTERNAL: Final = "geometry sky links contacts schedules languages sweeps nodes globe"
+JOBS: Final[dict[str, Job]] = {
+    **QUICK,
+    "deliveries": engine.deliveries,
+    "ten-thousand": engine.ten_thousand,
+    "many-peers": engine.many_peers,
+    **{module: methodcaller("measure", module) for module in _INTERNAL.split()},
+}
+MOST_PAIRS: Final = 7
+JOB_S: Final = 15.0
+"""No further pair of a job begins after this time, unless it must confirm a regression."""
+
+
+def compare(job: Job, baseline: Tree, working: Tree = WORKING, job_s: float = JOB_S) -> Iterator[tuple[str, bool]]:
+    """Run a job with both trees in turn. Yield each figure's row, and whether it has regressed."""
+    began_s, before, now = time.monotonic(), [], []
+    pairs = {}
+    while len(now) < MOST_PAIRS:
+        # The order alternates, so that a machine that slows down steadily favours neither.
+        for tree, found in [(baseline, before), (working, now)][:: -1 if len(now) % 2 else 1]:
+            try:
+                found.append(job(tree))
+            except CalledProcessError as error:
+                if tree is working:
+                    raise
+                print(f"the baseline cannot run this job: {_last_line(error)}", file=sys.stderr)
+                found.append({})
+        for key in before[-1].keys() & now[-1].keys():
+            pairs.setdefault(key, []).append((before[-1][key], now[-1][key]))
+        in_doubt = len(now) < CONFIRMING_PAIRS and any(FIGURES[key].regressed(pairs[key]) for key in pairs)
+        if not pairs or (time.monotonic() - began_s >= job_s and not in_doubt):
+            break
+    for key in now[0]:
+        if key in pairs:
+            yield FIGURES[key].row(pairs[key]), FIGURES[key].regressed(pairs[key])
+        else:
+            yield FIGURES[key].row_without_baseline([each[key] for each in now]), False
+
+
+def _last_line(error: CalledProcessError) -> str:
+    return (error.stderr or str(error)).strip().rpartition("\n")[2]
 
 
 def main() -> int:
-    """Run all benchmarks and print their rows. Return 1 if any figure is worse than its limit."""
-    missed = 0
-    print(HEADER)
-    for part in (geometry, sky, engine, languages, links, contacts, schedules, sweeps, nodes, globe):
-        for key, measured in part.measure().items():
-            limit = LIMITS[key]
-            missed += not limit.reaches(measured, limit.limit)
-            print(limit.row(measured), flush=True)
-    return 1 if missed else 0
+    parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
+    parser.add_argument("jobs", nargs="*", metavar="JOB", help=f"quick, or any of {', '.join(JOBS)} [default: all]")
+    parser.add_argument("--baseline", metavar="COMMIT", help="the commit to compare with [default: the last release]")
+    given = parser.parse_args()
+    names = [name for word in given.jobs for name in (QUICK if word == "quick" else [word])] or list(JOBS)
+    if unknown := [name for name in names if name not in JOBS]:
+        parser.error(f"{unknown[0]}: must be quick, or one of {', '.join(JOBS)}")
+    code = 0
+    with TemporaryDirectory() as folder:
+        try:
+            baseline = check_out(given.baseline or last_release(), Path(folder))
+        except (OSError, CalledProcessError):
+            parser.error(
+                f"{given.baseline or 'the last release'} is not a commit of this clone: try git fetch --unshallow"
+            )
+        baseline.compile()
+        WORKING.compile()
+        print(f"Measured at {WORKING.commit} against {baseline.commit}, on {machine()}.\n\n{HEADER}", flush=True)
+        for name in dict.fromkeys(names):
+            try:
+                for row, regressed in compare(JOBS[name], baseline):
+                    print(row, flush=True)
+                    code = max(code, int(regressed))
+            except CalledProcessError as error:
+                print(f"the job {name} failed: {_last_line(error)}", file=sys.stderr)
+                code = 2
+    return code
 
 
 if __name__ == "__main__":

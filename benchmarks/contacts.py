@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import sys
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 from time import process_time
 
-from benchmarks.simblock import cpu_s_of
+from benchmarks.trees import WORKING
 from quorbit import load_scenario, simulate
 
 _DAY_S = 86_400
@@ -27,12 +26,12 @@ ground_station = [{ name = "svalbard", latitude_deg = 78.2, longitude_deg = 15.4
 
 
 def measure() -> dict[str, float]:
-    """Measure the figures of contacts and passes, and return them by their keys in `limits.LIMITS`."""
+    """Measure the figures of contacts and passes, and return them by their keys in `figures.FIGURES`."""
     with TemporaryDirectory() as name:
         folder = Path(name)
 
         def command_s(*words: str) -> float:
-            return cpu_s_of([sys.executable, "-m", "quorbit", *words], folder)
+            return WORKING.python("-m", "quorbit", *words, folder=folder)[1]
 
         (folder / "plan.json").write_text(_hdtn_plan(), encoding="utf-8")
         (folder / "plan.toml").write_text(_PLAN_SCENARIO, encoding="utf-8")

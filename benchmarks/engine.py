@@ -1,10 +1,8 @@
-"""Benchmarks of the simulator's speed and memory. Each run has its own process, so that its peak memory can be
-measured."""
+"""Benchmarks of whole commands. They use only what releases promise, so the same jobs run on any baseline."""
 
 from __future__ import annotations
 
 import json
-import resource
 import subprocess
 import sys
 import time
@@ -12,9 +10,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-DEMO = Path(__file__).parent.parent / "scenarios" / "starlink_shell1_hotstuff.toml"
+from benchmarks.trees import ROOT, WORKING, Tree
 
-INTERNET = DEMO.parent / "internet_gossip.toml"
+DEMO = ROOT / "scenarios" / "starlink_shell1_hotstuff.toml"
+
+SHORT_RUNS = Path(__file__).with_name("short_runs.toml")
 _THOUSAND_BLOCKS_S = 600_000
 
 _LABORATORY = """
@@ -46,7 +46,7 @@ def _laboratory(protocol: str, n: int, duration_s: float, verify_us: int = 0, de
     )
 
 
-def _peak_mib(engine: dict[str, Any]) -> float:
+def peak_mib(engine: dict[str, Any]) -> float:
     return float(engine["peak_rss_mb"]) * 1e6 / 2**20
 
 
@@ -60,71 +60,89 @@ def _with_outages(scenario: Path, count: int) -> str:
     return "\n".join([scenario.read_text(encoding="utf-8"), *outages])
 
 
-def measure() -> dict[str, float]:
-    """Measure the simulator's figures, and return them by their keys in `limits.LIMITS`."""
-    decisions, decisions_s = run_command(_laboratory("pbft", 128, 15))
+def start_up(tree: Tree) -> dict[str, float]:
+    return {"smoke": run_command("smoke", tree=tree)[1], "first-line": _first_line_s(tree)}
+
+
+def fibre(tree: Tree) -> dict[str, float]:
+    return {"fibre": run_command("fibre_pbft", "duration_s=3", tree=tree)[1]}
+
+
+def short_runs(tree: Tree) -> dict[str, float]:
+    with TemporaryDirectory() as folder:
+        _, cpu_s = tree.python("-m", "quorbit", "sweep", str(SHORT_RUNS), "--workers", "1", folder=Path(folder))
+    return {"short-runs": cpu_s}
+
+
+def gossip(tree: Tree) -> dict[str, float]:
+    engine, cpu_s = run_command("internet_gossip", f"duration_s={_THOUSAND_BLOCKS_S}", tree=tree)
+    return {"gossip-300": cpu_s, "gossip-300-memory": peak_mib(engine)}
+
+
+def many_peers(tree: Tree) -> dict[str, float]:
+    engine, _ = run_command("internet_gossip", "committee.1.count=9850", "duration_s=1800", tree=tree)
+    return {"gossip-10000-memory": peak_mib(engine)}
+
+
+def outages(tree: Tree) -> dict[str, float]:
+    (_, without_s), (_, with_s) = (run_command(_with_outages(DEMO, count), tree=tree) for count in (0, 100))
+    return {"demo": without_s, "outages": with_s / without_s}
+
+
+def votes(tree: Tree) -> dict[str, float]:
     # Long enough for one decision, which takes longer than three delays because each verifies all votes in turn.
-    thousand, _ = run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130))
-    over_tcp, _ = run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130, delays=_OVER_TCP))
-    ten_thousand, ten_thousand_s = run_command(_laboratory("pbft", 10_000, 2.6, verify_us=130))
-    views, _ = run_command(_laboratory("hotstuff", 10_000, _VIEWS * 0.2))
-    _, drawn_s = run_command(_laboratory("pbft", 256, 3, delays=_DRAWN))
-    _, smoke_s = run_command(DEMO.parent / "smoke.toml")
-    _, demo_s = run_command(DEMO)
-    _, outages_s = run_command(_with_outages(DEMO, 100))
-    internet, internet_s = run_command(INTERNET, f"duration_s={_THOUSAND_BLOCKS_S}")
-    many_peers, _ = run_command(INTERNET, "committee.1.count=9850", "duration_s=1800")
+    thousand, over_tcp = (
+        run_command(_laboratory("pbft", 1_000, 0.5, verify_us=130, delays=delays), tree=tree)[0]
+        for delays in (_FIXED, _OVER_TCP)
+    )
     return {
-        "pbft-128": decisions["deliveries"] / decisions_s,
         "pbft-1000": thousand["cpu_s"],
-        "pbft-1000-memory": _peak_mib(thousand),
+        "pbft-1000-memory": peak_mib(thousand),
         "pbft-1000-tcp": over_tcp["cpu_s"] / thousand["cpu_s"],
-        "pbft-1000-tcp-memory": _peak_mib(over_tcp),
-        "pbft-10000": ten_thousand_s,
-        "pbft-10000-memory": _peak_mib(ten_thousand),
-        "hotstuff-10000": views["cpu_s"] / _VIEWS,
-        "hotstuff-10000-memory": _peak_mib(views),
-        "drawn-256": drawn_s,
-        "demo": demo_s,
-        "outages": outages_s - demo_s,
-        "gossip-300": internet_s,
-        "gossip-300-memory": _peak_mib(internet),
-        "gossip-10000-memory": _peak_mib(many_peers),
-        "smoke": smoke_s,
-        "first-line": _first_line_s(),
+        "pbft-1000-tcp-memory": peak_mib(over_tcp),
     }
 
 
-def run_command(scenario: str | Path, *changed: str) -> tuple[dict[str, Any], float]:
-    """Run `quorbit run` in a subprocess, with the `--set` values in `changed`.
+def deliveries(tree: Tree) -> dict[str, float]:
+    engine, cpu_s = run_command(_laboratory("pbft", 128, 15), tree=tree)
+    _, drawn_s = run_command(_laboratory("pbft", 256, 3, delays=_DRAWN), tree=tree)
+    return {"pbft-128": engine["deliveries"] / cpu_s, "drawn-256": drawn_s}
+
+
+def ten_thousand(tree: Tree) -> dict[str, float]:
+    pbft, pbft_s = run_command(_laboratory("pbft", 10_000, 2.6, verify_us=130), tree=tree)
+    views, _ = run_command(_laboratory("hotstuff", 10_000, _VIEWS * 0.2), tree=tree)
+    return {
+        "pbft-10000": pbft_s,
+        "pbft-10000-memory": peak_mib(pbft),
+        "hotstuff-10000": views["cpu_s"] / _VIEWS,
+        "hotstuff-10000-memory": peak_mib(views),
+    }
+
+
+def run_command(scenario: str, *changed: str, tree: Tree = WORKING) -> tuple[dict[str, Any], float]:
+    """Run `quorbit run` on an example's name or a scenario's text, with the `--set` values in `changed`.
 
     Returns the `engine` part of the result, and the CPU seconds of the entire command, including start-up and output.
     """
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    with TemporaryDirectory() as folder:
-        file = scenario if isinstance(scenario, Path) else Path(folder) / "scenario.toml"
-        if isinstance(scenario, str):
-            file.write_text(scenario, encoding="utf-8")
+    with TemporaryDirectory() as name:
+        folder = Path(name)
+        if "\n" in scenario:
+            (folder / "scenario.toml").write_text(scenario, encoding="utf-8")
+            scenario = "scenario.toml"
         sets = [part for key in changed for part in ("--set", key)]
-        command = [sys.executable, "-m", "quorbit.cli", "run", str(file), "--json", "--out", folder, *sets]
-        done = subprocess.run(command, check=True, capture_output=True, text=True)
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    result = json.loads(done.stdout)
+        printed, cpu_s = tree.python("-m", "quorbit", "run", scenario, "--json", "--out", "run", *sets, folder=folder)
+    result = json.loads(printed)
     assert result["consensus"]["committed_blocks"] > 0, "a benchmark that commits nothing measures nothing"
-    engine: dict[str, Any] = result["engine"]
-    return engine, after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+    return result["engine"], cpu_s
 
 
-def _first_line_s() -> float:
-    """Return the wall time until `quorbit protocols` prints its first line, as the median of five runs."""
-    times = []
-    for _ in range(5):
-        began = time.perf_counter()
-        with subprocess.Popen(
-            [str(Path(sys.executable).parent / "quorbit"), "protocols"], stdout=subprocess.PIPE
-        ) as it:
-            assert it.stdout is not None
-            assert it.stdout.readline()
-            times.append(time.perf_counter() - began)
-            it.stdout.read()
-    return sorted(times)[len(times) // 2]
+def _first_line_s(tree: Tree) -> float:
+    """Return the wall time until `quorbit protocols` prints its first line."""
+    began = time.perf_counter()
+    command = [sys.executable, "-P", "-m", "quorbit", "protocols"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=tree.environment) as process:
+        assert process.stdout.readline()
+        taken_s = time.perf_counter() - began
+        process.stdout.read()
+    return taken_s

@@ -21,7 +21,7 @@ STEPS = 100
 
 
 def measure() -> dict[str, float]:
-    """Measure the geometry's figures, and return them by their keys in `limits.LIMITS`."""
+    """Measure the geometry's figures, and return them by their keys in `figures.FIGURES`."""
     plan = _plan()
     _step(plan, 0)  # imports, time scale and caches are not what is measured
     single = min(_timed(plan, [second]) for second in range(1, 6))

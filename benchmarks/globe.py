@@ -29,7 +29,7 @@ _PLAY: Final = """frames => new Promise(done => {
 
 
 def measure() -> dict[str, float]:
-    """Measure the globe's figures, and return them by their keys in `limits.LIMITS`. The result is empty without a
+    """Measure the globe's figures, and return them by their keys in `figures.FIGURES`. The result is empty without a
     browser."""
     with sync_playwright() as playwright, TemporaryDirectory() as folder:
         browser = start_chromium(playwright)

@@ -8,7 +8,7 @@ import time
 
 import numpy as np
 
-from benchmarks.engine import run_command
+from benchmarks.engine import peak_mib, run_command
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.clock import VirtualClock
 from quorbit.network.delivery.channel import Entrance
@@ -58,7 +58,7 @@ _PASSES = 3
 
 
 def measure() -> dict[str, float]:
-    """Measure the link model's figures, and return them by their keys in `limits.LIMITS`."""
+    """Measure the link model's figures, and return them by their keys in `figures.FIGURES`."""
     began_s = time.process_time()
     plan = _plan()
     ready_s = time.process_time() - began_s
@@ -68,7 +68,7 @@ def measure() -> dict[str, float]:
         "crossings": max(_crossings_per_s(plan) for _ in range(_PASSES)),
         "mining-start": ready_s,
         "mining": mining_s,
-        "mining-memory": mining["peak_rss_mb"] * 1e6 / 2**20,
+        "mining-memory": peak_mib(mining),
     }
 
 

@@ -4,24 +4,21 @@ rules.
 `python -m benchmarks.simblock [E1 …]` prints a table and exits with 1 if anything is outside its tolerance. The
 reference data (nodes, edges, tables, summaries) lie beside a checkout, in `shared/truth/simblock`.
 
-`python -m benchmarks.simblock --speed FOLDER` runs SimBlock itself, from a checkout of it in that folder, and Quorbit
-in turn, and compares the CPU time of both. It needs a Java development kit.
+`python -m benchmarks.simblock --speed COMMAND...` runs a SimBlock that you have built, set to 300 peers and 1,000
+blocks, and Quorbit in turn, and compares the CPU time of both.
 """
 
 from __future__ import annotations
 
 import json
 import math
-import os
-import re
-import resource
-import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
 
@@ -29,6 +26,8 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow
 
+from benchmarks.engine import run_command
+from benchmarks.trees import WORKING, machine, timed
 from quorbit import Result, Scenario, simulate
 from quorbit.scenario import make_scenario
 
@@ -52,8 +51,6 @@ _REPLAYED: Final = {
 _CONFIRMATIONS: Final = 6
 SPEED_BLOCKS: Final = 1_000
 SPEED_PAIRS: Final = 3
-SPEED_RATIO: Final = 3.0
-"""The required speed-up of Quorbit over SimBlock."""
 _OVERHEAD_BYTES: Final = 208
 """The size of a block without its transactions."""
 
@@ -255,58 +252,32 @@ def _aggregate(name: str) -> dict[str, Any]:
     return next(value for key, value in found.items() if key.startswith(f"{name}_"))
 
 
-def build_simblock(checkout: Path, folder: Path, blocks: int) -> list[str]:
-    """Compile SimBlock into `folder`, configured to stop after `blocks` blocks. Return the command that runs it."""
-    sources = Path(shutil.copytree(checkout / "simulator" / "src", folder / "src"))
-    settings = sources / "main/java/simblock/settings/SimulationConfiguration.java"
-    text, found = re.subn(
-        r"(?m)^(  public static final int END_BLOCK_HEIGHT =).*", rf"\1 {blocks};", settings.read_text()
-    )
-    assert found == 1, "SimBlock says once where it ends"
-    settings.write_text(text)
-    classes, configuration = folder / "classes", sources / "dist" / "conf"
-    (sources / "dist" / "output" / "graph").mkdir(parents=True, exist_ok=True)
-    java = map(str, (sources / "main" / "java").rglob("*.java"))
-    subprocess.run(["javac", "-nowarn", "-encoding", "UTF-8", "-d", str(classes), *java], check=True)
-    return ["java", "-cp", f"{classes}{os.pathsep}{configuration}", "simblock.simulator.Main"]
-
-
-def cpu_s_of(command: Sequence[str], folder: Path) -> float:
-    """Run `command` in `folder`, and return the CPU seconds of all its threads."""
-    root = str(Path(__file__).parent.parent)
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    subprocess.run(command, cwd=folder, env=os.environ | {"PYTHONPATH": root}, check=True, capture_output=True)
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-
-
-def compare_speed(checkout: Path) -> int:
-    """Run both programs in turn, 1,000 blocks among 300 peers; returns 1 if Quorbit is not fast enough."""
-    changes = [f"duration_s={SPEED_BLOCKS * 600}", "network.uplink=until_arrival"]
-    changes = [part for change in changes for part in ("--set", change)]
-    quorbit = [sys.executable, "-m", "quorbit", "run", "internet_gossip", *changes, "--out", "result"]
-    with TemporaryDirectory() as name:
-        folder = Path(name)
-        simblock = build_simblock(checkout, folder, SPEED_BLOCKS)
-        cpu_s_of(quorbit, folder)  # Python compiles a program when it runs for the first time
-        ratios = []
-        print("CPU-s: SimBlock   Quorbit   ratio")
-        for _ in range(SPEED_PAIRS):
-            theirs_s, ours_s = cpu_s_of(simblock, folder), cpu_s_of(quorbit, folder)
-            ratios.append(theirs_s / ours_s)
-            print(f"{theirs_s:15.2f}{ours_s:10.2f}{ratios[-1]:8.2f}", flush=True)
-    ratio = sorted(ratios)[len(ratios) // 2]
-    print(f"median {ratio:.2f}, at least {SPEED_RATIO}{'' if ratio >= SPEED_RATIO else '   MISSED'}")
-    return int(ratio < SPEED_RATIO)
+def compare_speed(simblock: Sequence[str]) -> int:
+    """Run the user's SimBlock and Quorbit in turn, and print their CPU times. Both must be set to the same job."""
+    changes = (f"duration_s={SPEED_BLOCKS * 600}", "network.uplink=until_arrival")
+    run_command("smoke")  # Python compiles a program when it runs for the first time
+    print(f"Quorbit at {WORKING.commit} on {machine()}; 300 peers and {SPEED_BLOCKS:,} blocks")
+    print("CPU-s: SimBlock   Quorbit   ratio")
+    ratios = []
+    for _ in range(SPEED_PAIRS):
+        try:
+            _, theirs_s = timed(simblock, Path.cwd())
+        except (OSError, subprocess.CalledProcessError) as error:
+            sys.exit(f"SimBlock did not run: {error}\n{getattr(error, 'stderr', '')}".strip())
+        _, ours_s = run_command("internet_gossip", *changes)
+        ratios.append(theirs_s / ours_s)
+        print(f"{theirs_s:15.2f}{ours_s:10.2f}{ratios[-1]:8.2f}", flush=True)
+    print(f"median {median(ratios):.2f}")
+    return 0
 
 
 def main(names: Sequence[str]) -> int:
     """Run the experiments in `names`, or all, and print their tables. Return 1 if any statistic is outside its
     tolerance."""
     if names and names[0] == "--speed":
-        if len(names) != 2:
-            sys.exit("--speed needs the folder of a checkout of https://github.com/dsg-titech/simblock")
-        return compare_speed(Path(names[1]))
+        if len(names) < 2:
+            sys.exit(f"--speed needs the command that runs your build of SimBlock with {SPEED_BLOCKS:,} blocks")
+        return compare_speed(names[1:])
     missed = 0
     for name in names or EXPERIMENTS:
         began_s = time.process_time()

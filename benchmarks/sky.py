@@ -18,7 +18,7 @@ _BLOCKS = 3
 
 
 def measure() -> dict[str, float]:
-    """Measure the million-satellite figures, and return them by their keys in `limits.LIMITS`."""
+    """Measure the million-satellite figures, and return them by their keys in `figures.FIGURES`."""
     million, fewer = costs("million/1m"), costs("million/100k")
     whole_s = [one["first_s"] + one["step_s"] + one["block_s"] for one in (million, fewer)]
     return {

@@ -14,7 +14,7 @@ PROTOCOLS: Final = ("pbft", "hotstuff")
 
 
 def measure() -> dict[str, float]:
-    """Measure a study's CPU overhead per run in ms, and return it by its key in `limits.LIMITS`."""
+    """Measure a study's CPU overhead per run in ms, and return it by its key in `figures.FIGURES`."""
     sweep = Sweep.of({protocol: load_scenario("smoke", (f"consensus.protocol={protocol}",)) for protocol in PROTOCOLS})
     began_s = time.process_time()
     rows = [row for number in range(1, REPETITIONS + 1) for row in run_jobs(sweep.jobs(number))]

@@ -9,7 +9,6 @@ import os
 import re
 from collections.abc import Callable
 from contextlib import redirect_stdout
-from importlib import import_module
 from inspect import getdoc, signature
 from io import StringIO
 from pathlib import Path
@@ -19,7 +18,6 @@ from textwrap import fill
 import pytest
 from rich.console import Console
 
-from benchmarks.limits import LIMITS
 from quorbit import Observer, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.commands.protocol_facts import parameters_markdown
@@ -101,23 +99,6 @@ def test_documents_show_what_the_code_prints(file: str, name: str, text: Callabl
     if REWRITE:
         document.write_text(expected, encoding="utf-8")
     assert document.read_text(encoding="utf-8") == expected
-
-
-@pytest.mark.quick_cases(1)
-@pytest.mark.parametrize("name", sorted(file.stem for file in (ROOT / "benchmarks").glob("*.py")))
-def test_benchmarks_find_what_they_measure(name: str) -> None:
-    """Nothing else runs them, and whatever they import may have another name by now."""
-    assert import_module(f"benchmarks.{name}").__doc__ or name == "__init__"
-
-
-def test_there_is_a_figure_for_each_benchmark() -> None:
-    """The figures depend on the machine, so only the rows, goals, limits and marks are compared."""
-    page = (ROOT / "benchmarks/README.md").read_text(encoding="utf-8")
-    block = page.split("<!-- benchmarks:")[1].split("<!-- /benchmarks -->")[0].splitlines()[3:-1]
-    assert len(block) == len(LIMITS)
-    for limit, line in zip(LIMITS.values(), block, strict=True):
-        measured = float(line.removeprefix(limit.work).split()[0].replace(",", ""))
-        assert line == limit.row(measured)
 
 
 @pytest.mark.parametrize(("file", "text"), [("metrics.md", metrics_markdown), ("scenario.md", scenario_markdown)])

@@ -1,0 +1,99 @@
+"""The performance figures, and the rule that tells a regression from noise."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from statistics import median
+from typing import Final, NamedTuple
+
+HEADER: Final = "| Figure | Baseline | Now | Unit | Cost ratio | Range | Pairs | |\n|---|--:|--:|---|--:|--:|--:|---|"
+TIME_TOLERANCE: Final = 1.25
+"""Two runs of the same code on a shared machine differ by up to about 20 %."""
+SIZE_TOLERANCE: Final = 1.1
+CONFIRMING_PAIRS: Final = 3
+
+Pair = tuple[float, float]
+"""A figure of the baseline and of the working tree, measured one after the other."""
+
+
+class Figure(NamedTuple):
+    """One row of the benchmarks. For rates in 1/s, higher is better; for all other units, lower is."""
+
+    work: str
+    unit: str
+    tolerance: float | None = None
+    """The highest cost ratio that still counts as noise, if it is not the usual one of the unit."""
+
+    def ratios(self, pairs: Sequence[Pair]) -> list[float]:
+        """Return the working tree's cost as a multiple of the baseline's, for each pair."""
+        return [before / now if self.unit == "1/s" else now / before for before, now in pairs]
+
+    def regressed(self, pairs: Sequence[Pair]) -> bool:
+        """Return True if the median cost ratio is above the tolerance."""
+        tolerance = self.tolerance or (SIZE_TOLERANCE if self.unit in ("MiB", "kB") else TIME_TOLERANCE)
+        return median(self.ratios(pairs)) > tolerance
+
+    def row(self, pairs: Sequence[Pair]) -> str:
+        ratios = self.ratios(pairs)
+        before, now = (_rounded(median(values)) for values in zip(*pairs, strict=True))
+        spread = f"{min(ratios):.2f} to {max(ratios):.2f}" if len(pairs) > 1 else ""
+        mark = "REGRESSION" if self.regressed(pairs) else ""
+        cells = (self.work, before, now, self.unit, f"{median(ratios):.2f}", spread, str(len(pairs)), mark)
+        return f"| {' | '.join(cells)} |"
+
+    def row_without_baseline(self, values: Sequence[float]) -> str:
+        return f"| {self.work} | | {_rounded(median(values))} | {self.unit} | | | | not compared |"
+
+
+def _rounded(value: float) -> str:
+    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+
+
+FIGURES: Final = {
+    "smoke": Figure("the command quorbit run smoke, nearly all of it loading: CPU", "s"),
+    "fibre": Figure("the command quorbit run fibre_pbft, 3 virtual seconds: CPU", "s"),
+    "short-runs": Figure("a study of 36 short runs, the complete command: CPU", "s"),
+    "first-line": Figure("the command quorbit protocols: wall time to the first line", "s"),
+    "snapshot": Figure("1,584 satellites, 100 stations: one snapshot, 4,950 delays: CPU", "s"),
+    "series": Figure("1,584 satellites, 100 stations: 100 snapshots, 1 s apart: CPU", "s"),
+    "conditions": Figure("1,584 satellites: eclipse and radiation conditions: CPU", "ms"),
+    "million-conditions": Figure("1,000,000 satellites: eclipse and radiation conditions: CPU", "s"),
+    "million-first": Figure("999,900 satellites with their links, positions by SGP4, first step: CPU", "s"),
+    "million-step": Figure("999,900 satellites, each later step: CPU", "s"),
+    "million-block": Figure("999,900 satellites, propagation of one block to all: CPU", "s"),
+    "million-memory": Figure("999,900 satellites: peak memory", "MiB"),
+    "million-growth": Figure("CPU for each of 999,900 satellites, as a multiple of that at 99,950", "x"),
+    "pbft-128": Figure("PBFT, n = 128, checks and metrics on: deliveries per CPU-second", "1/s"),
+    "pbft-1000": Figure("PBFT, n = 1,000, costs of signatures modelled, one decision: CPU", "s"),
+    "pbft-1000-memory": Figure("PBFT, n = 1,000: peak memory", "MiB"),
+    "pbft-1000-tcp": Figure("PBFT, n = 1,000, over TCP: CPU, relative to the ideal network", "x"),
+    "pbft-1000-tcp-memory": Figure("PBFT, n = 1,000, over TCP: peak memory", "MiB"),
+    "pbft-10000": Figure("PBFT, n = 10,000, one decision, the complete command: CPU", "s"),
+    "pbft-10000-memory": Figure("PBFT, n = 10,000: peak memory", "MiB"),
+    "hotstuff-10000": Figure("HotStuff, n = 10,000, one view: CPU", "s"),
+    "hotstuff-10000-memory": Figure("HotStuff, n = 10,000: peak memory", "MiB"),
+    "drawn-256": Figure("PBFT, n = 256, every delay drawn, three decisions: CPU", "s"),
+    "demo": Figure("HotStuff, 60 virtual seconds, real signatures: CPU", "s"),
+    "outages": Figure("HotStuff, 60 virtual seconds: CPU with 100 outages, relative to none", "x"),
+    "flood": Figure("one empty flood to 1,584 satellites: CPU", "s"),
+    "crossings": Figure("links with queues: crossings per CPU-second", "1/s"),
+    "mining-start": Figure("1,584 mining satellites, set-up of the run: CPU", "s"),
+    "mining": Figure("1,584 mining satellites, 1 MB blocks, 600 virtual seconds: CPU", "s"),
+    "mining-memory": Figure("1,584 mining satellites: peak memory", "MiB"),
+    "gossip-300": Figure("300 peers on the Internet, 1,000 blocks by gossip: CPU", "s"),
+    "gossip-300-memory": Figure("300 peers on the Internet, 1,000 blocks by gossip: peak memory", "MiB"),
+    "gossip-10000-memory": Figure("10,000 peers on the Internet: peak memory", "MiB"),
+    "contacts-day": Figure("a day of 12 satellites and 3 stations, the complete command: CPU", "s"),
+    "contacts-growth": Figure("CPU per day of 12 satellites over 8 days, relative to 2 days", "x"),
+    "contacts-plan": Figure("quorbit sky on 100,000 contacts in HDTN's JSON: CPU", "s"),
+    "passes-month": Figure("quorbit sky --passes, 30 days of one satellite: CPU", "s"),
+    "twins": Figure("Twins schedules of 8 views, n = 4, seven protocols: per CPU-second", "1/s"),
+    "javascript": Figure("the JavaScript starter, n = 64: CPU, relative to the Python starter", "x"),
+    "study-run": Figure("a short run of a study: CPU beyond simulating it", "ms"),
+    "nodes-mosquitto": Figure("20 HotStuff processes over Mosquitto: p99 lateness", "ms", tolerance=2),
+    "nodes-nats": Figure("20 HotStuff processes over nats-server: p99 lateness", "ms", tolerance=2),
+    "globe-size": Figure("HotStuff's globe: size of its page", "kB"),
+    "globe-opening": Figure("HotStuff's globe without a graphics card, first frame: CPU", "s"),
+    "globe-frame": Figure("HotStuff's globe, playing: CPU per frame", "ms"),
+    "globe-frame-10000": Figure("a globe of 10,000 satellites with their links, playing: CPU per frame", "ms"),
+}
