@@ -4,7 +4,7 @@
 PYTHON ?= python3
 BIN := .venv/bin
 
-.PHONY: demo test quick evidence validate mutants lint lowest docs benchmarks pictures studies clean
+.PHONY: demo test quick evidence tolerant validate mutants lint lowest docs benchmarks pictures studies clean
 .DEFAULT_GOAL := demo
 SEED_OF_NOW := $(shell date +%s)
 
@@ -12,9 +12,9 @@ demo: .venv/ready
 	$(BIN)/quorbit demo
 
 # Tests start hundreds of Python processes, which would each compile everything where bytecode is not kept.
-test quick evidence validate mutants: export PYTHONDONTWRITEBYTECODE =
+test quick evidence tolerant validate mutants: export PYTHONDONTWRITEBYTECODE =
 # Both cores run tests, and idle threads of OpenBLAS spin.
-test quick evidence validate mutants: export OPENBLAS_NUM_THREADS = 1
+test quick evidence tolerant validate mutants: export OPENBLAS_NUM_THREADS = 1
 
 # Tests of real processes in real time run one after the other, without others beside them. Something else that the machine
 # does can still make one fail, so that it is tried again, and named in the summary.
@@ -30,15 +30,18 @@ quick: .venv/ready
 # Every test that is too slow for `make test`, and the long statistical evidence. `make evidence` is the part that does not
 # depend on real time.
 # Fuzzing draws other scenarios each time, FUZZ_RUNS for each protocol; `make validate FUZZ_SEED=N` repeats them.
-# LEFT_OUT=FILE skips the tests that a file lists, as CI does.
+# Below 100, as in CI, the other long tests draw fewer cases too. No test is left out.
 # Expensive properties (`drawn`) get many examples here, and a few in `make test`: see tests/cases.py.
 evidence validate: export FUZZ_SEED ?= $(SEED_OF_NOW)
 evidence validate: export FUZZ_RUNS ?= 300
 evidence validate: export QUORBIT_EXAMPLES = all
 evidence: .venv/ready
 	@echo "fuzzing with FUZZ_SEED=$(FUZZ_SEED)"
-	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "(validate or drawn) and not realtime" \
-		$(if $(LEFT_OUT),$(patsubst %,'--deselect=%',$(shell cat $(LEFT_OUT))))
+	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "(validate or drawn) and not realtime"
+
+# The long tests in real time that also hold on a busy machine; CI runs them.
+tolerant: .venv/ready
+	$(BIN)/python $(IN_REAL_TIME) -m "validate and tolerant"
 
 validate: evidence
 	$(BIN)/python $(IN_REAL_TIME) -m "validate and realtime"
@@ -70,8 +73,9 @@ docs: .venv/docs
 	$(BIN)/python -m pip install --quiet --no-compile --group docs
 	touch $@
 
+# Runs the last release, or BASELINE=COMMIT, and the working tree in turn. JOBS=quick takes under five minutes.
 benchmarks: .venv/ready
-	$(BIN)/python -m benchmarks
+	$(BIN)/python -m benchmarks $(JOBS) $(if $(BASELINE),--baseline $(BASELINE))
 
 # What an earlier attempt left unfinished is made anew. pip 25.1 is the first that installs dependency groups.
 RECENT := import sys; sys.exit(sys.version_info < (3, 11))

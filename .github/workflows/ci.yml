@@ -1,0 +1,22 @@
+name: CI
+on:
+  push:
+  pull_request:
+permissions:
+  contents: read
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # a test checks out the last release
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: sudo --preserve-env=PATH .ci/install-programs
+      - run: .ci/run

@@ -1,0 +1,21 @@
+# The long evidence with new random cases, and all tests in real time. The log names the seed that repeats a failure.
+name: Validate
+on:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  validate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # a test checks out the last release
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: sudo --preserve-env=PATH .ci/install-programs
+      - run: make validate
