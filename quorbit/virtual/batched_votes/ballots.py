@@ -453,10 +453,7 @@ class CountedBallot(Ballot):
 
 
 class CountingDirect(Direct):
-    """Delivers messages, with a shortcut for broadcast votes: they are counted in a table instead of being delivered.
-
-    Votes that do not qualify for the shortcut are delivered normally.
-    """
+    """Delivers messages, but counts the broadcast votes that qualify in a table instead."""
 
     def __init__(
         self, ballots: Ballots, clock: VirtualClock, channel: Channel, count: Count | None, meter: Meter
