@@ -5,6 +5,7 @@ simulators, real nodes and `emulate` each list the features that they support. A
 back to the general simulator, or is refused with the name of the key.
 
 Every scenario key is classified here, in `SWITCHES`, `DETAILS` or `ALL_ENGINES`; a test fails for a key that is not.
+`EXCLUSIONS` lists what no engine can combine. A test runs every other pair.
 """
 
 from __future__ import annotations
@@ -65,6 +66,110 @@ class Feature(Enum):
     TWINS_SCHEDULE = "Twins schedules"
 
     UNCLASSIFIED = "a key that quorbit.scenario.features does not classify"
+
+
+class Trait(Enum):
+    """A property of a scenario that excludes some features, but that engines need not list. The value is its name."""
+
+    DAG = "protocols whose blocks form a DAG"
+    LONGEST_CHAIN = "longest-chain protocols"
+    PLANE_QUORUMS = "protocols that agree plane by plane"
+    NO_VIEWS = "protocols without views"
+    REPLICA_PROGRAM = "a replica program"
+    STAKES = "unequal stakes"
+    CENSOR = "the behaviour censor"
+
+
+@dataclass(frozen=True)
+class Exclusion:
+    """Each of `these` cannot be combined with any of `those`. The error points at the key of the first of `these`."""
+
+    these: tuple[Feature | Trait, ...]
+    those: tuple[Feature | Trait, ...]
+    reason: str
+    remedy: str = "remove one of them"
+
+
+_NON_VOTERS = (Feature.EPOCHS, Feature.FOLLOWERS)
+
+EXCLUSIONS: Final = (
+    Exclusion((Feature.EPOCHS,), (Trait.DAG,), "no single last block ends a DAG", "choose another protocol"),
+    Exclusion(
+        (Feature.EPOCHS,),
+        (Trait.PLANE_QUORUMS,),
+        "the quorums depend on the voters' orbital planes",
+        "choose another protocol",
+    ),
+    Exclusion(
+        (Feature.EPOCHS,),
+        (Trait.STAKES,),
+        "each voter of an epoch has one vote",
+        "remove committee.weight and ground_station.weight",
+    ),
+    Exclusion(
+        _NON_VOTERS,
+        (Trait.LONGEST_CHAIN,),
+        "a host that does not vote needs a proof of finality, which a longest chain does not have",
+        "choose another protocol",
+    ),
+    Exclusion(
+        (Trait.REPLICA_PROGRAM,),
+        _NON_VOTERS,
+        "programs cannot hand over to, or serve, hosts that do not vote",
+        "use a protocol written in Python",
+    ),
+    Exclusion(
+        (Feature.MULTICAST, Feature.FLOODING, Feature.GOSSIP, Feature.SHREDS),
+        _NON_VOTERS,
+        "each broadcast would go to all hosts, not only to the voters",
+        'use "unicast"',
+    ),
+    Exclusion((Feature.COMPACT_BLOCKS,), _NON_VOTERS, "compact blocks are modelled only where all hosts vote"),
+    Exclusion(
+        (Feature.CONTACT_PLAN, Feature.STORE_AND_FORWARD),
+        _NON_VOTERS,
+        "the requests of a host that does not vote need a route when they are sent",
+    ),
+    Exclusion((Feature.INTERNET,), (Feature.FOLLOWERS,), "a follower has no region"),
+    Exclusion((Feature.BATCHES,), _NON_VOTERS, "only voters receive the batches"),
+    Exclusion((Feature.TWINS_SCHEDULE,), _NON_VOTERS, "a schedule partitions one fixed committee and no other hosts"),
+    Exclusion(
+        (Trait.CENSOR,), _NON_VOTERS, "censorship is modelled only where all hosts vote", "choose another behaviour"
+    ),
+    Exclusion((Feature.BATCHES,), (Trait.DAG,), "each replica of a DAG already broadcasts its own transactions"),
+    Exclusion(
+        (Feature.BATCHES,),
+        (Trait.LONGEST_CHAIN,),
+        "a batch needs a protocol with a quorum to acknowledge it",
+        "use [network.compact] instead",
+    ),
+    Exclusion((Feature.COMPACT_BLOCKS,), (Feature.BATCHES,), "blocks that name batches carry no transactions"),
+    Exclusion((Trait.CENSOR,), (Feature.BATCHES,), "a leader cannot leave single clients out of a batch"),
+    Exclusion(
+        (Feature.COMPACT_BLOCKS,),
+        (Feature.MULTICAST, Feature.FLOODING, Feature.SHREDS),
+        "a compact block is sent to one receiver, which asks its sender for the missing transactions",
+        'use dissemination = "unicast" or "gossip"',
+    ),
+    Exclusion(
+        (Feature.TRANSPORT,), (Feature.STORE_AND_FORWARD,), "a connection needs a route in both directions at once"
+    ),
+    Exclusion(
+        (Feature.TRANSPORT,),
+        (Feature.MULTICAST, Feature.FLOODING),
+        "a connection joins two replicas, and such a broadcast makes its copies in the network",
+        'use "none", or dissemination = "unicast" or "gossip"',
+    ),
+    Exclusion(
+        (Trait.LONGEST_CHAIN,),
+        (Feature.APPLICATION,),
+        "a longest chain can take commits back, and an application cannot undo a block",
+        "use a protocol with final commits",
+    ),
+    Exclusion((Feature.RECENT_VOTERS,), (Feature.TWINS_SCHEDULE,), "a schedule names the leaders"),
+    Exclusion((Feature.TWINS_SCHEDULE,), (Trait.NO_VIEWS,), "the rounds of a schedule are views"),
+)
+"""The pairs that a scenario is refused for. The scenario's checks and its reference page read this table."""
 
 
 @dataclass(frozen=True)
@@ -129,7 +234,7 @@ SWITCHES: Final[Mapping[str, Switch | Choices]] = {
         "byzantine": Feature.BYZANTINE,
         **dict.fromkeys(_FAULTS_OF_NETWORK, Feature.NETWORK_FAULTS),
     },
-    "fault.partitions": Switch(Feature.TWINS_SCHEDULE, within=Feature.BYZANTINE),
+    "fault.leaders": Switch(Feature.TWINS_SCHEDULE, within=Feature.BYZANTINE),
 }
 """Keys that turn features on."""
 
@@ -156,7 +261,7 @@ DETAILS: Final = (
     | _keys("network.compact", "reference_bytes misses missing request_bytes")
     | _keys("network.compact.receiver", "name misses missing")
     | _keys("fault", "target count window_s during after_s crashes_per_day reboot_s rate delay_ms protons_per_cm2_s")
-    | _keys("fault", "behaviour victims habits leaders votes_reach")
+    | _keys("fault", "behaviour victims habits partitions votes_reach")
 )
 """Keys that only have an effect within a feature. An engine that supports the feature must implement them all."""
 

@@ -9,6 +9,7 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, TypeAlias
 
+from quorbit.scenario.features import EXCLUSIONS
 from quorbit.scenario.models import Scenario
 
 JsonSchema: TypeAlias = dict[str, Any]
@@ -94,7 +95,18 @@ def scenario_markdown() -> str:
     for title, *names in _SECTIONS:
         tables = [schema["$defs"][name] for name in names]
         parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
-    return "\n".join(parts)
+    return "\n".join([*parts, *_format_exclusions()])
+
+
+def _format_exclusions() -> Iterator[str]:
+    yield "## What cannot be combined\n"
+    yield "A scenario that has one entry from each of the first two columns of a row is refused, with the key's name.\n"
+    yield "| this | with | because |"
+    yield "|---|---|---|"
+    for row in EXCLUSIONS:
+        these, those = (", ".join(each.value for each in side) for side in (row.these, row.those))
+        yield f"| {these} | {those} | {row.reason} |"
+    yield ""
 
 
 def _descriptions(tables: Sequence[JsonSchema]) -> Iterator[str]:

@@ -202,8 +202,8 @@ def test_all_checks_hold_beside_other_features(setting):
 @pytest.mark.parametrize(
     ("setting", "key"),
     [
-        ("consensus.protocol=mysticeti", "workload.batches: does not apply to mysticeti"),
-        ("consensus.protocol=longest_chain", "workload.batches: needs a protocol with a quorum"),
+        ("consensus.protocol=mysticeti", "workload.batches: cannot be combined with mysticeti"),
+        ("consensus.protocol=longest_chain", "workload.batches: .* needs a protocol with a quorum"),
         ("workload={block_bytes=1000,batches={}}", "leaves no transactions"),
         ("network.compact.enabled=true", "network.compact.enabled"),
         ("workload.block_max_bytes=31", "must be at least 32"),

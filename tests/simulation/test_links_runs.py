@@ -224,7 +224,10 @@ def test_pbft_counts_are_the_same_as_latency_counts_them() -> None:
     ("network", "sentence"),
     [
         ({"model": "latency", "dissemination": "flood"}, 'goes over single links: it needs model = "links"'),
-        ({"dissemination": "shreds", "compact": {"enabled": True}}, 'does not go with dissemination = "shreds"'),
+        (
+            {"dissemination": "shreds", "compact": {"enabled": True}},
+            'with network.dissemination = "shreds"',
+        ),
         ({"isl_buffer_mb": 0}, "must be more than 0 MB (inf: no limit)"),
         ({"gossip": {"peers": 0}}, "must be at least 1"),
     ],

@@ -1,21 +1,20 @@
-"""Validation of `[application]`: its class, its parameters, and the protocol and workload that it runs with."""
+"""Validation of `[application]`: its class and parameters, or its ABCI addresses."""
 
 import re
 from collections.abc import Iterator
 
-from quorbit.consensus.replica import Lottery
 from quorbit.node.applications.abci import parse_address
 from quorbit.node.applications.interface import Application
 from quorbit.node.applications.registry import ABCI, APPLICATIONS, load_application
 from quorbit.scenario.application import ApplicationTable, expand_abci_placeholders
-from quorbit.scenario.checks.protocol import check_parameters, facts_of
+from quorbit.scenario.checks.protocol import check_parameters
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import did_you_mean
 
 
 def check_application(places: Places) -> Iterator[Mistake]:
-    """Check that the scenario's application can be loaded, and that the protocol never reverts a committed block."""
+    """Check that the scenario's application can be loaded."""
     table = places.draft.application
     if table is None:
         return
@@ -25,11 +24,6 @@ def check_application(places: Places) -> Iterator[Mistake]:
         yield Mistake(("application", "name"), "must be left out with abci or command", table.name)
     else:
         yield from _check_class(table, with_epochs=places.draft.consensus.epochs is not None)
-    protocol = places.draft.consensus.protocol
-    facts = facts_of(protocol)
-    if facts is not None and isinstance(facts.shape, Lottery):
-        text = "can take commits back, and an [application] cannot undo a block; use a protocol with final commits"
-        yield Mistake(("consensus", "protocol"), text, protocol)
 
 
 def _check_abci(table: ApplicationTable, n: int) -> Iterator[Mistake]:

@@ -3,12 +3,9 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorbit.consensus.byzantine.censoring import Censor
-from quorbit.consensus.replica import Dag, Lottery
 from quorbit.network.tables.table_files import TableError
 from quorbit.node.transactions.batches import DIGEST_BYTES
 from quorbit.scenario.base import UnreadableError
-from quorbit.scenario.checks.protocol import facts_of
 from quorbit.scenario.files.data_files import Transactions, read_rtts, read_transactions
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
@@ -67,16 +64,10 @@ def _check_exact_size(workload: Workload, has_clients: bool) -> Iterator[Mistake
 
 
 def check_batches(places: Places) -> Iterator[Mistake]:
-    """Check that transaction batches (`[workload.batches]`) are compatible with the rest of the scenario."""
-    draft, path = places.draft, ("workload", "batches")
-    workload, name = draft.workload, draft.consensus.protocol
+    """Check that transaction batches (`[workload.batches]`) suit the other keys of `[workload]`."""
+    draft, workload = places.draft, places.draft.workload
     if workload.batches is None:
         return
-    facts = facts_of(name)
-    if facts is not None and isinstance(facts.shape, Dag):
-        yield Mistake(path, f"does not apply to {name}, where each replica already broadcasts its own; remove it")
-    if facts is not None and isinstance(facts.shape, Lottery):
-        yield Mistake(path, f"needs a protocol with a quorum, which {name} is not; use [network.compact] instead")
     for key in ("share", "share_interval_ms") if draft.client or draft.application else ():
         if (value := getattr(workload, key)) != Workload.model_fields[key].default:
             yield Mistake(("workload", key), "cannot be combined with [workload.batches]; remove one", value)
@@ -86,13 +77,6 @@ def check_batches(places: Places) -> Iterator[Mistake]:
     if workload.block_bytes is not None:
         text = "leaves no transactions for [workload.batches]; use transactions_per_s"
         yield Mistake(("workload", "block_bytes"), text, workload.block_bytes)
-    if draft.network.compact.enabled:
-        text = "cannot be combined with [workload.batches], whose blocks carry no transactions; remove one"
-        yield Mistake(("network", "compact", "enabled"), text, True)
-    for number, fault in enumerate(draft.fault):
-        if fault.behaviour == Censor.name:
-            text = "cannot leave single clients out of a batch; remove this fault or [workload.batches]"
-            yield Mistake(("fault", number, "behaviour"), text, fault.behaviour)
 
 
 def _check_location(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:

@@ -24,6 +24,7 @@ from quorbit.scenario.checks.clients import check_batches, check_client, check_w
 from quorbit.scenario.checks.committee import check_committee_table, check_matrix_size
 from quorbit.scenario.checks.contacts import check_bookings, check_contact_file, check_station
 from quorbit.scenario.checks.epochs import check_epochs, check_follower, check_membership
+from quorbit.scenario.checks.exclusions import check_exclusions
 from quorbit.scenario.checks.faults import check_fault
 from quorbit.scenario.checks.programs import check_program
 from quorbit.scenario.checks.protocol import check_leaders, check_protocol, check_quorum, check_reversals
@@ -56,7 +57,6 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_bookings,
         check_contact_file,
         check_dissemination,
-        check_transport,
         check_references,
         check_protocol,
         check_quorum,
@@ -67,6 +67,7 @@ def cross_check(draft: Scenario) -> Iterator[Mistake]:
         check_mqtt,
         check_workload,
         check_batches,
+        check_exclusions,
         check_epochs,
         check_membership,
         check_application,
@@ -341,11 +342,8 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
     """Check that the broadcast method suits the network model, and validate the gossip and compact block settings."""
     network = places.draft.network
     how = network.dissemination
-    method = DISSEMINATIONS[how]
-    if method.over_links and network.model != "links":
+    if DISSEMINATIONS[how].over_links and network.model != "links":
         yield Mistake(("network", "dissemination"), 'goes over single links: it needs model = "links"', how)
-    if network.compact.enabled and not method.compacts:
-        yield Mistake(("network", "compact", "enabled"), f'does not go with dissemination = "{how}"', True)
     kinds = [FULL_BLOCKS_ONLY, *(kind.name for kind in network.compact.receiver)]
     for index, name in enumerate(kinds[1:]):
         if name in kinds[: index + 1]:
@@ -355,23 +353,6 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
         yield Mistake(("network", "gossip", key), text, getattr(gossip, key))
     if gossip.peers_file is not None:
         yield from _check_data_file(read_peers, gossip.peers_file, ("network", "gossip", "peers_file"))
-
-
-def check_transport(places: Places) -> Iterator[Mistake]:
-    """Check that the network allows TCP or QUIC connections between replicas, if the scenario uses them.
-
-    Connections work neither with store-and-forward nor with broadcasts that are copied inside the network.
-    """
-    network, path = places.draft.network, ("network", "transport", "kind")
-    kind = network.transport.kind
-    if kind == "none":
-        return
-    if network.store_and_forward:
-        text = 'needs a route in both directions at once; use "none", or leave out store_and_forward'
-        yield Mistake(path, text, kind)
-    elif DISSEMINATIONS[network.dissemination].over_links:
-        text = f'connects two replicas, and dissemination = "{network.dissemination}" makes its copies in the network'
-        yield Mistake(path, f'{text}; use "none", or dissemination = "unicast" or "gossip"', kind)
 
 
 def check_references(places: Places) -> Iterator[Mistake]:

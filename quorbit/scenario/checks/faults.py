@@ -202,10 +202,6 @@ def _check_schedule_conflicts(places: Places, fault: Fault, path: KeyPath) -> It
     scheduled = [each for each in places.draft.fault if each.leaders is not None or each.partitions is not None]
     if scheduled[0] is not fault:
         yield Mistake((*path, "leaders"), "is the second schedule: another fault has one")
-    name = places.draft.consensus.protocol
-    facts = facts_of(name)
-    if facts is not None and facts.timeout_deltas is None:
-        yield Mistake((*path, "leaders"), f"does not apply to {name}, which has no views")
 
 
 def _check_schedule_leaders(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:

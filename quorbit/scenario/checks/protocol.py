@@ -190,7 +190,7 @@ def check_quorum(places: Places) -> Iterator[Mistake]:
 
 
 def check_leaders(places: Places) -> Iterator[Mistake]:
-    """Check that the protocol supports the leader rotation in `consensus.leaders`, and no fault overrides it."""
+    """Check that the protocol supports the leader rotation in `consensus.leaders`."""
     consensus = places.draft.consensus
     facts = facts_of(consensus.protocol)
     if consensus.leaders == "in_turn" or facts is None:
@@ -199,8 +199,6 @@ def check_leaders(places: Places) -> Iterator[Mistake]:
     if not facts.recent_voters:
         able = ", ".join(name for name in PROTOCOLS if load_protocol(name).facts.recent_voters)
         yield Mistake(path, f"does not apply to {consensus.protocol}; it is for {able}", consensus.leaders)
-    elif any(fault.leaders is not None for fault in places.draft.fault):
-        yield Mistake(path, "cannot be combined with a schedule, which names the leaders", consensus.leaders)
 
 
 def check_reversals(places: Places) -> Iterator[Mistake]:

@@ -1,0 +1,187 @@
+"""Two features are either an excluded pair, and refused with its reason, or they run together."""
+
+import sys
+from functools import cache
+from itertools import combinations
+from pathlib import Path
+
+import pytest
+
+from quorbit.network.spreading import DISSEMINATIONS
+from quorbit.scenario import ScenarioError, make_scenario
+from quorbit.scenario.checks.exclusions import causes_in
+from quorbit.scenario.features import EXCLUSIONS, SWITCHES, Feature, Trait
+from quorbit.scenario.name_lookup import Places
+from quorbit.virtual.simulation import simulate
+from tests.external.programs import SMALL
+
+BASE = {
+    "duration_s": 0.4,
+    "consensus": {"protocol": "hotstuff", "delta_ms": 100},
+    "compute": {"signatures": "modelled", "sign_us": 0, "verify_us": 0},
+    "network": {"update_interval_s": 10},
+}
+SHELL = {"name": "s", "planes": 6, "satellites_per_plane": 8, "phasing": 1, "altitude_km": 1600, "inclination_deg": 53}
+ORBIT = {"shell": [SHELL], "network.isl_max_range_km": 8000, "network.isl_grazing_altitude_km": 0}
+REGIONS = Path(__file__).parents[2] / "scenarios/data/internet_2019.csv"
+LABORATORY = {"on": "laboratory"}
+
+NETWORKS = {
+    Feature.RANDOM_DELAYS: (
+        LABORATORY,
+        {"network.model": "uniform", "network.delay_low_ms": 25, "network.delay_high_ms": 35},
+    ),
+    Feature.ROUTED_DELAYS: ({"on": "s"}, ORBIT | {"network.model": "latency"}),
+    Feature.QUEUED_LINKS: ({"on": "s"}, ORBIT | {"network.model": "links"}),
+    Feature.INTERNET: (
+        LABORATORY | {"region": "NORTH_AMERICA"},
+        {"network.model": "internet", "network.regions_file": str(REGIONS)},
+    ),
+    Feature.CONTACT_PLAN: (LABORATORY, {"network.model": "contacts", "network.file": "contacts.csv"}),
+}
+"""For each network model, where its replicas are and its keys. A pair runs on the first that suits both features."""
+NEEDS = {
+    **{network: [network] for network in NETWORKS},
+    Feature.MULTICAST: [Feature.QUEUED_LINKS],
+    Feature.FLOODING: [Feature.QUEUED_LINKS],
+    Feature.STORE_AND_FORWARD: [Feature.ROUTED_DELAYS, Feature.CONTACT_PLAN],
+    Feature.STORAGE_LIMIT: [Feature.ROUTED_DELAYS, Feature.CONTACT_PLAN],
+}
+"""The network models of the features that do not exist in all."""
+
+
+def examples(place):
+    """Return the settings that turn each feature on, for replicas at `place`."""
+    first = "lab/0" if place["on"] == "laboratory" else "sat/s/00/00"
+    client = {"client": [{"at": first, "transactions_per_s": 30}]}
+    gossip, forward = {"network.dissemination": "gossip"}, {"network.store_and_forward": True}
+    tcp, byzantine = {"network.transport.kind": "tcp"}, {"kind": "byzantine", "target": "replica/3"}
+    mining = {"consensus.protocol": "longest_chain", "consensus.parameters.block_interval_s": 0.1}
+    schedule = {"behaviour": "twins", "leaders": [0, 3], "partitions": [[[0, 1, 2, 3], [4]], [[0, 1, 2, 3, 4]]]}
+    return {
+        **{network: {} for network in NETWORKS},
+        Feature.ACCESS_JITTER: {"network.access_jitter_ms": 1},
+        Feature.STORE_AND_FORWARD: forward,
+        Feature.STORAGE_LIMIT: forward | {"network.storage_mb": 1},
+        Feature.MESSAGE_LOSS: {"network.loss": 0.02},
+        Feature.TRANSPORT: tcp,
+        Feature.LANES: tcp | {"network.transport.lanes": "by_type"},
+        Feature.MULTICAST: {"network.dissemination": "multicast"},
+        Feature.FLOODING: {"network.dissemination": "flood"},
+        Feature.GOSSIP: gossip,
+        Feature.GOSSIP_PUSH: gossip | {"network.gossip.push": 2},
+        Feature.GOSSIP_TIMERS: gossip | {"network.gossip.retry_ms": 100},
+        Feature.SHREDS: {"network.dissemination": "shreds"},
+        Feature.COMPACT_BLOCKS: {"network.compact.enabled": True},
+        Feature.CLIENTS: client,
+        Feature.BATCHES: {"workload.batches": {}},
+        Feature.APPLICATION: client | {"application": {}},
+        Feature.SIGNATURE_TIME: {"compute.verify_us": 100},
+        Feature.PAYLOAD_TIME: {"compute.execute_us": 1},
+        Feature.RECENT_VOTERS: {"consensus.protocol": "hotstuff", "consensus.leaders": "recent_voters"},
+        Feature.EPOCHS: {"duration_s": 0.6, "consensus.epochs": {"length_s": 0.2, "lead_s": 0.05}},
+        Feature.FOLLOWERS: {"follower": [{"on": place["on"], "select": "spread", "count": 2}]},
+        Feature.CRASHES: {"fault": [{"kind": "crash", "target": "replica/1", "window_s": [0.2, 0.3]}]},
+        Feature.NETWORK_FAULTS: {"fault": [{"kind": "partition", "target": "replica/2", "window_s": [0.2, 0.3]}]},
+        Feature.DUPLICATES: {"fault": [{"kind": "duplicate", "target": "all", "rate": 0.5}]},
+        Feature.BYZANTINE: {"fault": [byzantine | {"behaviour": "equivocate"}]},
+        Feature.TWINS_SCHEDULE: {"fault": [byzantine | schedule]},
+        Trait.DAG: {"consensus.protocol": "mysticeti"},
+        Trait.LONGEST_CHAIN: mining,
+        Trait.NO_VIEWS: mining,
+        Trait.PLANE_QUORUMS: {"consensus.protocol": "orbitbft"},
+        Trait.REPLICA_PROGRAM: {"consensus.protocol": None, "consensus.command": [sys.executable, "-IS", "small.py"]},
+        Trait.STAKES: {"committee": [place | {"count": 3, "select": "first"}, place | {"count": 1, "weight": 1.2}]},
+        Trait.CENSOR: client | {"fault": [byzantine | {"behaviour": "censor", "victims": first}]},
+    }
+
+
+ALL = [each for each in (*Feature, *Trait) if each is not Feature.UNCLASSIFIED]
+
+
+def settings_for(*features):
+    """Return the settings of a scenario with these features, or None if they need different values of one key."""
+    networks = [each for each in NETWORKS if all(each in NEEDS.get(feature, NETWORKS) for feature in features)]
+    if not networks:
+        return None
+    place, network = NETWORKS[networks[0]]
+    joined = {}
+    for feature in features:
+        for key, value in examples(place)[feature].items():
+            if key in ("fault", "client"):
+                joined[key] = [*joined.get(key, ()), *(each for each in value if each not in joined.get(key, ()))]
+            elif joined.setdefault(key, value) != value:
+                return None
+    return {"committee": [place | {"count": 4, "select": "first"}], **network, **joined}
+
+
+@pytest.fixture(scope="module")
+def build(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("pairs")
+    rows = [f"{a},{b},0,100,30\n" for a in range(6) for b in range(6) if a != b]
+    (folder / "contacts.csv").write_text("".join(["source,target,start,end,one_way_ms\n", *rows]))
+    (folder / "small.py").write_text(SMALL.replace("1500000000", "100000000") % ("return [send()]", ""))
+
+    def scenario(*features):
+        settings = settings_for(*features)
+        consensus = BASE["consensus"] if settings.get("consensus.protocol", "") is not None else {"delta_ms": 100}
+        given = {key: value for key, value in settings.items() if value is not None}
+        return make_scenario(BASE | {"consensus": consensus}, set=given, folder=folder)
+
+    return cache(scenario)
+
+
+def reasons_against(build, one, other):
+    """Return the reasons that exclude two examples, each of which may bring further features with it."""
+    used = {*causes_in(Places(build(one))), *causes_in(Places(build(other)))}
+    return [row.reason for row in EXCLUSIONS if used & {*row.these} and used & {*row.those}]
+
+
+def test_every_feature_has_an_example_that_turns_it_on(build):
+    assert examples(LABORATORY).keys() == set(ALL), "add an example of the new feature"
+    for feature in ALL:
+        assert feature in causes_in(Places(build(feature)))
+
+
+def test_every_excluded_pair_is_refused_with_its_reason(build):
+    for row in EXCLUSIONS:
+        for pair in ((this, that) for this in row.these for that in row.those):
+            with pytest.raises(ScenarioError, match=row.reason):
+                build(*pair)
+
+
+def test_a_feature_is_refused_on_the_networks_that_it_is_not_tried_on(build, monkeypatch):
+    for feature in NEEDS.keys() - NETWORKS.keys():
+        for network in NETWORKS.keys() - NEEDS[feature]:
+            monkeypatch.setitem(NEEDS, feature, [*NEEDS[feature], network])
+            with pytest.raises(ScenarioError, match="needs model"):
+                build(feature, network)
+            monkeypatch.undo()
+
+
+def test_the_table_agrees_with_what_broadcast_methods_declare():
+    excluded = {(this, that) for row in EXCLUSIONS for this in row.these for that in row.those}
+    for name, method in DISSEMINATIONS.items():
+        feature = SWITCHES["network.dissemination"][name]
+        assert ((Feature.COMPACT_BLOCKS, feature) in excluded) == (not method.compacts)
+        assert ((Feature.TRANSPORT, feature) in excluded) == method.over_links
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [pair for pair in combinations(ALL, 2) if settings_for(*pair) is not None and Trait.NO_VIEWS not in pair],
+    ids=lambda feature: feature.name.lower(),
+)
+def test_every_other_pair_runs(build, one, other):
+    """`NO_VIEWS` is left out, because its example is that of `LONGEST_CHAIN`."""
+    if reasons := reasons_against(build, one, other):
+        with pytest.raises(ScenarioError, match=reasons[0]):
+            build(one, other)
+        return
+    scenario = build(one, other)
+    assert {one, other} <= causes_in(Places(scenario)).keys()
+    result = simulate(scenario)
+    assert result.engine.deliveries > 0
+    # The runs are too short to require progress, or that each fault has an effect.
+    assert {check.name for check in result.safety.checks if not check.ok} <= {"progress", "something happened"}
