@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from quorbit.fuzz.draw import ORBITS_MS, STATIONS, Tables, draw
+from quorbit.fuzz.draw import ORBITS_MS, STATIONS, Tables, committee_size, draw
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.space.conditions import CONDITIONS
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
@@ -35,6 +35,9 @@ IN_ORBIT = 0.6
 """The share of scenarios with satellites."""
 WITH_APPLICATION = 0.25
 """The share of scenarios with clients in which the replicas run the ledger."""
+WITH_EPOCHS = 0.2
+WITH_FOLLOWERS = 0.15
+"""The shares of scenarios that are given epochs, and followers. The repair takes them from protocols that have none."""
 LENGTHS = (20, 60)
 """The minimum and maximum duration of a run, in multiples of the Δ that `draw` chose. Mining runs are `MINING` times as
 long."""
@@ -87,8 +90,11 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     deltas = rng_for("duration").uniform(*LENGTHS) * (MINING if is_lottery(protocol) else 1)
     tables["duration_s"] = round(deltas * min(tables["consensus"]["delta_ms"], ORBITS_MS) / 1e3, 3)
     del tables["workload"], tables["compute"], tables["expect"]
+    voters = committee_size(tables)
     if "shell" in tables:
         _add_locations(rng_for("places"), tables)
+    _add_epochs(rng_for("epochs"), tables, voters)
+    _add_followers(rng_for("followers"), tables)
     _choose_network(rng_for("network"), tables["network"])
     if (kind := rng_for("transport").choice(TRANSPORTS)) is not None:
         tables["network"]["transport"] = {"kind": kind}
@@ -105,7 +111,7 @@ def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
     return {"workload": {}, "compute": {}, **tables, "expect": {}}
 
 
-# Shells, stations, clients and faults, which cannot be drawn from the schema alone
+# Shells, stations, epochs, followers, clients and faults, which cannot be drawn from the schema alone
 
 
 def _add_locations(rng: random.Random, tables: Tables) -> None:
@@ -132,6 +138,30 @@ def _add_locations(rng: random.Random, tables: Tables) -> None:
 def _station(name: str) -> Tables:
     latitude_deg, longitude_deg = STATIONS[name]
     return {"name": name, "latitude_deg": latitude_deg, "longitude_deg": longitude_deg}
+
+
+def _add_epochs(rng: random.Random, tables: Tables, voters: int) -> None:
+    """Sometimes divide the run into two to six epochs, and add candidates.
+
+    Each epoch has as many `voters` as the faults were drawn for, so every committee is within the fault bound.
+    """
+    if rng.random() >= WITH_EPOCHS or load_protocol(tables["consensus"]["protocol"]).facts.by_plane:
+        return
+    tables["committee"][0]["count"] += rng.randint(0, voters)
+    length_s = round(tables["duration_s"] / rng.uniform(1.5, 6), 3)
+    tables["consensus"]["epochs"] = {
+        "length_s": length_s,
+        "count": voters,
+        "select": rng.choice(["random", "random", "sunlit"]),
+        "lead_s": round(length_s * rng.choice([0, 0.1, 0.5]), 3),
+        "state_bytes": rng.choice([0, 100_000]),
+    }
+
+
+def _add_followers(rng: random.Random, tables: Tables) -> None:
+    if rng.random() < WITH_FOLLOWERS:
+        select = rng.choice(["spread", "random"])
+        tables["follower"] = [{"on": tables["committee"][0]["on"], "select": select, "count": rng.randint(1, 4)}]
 
 
 def _choose_network(rng: random.Random, network: Tables) -> None:

@@ -139,4 +139,5 @@ def features_of(tables: Tables) -> frozenset[str]:
         *(("committee.on", block["on"]) for block in tables["committee"]),
         *(("client.at", client["at"].partition("/")[0]) for client in tables.get("client", ())),
     ]
-    return frozenset(f'{key} = "{name}"' for key, name in chosen)
+    present = {"epochs": "epochs" in tables["consensus"], "followers": tables.get("follower")}
+    return frozenset([*(f'{key} = "{name}"' for key, name in chosen), *filter(present.get, present)])

@@ -72,6 +72,8 @@ def _without_keys(tables: Tables) -> Iterator[Tables]:
 
     The copies are not validated, and many are invalid.
     """
+    if "epochs" in tables["consensus"]:
+        yield {**tables, "consensus": {key: value for key, value in tables["consensus"].items() if key != "epochs"}}
     paths: deque[tuple[Any, ...]] = deque((key,) for key in tables if key not in _LEFT_ALONE)
     paths.extend(("consensus", key) for key in tables["consensus"] if key == "parameters")
     while paths:

@@ -52,7 +52,7 @@ def test_everything_on_the_menus_is_combined_within_what_protocols_must_bear() -
     wanted |= {f'network.model = "{name}"' for name, model in MODELS.items() if model.file is None}
     wanted |= {f'network.dissemination = "{name}"' for name in DISSEMINATIONS}
     wanted |= {f'fault.kind = "{name}"' for name in FAULTS}
-    wanted |= {"censor", "shadow", "belt"}
+    wanted |= {"censor", "shadow", "belt", "epochs", "followers"}
     wanted |= {f'committee.on = "{name}"' for name in ("s1", "s2", "ground", "terrestrial", "laboratory")}
     assert sorted(wanted - seen.keys()) == []
     assert {"isl_buffer_mb", "processing_us_per_hop", "access_jitter_ms", "verification", "mempool_max_bytes"} <= keys
