@@ -7,8 +7,8 @@ import time
 from itertools import islice
 
 from quorbit.fuzz.twins.arena import Arena
-from quorbit.fuzz.twins.branching import play_all
 from quorbit.fuzz.twins.enumeration import has_schedules, space_of
+from quorbit.fuzz.twins.play import play_all
 from quorbit.fuzz.twins.schedules import FANS, Choices
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.virtual.simulation import gc_disabled

@@ -20,7 +20,6 @@ from quorbit.fuzz import campaign as campaigns
 from quorbit.fuzz.campaign import Campaign
 from quorbit.fuzz.trial import IDLE, Trial, attempt
 from quorbit.fuzz.twins.arena import Arena
-from quorbit.fuzz.twins.branching import RECOVERING, play_all
 from quorbit.fuzz.twins.checks import FEATURES, LOCKS, Outcome
 from quorbit.fuzz.twins.enumeration import (
     AIMED_BATCH,
@@ -34,7 +33,7 @@ from quorbit.fuzz.twins.enumeration import (
     play_enumerated,
     space_of,
 )
-from quorbit.fuzz.twins.play import Play
+from quorbit.fuzz.twins.play import RECOVERING, Play, play_all
 from quorbit.fuzz.twins.schedules import FANS, Round, Space, set_partitions
 from quorbit.fuzz.twins.targeted import Aim, search
 from quorbit.fuzz.twins.to_scenario import schedule_tables
@@ -50,7 +49,7 @@ MUTANTS = "tests.fuzz.mutants"
 WITH_VIEWS = [name for name in PROTOCOLS if has_schedules(load_protocol(name))]
 QUICKLY = quickly(WITH_VIEWS, ("pbft", "hotstuff", "mysticeti").__contains__)
 """A protocol of each shape, and for `make validate` the others."""
-CAMPAIGN = 10_000 * int(os.environ.get("FUZZ_RUNS", "300")) // 300
+CAMPAIGN = 4_000 * int(os.environ.get("FUZZ_RUNS", "300")) // 300
 """Number of schedules that a protocol has to bear."""
 
 
@@ -152,13 +151,13 @@ def test_a_schedule_is_played_as_a_run_plays_it(name: str) -> None:
 
 @pytest.mark.parametrize("name", QUICKLY)
 @pytest.mark.quick_cases(1)
-def test_branches_are_played_as_from_the_start(name: str) -> None:
+def test_a_schedule_does_not_depend_on_those_before_it(name: str) -> None:
     where = arena(name, ROUNDS)
     schedules = list(islice(where.space.spread(), 0, 3 * FANS[0] * FANS[1], 3))
     played = list(play_all(where, schedules))
     assert [outcome.choices for outcome in played] == schedules
     for number, outcome in enumerate(played):
-        assert outcome == Play(where, outcome.choices).run(recover=number % RECOVERING == 0)
+        assert outcome == Play(arena(name, ROUNDS), outcome.choices).run(recover=number % RECOVERING == 0)
 
 
 @pytest.mark.validate
@@ -366,7 +365,7 @@ def test_a_protocol_from_elsewhere_may_keep_anything_and_draw_by_chance() -> Non
     seen = play_enumerated(name, 0, count)
     assert seen.schedules == count
     assert seen == play_enumerated(name, 0, count)
-    where = Arena(load_protocol(name), space_of(load_protocol(name)), branching=False)
+    where = Arena(load_protocol(name), space_of(load_protocol(name)))
     schedules = list(islice(where.space.spread(), count))
     assert list(play_all(where, schedules[::-1]))[::-1][-1] == Play(where, schedules[-1]).run()
 

@@ -35,17 +35,14 @@ DELTA_NS = 2 * DELAY_NS
 class Arena:
     """The setup for simulating many Twins schedules with one protocol and one committee."""
 
-    def __init__(
-        self, protocol: type[Replica], space: Space, *, branching: bool = True, behaviours: Sequence[str] = ()
-    ) -> None:
+    def __init__(self, protocol: type[Replica], space: Space, *, behaviours: Sequence[str] = ()) -> None:
         """Prepare to test `protocol` with the Twins schedules in `space`, in which one replica runs as two copies.
 
-        - `branching` lets similar schedules share the start of one simulation. It works only for built-in protocols.
-        - `behaviours` names further Byzantine behaviours for both copies.
+        `behaviours` names further Byzantine behaviours for both copies.
         """
         facts, committee = protocol.facts, space.committee
         assert facts.timeout_deltas is not None, "a protocol without views has no rounds"
-        self.protocol, self.space, self.branching = protocol, space, branching
+        self.protocol, self.space = protocol, space
         self.delay_ns, self.view_ns = DELAY_NS, round(facts.timeout_deltas * DELTA_NS)
         self.round_ns = TIMEOUTS_PER_VIEW * facts.views_per_turn * self.view_ns
         self.identity = [*map(ReplicaId, range(committee.n)), space.twin]

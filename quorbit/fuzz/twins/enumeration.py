@@ -16,11 +16,11 @@ from itertools import islice
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import Committee
 from quorbit.fuzz.twins.arena import Arena
-from quorbit.fuzz.twins.branching import play_all
 from quorbit.fuzz.twins.checks import Outcome
+from quorbit.fuzz.twins.play import play_all
 from quorbit.fuzz.twins.schedules import FANS, Space
 from quorbit.fuzz.twins.targeted import search
-from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.node.watchdog import give_up, interrupt, patience_s, wakeable
 from quorbit.virtual.simulation import gc_disabled
@@ -89,7 +89,7 @@ def play_enumerated(name: str, begin: int, end: int) -> Enumeration:
     """
     # Schedules are numbered in the order of `Space.spread`.
     protocol = load_protocol(name)
-    arena = Arena(protocol, space_of(protocol), branching=name in PROTOCOLS)
+    arena = Arena(protocol, space_of(protocol))
     return _count(play_all(arena, islice(arena.space.spread(), begin, end)), begin)
 
 
@@ -102,7 +102,7 @@ def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
     protocol = load_protocol(name)
     space = Space(space_of(protocol).committee, AIMED_ROUNDS, most_groups=3)
     behaviours = MISBEHAVIOURS[begin // AIMED_BATCH % len(MISBEHAVIOURS)]
-    arena = Arena(protocol, space, branching=name in PROTOCOLS, behaviours=behaviours)
+    arena = Arena(protocol, space, behaviours=behaviours)
     return _count(islice(search(arena, python_random(seed, f"fuzz/{name}/aimed/{begin}")), end - begin), begin)
 
 

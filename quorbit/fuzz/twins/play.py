@@ -9,8 +9,6 @@ Rules of this file:
   test checks that honest replicas commit the same blocks in both.
 - All messages have the same delay, so they arrive in the order of sending and the network is a single queue.
 - Messages are not signed, because the twin never forges the signatures of other replicas.
-- A simulation can be copied between any two events, to continue with another schedule that has the same beginning. Code
-  must therefore call `_use` before it reads a round, to record from which event on that round matters.
 
 Nodes 0 to n-1 are the replicas, and node n is the second copy of the twin. Rounds are numbered from 1. Round 0 is for
 messages that belong to no round, and has no partition.
@@ -19,7 +17,7 @@ messages that belong to no round, and has no partition.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import heappop, heappush
 
 import msgspec
@@ -30,8 +28,7 @@ from quorbit.consensus.replica import StateMachine
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome, TwinsWatch
-from quorbit.fuzz.twins.fast_copy import Memo, deep_copy
-from quorbit.fuzz.twins.reachability import Hearing, Machines
+from quorbit.fuzz.twins.reachability import Machines
 from quorbit.fuzz.twins.schedules import Choices
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.watchdog import TIMEOUT_VARIABLE, OverdueError
@@ -42,6 +39,9 @@ RECOVERY_TIMEOUTS = 16
 A replica that has not is stalled if another has by then advanced the same number of rounds past the end. Otherwise all
 replicas get more time, because timeouts may double with each view.
 """
+RECOVERING = 26
+"""Every `RECOVERING`-th schedule is played until all honest replicas have recovered. The others end when one honest
+replica leaves the last round. Waiting for all replicas takes 25 % longer and finds almost no further bugs."""
 _RESTART, _SPEAK = "restart/", "speak/"
 """The names of the simulator's own alarms: one restarts a replica, and the other sends the twin's held-back
 messages."""
@@ -56,6 +56,12 @@ Alarm = tuple[int, int, int, str]
 Delivery = tuple[int, int, int, Message, Machines | None, int]
 """A message in transit: arrival time in ns, serial number, sender, message, receivers and addressee. The receivers are
 None if they depend on the replicas' rounds at the time of arrival."""
+
+
+def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
+    """Simulate each schedule from its start, and yield the outcomes in order."""
+    for number, choices in enumerate(schedules):
+        yield Play(arena, choices).run(recover=number % RECOVERING == 0)
 
 
 def _is_first(alarm: Alarm, delivery: Delivery) -> bool:
@@ -80,16 +86,17 @@ class Play:
         # Messages that the twin delays: see `Round.late`.
         self.held_back: list[tuple[int, Effect]] = []
         """The messages that the twin's copies are delaying, each with the node that sends it."""
-        self.late = self.spoken = 0
-        """The next round whose messages the twin delays, and the last round whose delayed messages it has sent; 0 for
-        none."""
+        self.late = next((number for number, each in enumerate(choices, 1) if each.late), 0)
+        """The round whose messages the twin delays; 0 for none, or once it has sent them."""
 
         # The schedule.
-        self.hearing: list[Hearing] = []
+        self.choices = self.watch.outcome.choices = choices
+        self.rounds = arena.rounds(choices)
+        self.hearing = [arena.unhindered, *(arena.hearing(each.groups) for each in choices)]
         """Receivers of messages, by round."""
-        self.voting: list[Hearing] = []
+        self.voting = [arena.unhindered, *(arena.hearing_votes(each) for each in choices)]
         """Receivers of votes, by round."""
-        self.follow(choices)
+        self.leaders: dict[View, ReplicaId] = {}
 
         # The nodes, their timers, and the messages in transit.
         self.keeps = arena.restarting
@@ -118,69 +125,15 @@ class Play:
         """The latest round that an honest replica has reached."""
         self._highest = 0
         """The greatest height that an honest replica had committed when the round `furthest` began."""
-
-        # What other schedules share with this one.
-        self.events = 0
-        """Number of events so far, the one that is being handled included."""
-        self.untouched: list[int] = []
-        """Entry k is the number of events that finished before any round after the first k was read. Schedules with the
-        same first k rounds share these events."""
-        self.over = 0
-        """Number of events until the first honest replica left the last round; 0 while none has."""
-
-    def branch(self, choices: Choices) -> Play:
-        """Return a copy of this simulation in its current state. The copy continues with the schedule `choices`."""
-        arena = self.arena
-        memo: Memo = {id(arena): arena}
-        # These containers hold immutable entries, so detach them and copy them shallowly, which is faster.
-        queue, alarms, hearing, voting = self.queue, self.alarms, self.hearing, self.voting
-        self.queue, self.alarms, self.hearing, self.voting = deque(), [], [], []
-        branch: Play = deep_copy(self, memo)
-        self.queue, self.alarms, self.hearing, self.voting = queue, alarms, hearing, voting
-        branch.queue, branch.alarms = queue.copy(), alarms.copy()
-        branch.follow(choices)
-        return branch
-
-    def follow(self, choices: Choices) -> None:
-        """Switch this simulation to the test schedule `choices`, which has a leader and a partition for each round.
-
-        The rounds that have already been used must be the same in the old and the new schedule.
-        """
-        arena = self.arena
-        self.choices = choices
-        self.rounds = arena.rounds(choices)
-        self.hearing = [arena.unhindered, *(arena.hearing(each.groups) for each in choices)]
-        self.voting = [arena.unhindered, *(arena.hearing_votes(each) for each in choices)]
-        self.leaders: dict[View, ReplicaId] = {}
-        self.late = next((number for number, each in enumerate(choices, 1) if each.late and number > self.spoken), 0)
-        self.watch.outcome.choices = choices
-
-    def in_common(self, rounds: int) -> int:
-        """Return how many events of this simulation another Twins schedule can reuse.
-
-        `rounds` is the number of leading rounds that the two schedules have in common.
-        """
-        # A schedule that does not wait for recovery ends at `over`, even if this play went further.
-        untouched = self.untouched[rounds] if rounds < len(self.untouched) else self.events
-        return min(untouched, self.over) if self.over else untouched
+        self.over = False
+        """True once an honest replica has left the last round."""
 
     def leader(self, view: View) -> ReplicaId:
         """Return the leader that the Twins schedule assigns to `view`."""
-        # This also records that the simulation now depends on the schedule's round for that view.
         leader = self.leaders.get(view)
         if leader is None:
-            self._use(self.rounds.place(view, 1))
             leader = self.leaders[view] = self.rounds.leader(self.arena.space.committee, view)
         return leader
-
-    def _use(self, number: int) -> None:
-        """Record the event at which the simulation first reads round `number` of its test schedule.
-
-        A schedule that differs only from that round on can reuse the simulation up to that event.
-        """
-        if number <= self.length:
-            while len(self.untouched) < number:
-                self.untouched.append(self.events - 1)
 
     # Events
 
@@ -196,6 +149,7 @@ class Play:
         soon_ns, late_ns = healed_ns + RECOVERY_TIMEOUTS * self.view_ns, healed_ns + (self.view_ns << (self.length + 2))
         self.arena.leads = self.leader
         try:
+            self._start()
             while (waiting if recover else not self.over) and self.now_ns <= late_ns:
                 stuck = self.now_ns > soon_ns and self.furthest > self.length + RECOVERY_TIMEOUTS
                 if stuck or not self._step():
@@ -207,21 +161,12 @@ class Play:
             self.watch.violate(f"error: {type(error).__name__}: {error}")
         return self.watch.ended(self.now_ns, recover or not self.over)
 
-    def run_to(self, events: int) -> None:
-        """Advance the simulation until it has handled a total of `events` events."""
-        self.arena.leads = self.leader
-        while self.events < events:
-            self._step()
-
     def _step(self) -> bool:
         """Handle the next event. Return False if no event is left."""
         queue, alarms = self.queue, self.alarms
-        self.events += 1
-        if self.events == 1:
-            self._start()
-        elif not alarms and not queue:
+        if not alarms and not queue:
             return False
-        elif alarms and (not queue or _is_first(alarms[0], queue[0])):
+        if alarms and (not queue or _is_first(alarms[0], queue[0])):
             self._fire_alarm(*heappop(alarms))
         else:
             self.now_ns, _, sending_node, message, machines, to = queue.popleft()
@@ -329,7 +274,6 @@ class Play:
         sends = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
         if not sends or not (self.held_back or any(self._round_of(node, each.message) == self.late for each in sends)):
             return effects
-        self._use(self.late)
         self.watch.outcome.held_back[self.now_ns] = 0
         self.held_back += [(node, each) for each in sends]
         return [effect for effect in effects if not isinstance(effect, Broadcast | Send)]
@@ -337,7 +281,7 @@ class Play:
     def _send_held_back(self) -> None:
         """Send the messages that the Byzantine replica has been delaying."""
         held_back, self.held_back = self.held_back, []
-        self.spoken, self.late = self.late, 0
+        self.late = 0
         self.watch.outcome.held_back = dict.fromkeys(self.watch.outcome.held_back, self.now_ns)
         for node, effect in held_back:
             self._execute(node, (effect,))
@@ -351,8 +295,8 @@ class Play:
             number = self._round_at(node)
             if number > self.furthest:
                 self._begin_round(number)
-            if number > self.length and not self.over:
-                self.over = self.events
+            if number > self.length:
+                self.over = True
 
     def _begin_round(self, number: int) -> None:
         """Start round `number` of the test schedule, by setting timers for its replica restarts and delayed messages.
@@ -365,7 +309,6 @@ class Play:
         self._highest = max(honest)
         begun, self.furthest = self.furthest, number
         for entered in range(begun + 1, min(number, self.length) + 1):
-            self._use(entered)
             choice = self.choices[entered - 1]
             # Messages arrive at multiples of the delay, so restart halfway between two arrivals.
             at_ns = self.now_ns + self.arena.delay_ns // 2 + (self.view_ns if choice.patient else 0)
@@ -400,7 +343,6 @@ class Play:
         # A round's partition is lifted when the round's time is over.
         # The time of sending counts for the duplicated replica's messages, and the time of arrival for all others.
         if 0 < number <= self.length and (now_ns if me == self.twin else due_ns) < number * self.round_ns:
-            self._use(number)
             hearing = (self.voting if type(message) is Vote else self.hearing)[number]
         self.watch.said(node, message, number)
         if to == _TO_ALL:
@@ -444,6 +386,4 @@ class Play:
         # The partition is that of the round that the receiver is in.
         number = self._round_at(node)
         in_force = 0 < number <= self.length and self.now_ns < number * self.round_ns
-        if in_force:
-            self._use(number)
         return not in_force or node in self.hearing[number].near[sending_node]

@@ -13,7 +13,6 @@ from itertools import count
 
 from quorbit.consensus.byzantine import Partition
 from quorbit.fuzz.twins.arena import Arena
-from quorbit.fuzz.twins.branching import play_similar
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.play import Play
 from quorbit.fuzz.twins.schedules import Choices, Round, Space
@@ -55,7 +54,7 @@ def _play_with_continuations(arena: Arena, aim: Aim, choices: Choices) -> Iterat
     if outcome.alone and not outcome.failed:
         begun = outcome.choices[: outcome.alone]
         others = sorted(aim.schedule(begun) for _ in range(CONTINUATIONS))
-        yield from play_similar(arena, [(each, False) for each in others])
+        yield from (Play(arena, each).run(recover=False) for each in others)
 
 
 class Aim:
