@@ -125,12 +125,6 @@ def format_percent(value: float | None) -> str:
     return "–" if value is None else f"{100 * value:.3g} %"
 
 
-def format_percent_interval(value: float, low: float, high: float) -> str:
-    """Format a fraction and its confidence interval as percentages: `4.5 % (3.9 to 5.2)`."""
-    value_text, low_text, high_text = (_percent(share, 100 * (high - low)) for share in (value, low, high))
-    return f"{value_text} % ({low_text} to {high_text})"
-
-
 def describe_rate(found: Rate, of: str) -> str:
     """Format the measured rate `found`, such as "4.5 % (45 of 1,000 blocks; 95 % interval 3.4 to 6.0 %)".
 

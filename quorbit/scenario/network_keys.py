@@ -505,12 +505,6 @@ class Network(_WithDeclared):
         """True if ground stations relay traffic for other endpoints."""
         return self.ground_relay or self.hybrid or self.store_and_forward
 
-    @property
-    def isl_wait_us(self) -> float:
-        """Mean queueing delay in µs that background traffic causes on an inter-satellite link with the default bit
-        rate."""
-        return self.isl_wait_us_at(self.isl_rate_gbps)
-
     def isl_wait_us_at(self, rate_gbps: float) -> float:
         """Return the mean time in µs that a message waits behind background traffic at an inter-satellite link of this
         rate."""
