@@ -158,6 +158,7 @@ def _given_keys(
         "metric": metrics[0] if metrics else None,
         "metrics": metrics,
         "columns": {} if metric else None,  # --metric replaces the study file's columns
+        "aliases": {} if metric else None,
         "over": varied,
     }
     return {key: value for key, value in keys.items() if value not in (None, ())}

@@ -66,7 +66,7 @@ def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = ()
     metric, x = metrics[0] if metrics else stored.metric, x or (stored.x.metric if stored.x else "")
     found = analyse(rows, metric, stored.over, stored.design, columns, x=x, notes=notes)
     description: dict[str, Any] = {name: getattr(stored, name) for name in _DESCRIPTION}
-    return msgspec.structs.replace(found, **description)
+    return msgspec.structs.replace(found, aliases=[] if metrics else stored.aliases, **description)
 
 
 def name_columns(metrics: Sequence[str]) -> dict[str, str]:

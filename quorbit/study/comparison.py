@@ -129,10 +129,18 @@ class Comparison:
         ]
 
     def _locate_in_grid(self, name: str) -> dict[str, Any]:
-        count = len(self.design.factors)
-        if count < 2 or (len(self.values) < LEAST_IN_GRID and self.design.factors[-1].key != "Network"):
+        design, count = self.design, len(self.design.factors)
+        worlds = design.factors[-1].key == "Network"
+        if count < 2 or (len(self.values) < LEAST_IN_GRID and not worlds):
             return {}
-        return {"row": self.design.label(name, [0]), "column": self.design.label(name, range(1, count))}
+        split = count - 1 if worlds else 1
+        row, column = range(split), range(split, count)
+        return {
+            "row": design.name(name, row),
+            "column": design.name(name, column),
+            "row_label": design.label(name, row),
+            "column_label": design.label(name, column),
+        }
 
     def _average_prediction(self, name: str) -> float | None:
         key = PREDICTED.get(self.metric.key, "")

@@ -7,6 +7,7 @@ design.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
@@ -136,6 +137,18 @@ class Design(msgspec.Struct, frozen=True):
         chosen = range(len(self.factors)) if factors is None else factors
         return ", ".join(self.level(variant, factor).phrase for factor in chosen)
 
+    def name(self, variant: str, factors: Iterable[int]) -> str:
+        """Return the part of a variant's name that the settings with the indices `factors` give it: "delay_ms 10".
+
+        Programs select by this text, so it keeps its spelling between releases. `label` is for people.
+        """
+        values = self.values.get(variant, {})
+        keys = {factor: self.factors[factor].key for factor in factors}
+        return " ".join(
+            name_value(key, values[key]) if key in values else self.level(variant, factor).phrase
+            for factor, key in keys.items()
+        )
+
     def describe(self, variants: Collection[str]) -> str:
         """Return a short description of a set of variants, or "" if the set holds all variants of the study.
 
@@ -176,6 +189,14 @@ class Design(msgspec.Struct, frozen=True):
         levels = {name: [*self.variants[old], texts.index(level)] for name, (old, level) in variants.items()}
         values = {name: self.values.get(old, {}) for name, (old, _) in variants.items()}
         return Design([*self.factors, msgspec.structs.replace(factor, named=False)], levels, values)
+
+
+def name_value(key: str, value: str) -> str:
+    """Return the name that JSON and CSV output use for the variant that sets `key` to `value`.
+
+    A text value is used alone, as in "pbft". A number follows the last part of the key, as in "count 10".
+    """
+    return value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}"
 
 
 def list_levels(factor: Factor, indices: Sequence[int]) -> str:

@@ -50,6 +50,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     """The number of repetitions without a value."""
     predicted: float | None = None
     row: str | UnsetType = UNSET
+    """With `column`, the two parts of `name` that place the variant in a grid of several varied keys."""
     column: str | UnsetType = UNSET
     block_interval_ms: float | UnsetType = msgspec.field(default=UNSET, name="a block every, ms")
     messages_per_block: float | UnsetType = msgspec.field(default=UNSET, name="messages a block")
@@ -58,6 +59,8 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
     """The reason why the variant is not ranked."""
     label: str = ""
     """The variant's display name."""
+    row_label: str | UnsetType = UNSET
+    column_label: str | UnsetType = UNSET
 
 
 class Measure(msgspec.Struct, frozen=True, kw_only=True):
@@ -138,7 +141,9 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     design: Design
     columns: dict[str, Measure] = {}
-    """The metrics to show, by heading; empty to show the main one."""
+    """The metrics by heading. All but the `aliases` are shown; if that leaves none, the main one is."""
+    aliases: list[str] = []
+    """The keys of `columns` that only the JSON has, for programs that read an earlier version of the study."""
     x: Measure | None = None
     """The metric on the figure's x axis; None if that axis shows the study's main varied setting (`design.main`)."""
     x_scale: AxisScale = "auto"
@@ -166,9 +171,14 @@ class Findings(Measure, frozen=True, kw_only=True):
                 raise ValueError("each metric must have the variants of the design")
 
     @property
+    def shown_columns(self) -> dict[str, Measure]:
+        """The `columns` without the aliases."""
+        return {name: measure for name, measure in self.columns.items() if name not in self.aliases}
+
+    @property
     def shown(self) -> dict[str, Measure]:
         """The metrics that the study's tables and figures show, keyed by column name."""
-        return self.columns or {self.label: self}
+        return self.shown_columns or {self.label: self}
 
     @property
     def answer(self) -> str:
@@ -235,4 +245,4 @@ class Findings(Measure, frozen=True, kw_only=True):
     def to_dict(self) -> dict[str, Any]:
         """Convert the findings to dictionaries and lists for JSON."""
         found: dict[str, Any] = msgspec.to_builtins(self)
-        return {key: value for key, value in found.items() if value or key not in ("columns", "capacities")}
+        return {key: value for key, value in found.items() if value or key not in ("columns", "aliases", "capacities")}

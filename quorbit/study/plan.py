@@ -57,10 +57,12 @@ class Plan:
         """Compute the study's findings from the results of its runs. `command` is the command line that repeats it."""
         study, sweep = self.study, self.sweep
         columns = {**name_columns(study.metrics), **study.columns}
+        aliases = {name: key for name, key in study.aliases.items() if name not in columns}
         notes = [*note_programs(sweep.variants.values()), *self.notes]
         scenarios = {variant: scenario.toml() for variant, scenario in sweep.variants.items()}
         findings = msgspec.structs.replace(
-            analyse(rows, self.metric, sweep.over, self.design, columns, x=study.x, notes=notes),
+            analyse(rows, self.metric, sweep.over, self.design, columns | aliases, x=study.x, notes=notes),
+            aliases=list(aliases),
             name=self.name,
             question=study.question,
             scenario=study.scenario,

@@ -46,6 +46,8 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Metrics to show under their own names, each as a column and a panel. The first is the default of `metric`."""
     columns: Mapping[str, str] = {}
     """Metrics to show, by heading. Each becomes a table column and a chart panel. The default shows only `metric`."""
+    aliases: Mapping[str, str] = {}
+    """Metrics by headings that the study once had. They are added to `columns` in the JSON, and are not shown."""
     saturate: bool = False
     """Find the highest load that each variant sustains, and draw latency against throughput."""
     worlds: bool = False
@@ -75,7 +77,7 @@ _FORMS: Final = {
     "variants": 'a table of lists, such as "Slow links" = ["network.isl_rate_gbps=1"]',
     "until": "a percentage above 0, without its sign",
     **dict.fromkeys(("question", "metric", "x"), "text in quotes"),
-    **dict.fromkeys(("labels", "columns"), "a table of texts"),
+    **dict.fromkeys(("labels", "columns", "aliases"), "a table of texts"),
     **dict.fromkeys(("saturate", "worlds"), "true or false"),
     **dict.fromkeys(("x_scale", "y_scale"), '"auto", "linear" or "log"'),
 }
@@ -95,7 +97,7 @@ def read_study(file: Path) -> Study:
     try:
         study = msgspec.convert(tables["study"], Study)
         check_over(study.over)
-        for metric in filter(None, (study.metric, *study.metrics, *study.columns.values())):
+        for metric in filter(None, (study.metric, *study.metrics, *study.columns.values(), *study.aliases.values())):
             Metric(metric)
     except msgspec.ValidationError as error:
         raise ValueError(f"{file}: [study]: {_explain_mistake(error, tables['study'])}") from None

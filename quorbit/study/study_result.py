@@ -146,7 +146,8 @@ def run_study(
         "settings": tuple(f"{key}={_as_toml(value)}" for key, value in (set or {}).items()),
         "repeat": repeat,
     }
-    shown = {"metric": "", "metrics": tuple(Metric(key).key for key in metrics), "columns": {}} if metrics else {}
+    keys = tuple(Metric(key).key for key in metrics)
+    shown = {"metric": "", "metrics": keys, "columns": {}, "aliases": {}} if metrics else {}
     plan = plan_study(Path(source), {key: value for key, value in given.items() if value} | shown)
     folder = Path(out) if out is not None else Path("studies", plan.name)
     check_replaceable(folder)

@@ -99,7 +99,7 @@ def _tabulate_variants(findings: Findings) -> list[Table]:
             design.variants, key=lambda name: (rows.index(design.variants[name][design.main]), design.variants[name])
         )
     columns = dict(_format_values(findings, name, measure) for name, measure in shown.items())
-    if len(shown) == 1 and not findings.columns and not design.others:
+    if len(shown) == 1 and not findings.shown_columns and not design.others:
         columns |= _format_details(findings)
     header = [*(design.factors[index].label.text for index in factors), *columns]
     cells = [
@@ -221,7 +221,7 @@ def as_csv(findings: Findings) -> str:
         for variant in order:
             caveats = " ".join(caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
             values = {key: text.strip('"') for key, text in design.values.get(variant, {}).items()}
-            shown = {"shown": name} if findings.columns else {}
+            shown = {"shown": name} if findings.shown_columns else {}
             rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, "caveats": caveats})
     keys = list(dict.fromkeys(key for row in rows for key in row))
     text = io.StringIO()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -14,7 +13,7 @@ from typing import Final, NamedTuple
 from quorbit.scenario.models import label_of
 from quorbit.scenario.overrides import Setting, parse_value
 from quorbit.scenario.value_lists import values_of
-from quorbit.study.design import Design, Factor, Level
+from quorbit.study.design import Design, Factor, Level, name_value
 from quorbit.study.units import rescale_label
 
 Varied = str | tuple[str, ...]
@@ -133,12 +132,12 @@ def _read_levels(together: Sequence[str]) -> list[Variant]:
     # The first key without a repeated value names the variants, and is the study's dimension.
     for index, column in enumerate(zip(*steps, strict=True)):
         if len(set(column)) == len(steps):
-            return [Variant(_name_value(*step[index]), step, (step[index],)) for step in steps]
+            return [Variant(name_value(*step[index]), step, (step[index],)) for step in steps]
     heading = " and ".join(label_of(key).noun for key, _ in steps[0])
     heading = heading[:1].upper() + heading[1:]
     return [
         Variant(
-            " ".join(_name_value(*each) for each in step),
+            " ".join(name_value(*each) for each in step),
             step,
             ((heading, ", ".join(label_of(key).phrase(parse_value(value)) for key, value in step)),),
         )
@@ -164,14 +163,6 @@ def _read_steps(together: Sequence[str]) -> list[tuple[tuple[str, str], ...]]:
     if len(set(map(len, lists))) != 1:
         raise ValueError("keys that vary together need the same number of values")
     return list(zip(*lists, strict=True))
-
-
-def _name_value(key: str, value: str) -> str:
-    """Return the name that JSON and CSV output use for the variant that sets `key` to `value`.
-
-    A text value is used alone, as in "pbft". A number follows the last part of the key, as in "count 10".
-    """
-    return value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}"
 
 
 def _split(setting: str) -> tuple[str, str]:
