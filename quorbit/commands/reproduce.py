@@ -3,7 +3,7 @@
 import math
 import textwrap
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -16,6 +16,13 @@ from quorbit.example_menu import published_names
 if TYPE_CHECKING:
     from quorbit.study.published import Experiment
     from quorbit.study.ranking import Estimate
+
+_VERDICTS: Final = {
+    "hit": "hit",
+    "explained_miss": "explained MISS",
+    "unexplained_miss": "unexplained MISS",
+    "no_target": "no target",
+}
 
 
 def names_beginning(typed: str) -> list[str]:
@@ -46,13 +53,22 @@ def reproduce(
         found.append(_as_json(experiment, estimate) | {"case_errors_percent": errors})
         if not as_json:
             print_line(_format_experiment(experiment, estimate, errors))
-    targets = [each for each in found if each["target"]]
     if as_json:
         print_json(found)
     elif len(found) > 1:
-        hits, others = sum(each["hit"] for each in targets), len(found) - len(targets)
-        print_line(f"{hits} of {len(targets)} targets are hit; {others} more cannot be targets.")
+        print_line(_summarise(found))
     return DONE if all((each["hit"] or each["because"]) and not each["moved"] for each in found) else FAILED
+
+
+def _summarise(found: Sequence[dict[str, Any]]) -> str:
+    """Count the hits among the experiments in `found`, and name the explained and the unexplained misses."""
+    ids = {outcome: [each["id"] for each in found if each["outcome"] == outcome] for outcome in _VERDICTS}
+    others = len(ids["no_target"])
+    return (
+        f"{len(ids['hit'])} of {len(found) - others} targets are hit; {others} more cannot be targets.\n"
+        f"Explained misses: {', '.join(ids['explained_miss']) or 'none'}.\n"
+        f"Unexplained misses: {', '.join(ids['unexplained_miss']) or 'none'}."
+    )
 
 
 def _select_names(ids: Sequence[str]) -> Sequence[str]:
@@ -101,6 +117,7 @@ def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
         "repetitions": estimate.count,
         "within_percent": published.within_percent,
         "hit": published.is_hit(estimate.mean),
+        "outcome": published.judge(estimate.mean),
         "because": _one_line(published.because),
         "ours": published.ours,
         "ours_within_percent": published.ours_within_percent,
@@ -111,7 +128,7 @@ def _as_json(experiment: "Experiment", estimate: "Estimate") -> dict[str, Any]:
 def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: Sequence[float | None]) -> str:
     """Format a table row that compares an experiment's published value with the measured `estimate`.
 
-    Notes below the row cite the publication and give any known reason for a mismatch.
+    Notes below the row cite the publication and say what is known about a miss.
     """
     from quorbit.report.number_format import number
     from quorbit.study.metric import Metric
@@ -121,13 +138,12 @@ def _format_experiment(experiment: "Experiment", estimate: "Estimate", errors: S
     if estimate.count > 1:  # one run has no interval
         width = estimate.high - estimate.low
         interval = f"{number(estimate.low, width)} to {number(estimate.high, width)}{unit}"
-    verdict = "hit" if published.is_hit(estimate.mean) else "MISS"
     line = _format_row(
         experiment.name,
         f"{published.value:,.10g}{unit}",
         f"{number(estimate.mean, width)}{unit}" if estimate.count else "–",
         interval,
-        f"{verdict if published.target else 'no target'}, {_format_error(estimate.mean / published.value)}",
+        f"{_VERDICTS[published.judge(estimate.mean)]}, {_format_error(estimate.mean / published.value)}",
     )
     notes = [published.source, published.because]
     if known := [error for error in errors if error is not None]:

@@ -10,7 +10,7 @@ import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Literal, Self
 
 import msgspec
 import numpy as np
@@ -25,6 +25,7 @@ from quorbit.study.study_file import Study, read_study
 from quorbit.study.sweep import Sweep
 
 Positive = Annotated[float, msgspec.Meta(gt=0)]
+Outcome = Literal["hit", "explained_miss", "unexplained_miss", "no_target"]
 
 
 class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -44,7 +45,9 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     within_percent: Positive
     """The largest difference, in percent, between our mean and the published `value` that still counts as a match."""
     because: str = ""
-    """The known reason why our result does not match the published number."""
+    """What is known about a miss. A miss without this note is a new one, and fails `quorbit reproduce`."""
+    explained: bool = False
+    """True if `because` names the cause of the miss."""
     target: bool = True
     """False if no model could be expected to predict the number; `because` then gives the reason."""
     statistic: Statistic | None = None
@@ -57,6 +60,18 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """The mean that this release measures, in the unit of `value`."""
     ours_within_percent: Positive
     """The largest allowed difference between a new mean and `ours`."""
+
+    def __post_init__(self) -> None:
+        if self.explained and not self.because.strip():
+            raise ValueError("explained = true needs the cause of the miss in because")
+
+    def judge(self, mean: float) -> Outcome:
+        """Return how a measured `mean` compares with the published number. No cause explains a missing value."""
+        if not self.target:
+            return "no_target"
+        if self.is_hit(mean):
+            return "hit"
+        return "explained_miss" if self.explained and not math.isnan(mean) else "unexplained_miss"
 
     def has_moved(self, mean: float) -> bool:
         """Return True if a newly measured `mean` no longer matches the result recorded for this release of Quorbit.

@@ -75,7 +75,7 @@ def papers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.validate
-def test_a_miss_stays_a_miss_and_fails_unless_we_know_why(papers: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_miss_stays_a_miss_and_fails_unless_it_is_recorded(papers: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (papers / "near.toml").write_text(f"{STUDY}value = 290")
     (papers / "far.toml").write_text(f'{STUDY}value = 200\nbecause = "Theirs has fewer phases."')
     assert main(["reproduce"]) == 0
@@ -94,6 +94,21 @@ def test_a_miss_stays_a_miss_and_fails_unless_we_know_why(papers: Path, capsys: 
     assert main(["reproduce", "far", "--json"]) == 1
     assert main(["reproduce", "fra"]) == 2
     assert 'no published experiment is called "fra", did you mean "far"?' in capsys.readouterr().err
+
+
+def test_a_note_does_not_explain_a_miss(papers, capsys, monkeypatch):
+    monkeypatch.setattr("quorbit.study.workers.on_all_cores", in_this_process)
+    (papers / "known.toml").write_text(f'{STUDY}value = 200\nbecause = "Theirs has fewer phases."\nexplained = true')
+    (papers / "noted.toml").write_text(f'{STUDY}value = 200\nbecause = "Nobody knows."')
+    assert main(["reproduce"]) == 0
+    out = capsys.readouterr().out
+    assert re.findall(r"(\w+) MISS", out) == ["explained", "unexplained"]
+    assert "Explained misses: known.\nUnexplained misses: noted." in out
+    assert main(["reproduce", "--json"]) == 0
+    assert [each["outcome"] for each in json.loads(capsys.readouterr().out)] == ["explained_miss", "unexplained_miss"]
+    (papers / "known.toml").write_text(f"{STUDY}value = 200\nexplained = true")
+    assert main(["reproduce"]) == 2
+    assert "needs the cause" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("published", ["value = 290", 'value = 200\nbecause = "Theirs has fewer phases."'])
