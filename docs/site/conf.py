@@ -87,7 +87,7 @@ def make_first_page(app: Sphinx, exception: Exception | None) -> None:
 def add_demo_report(app: Sphinx, exception: Exception | None) -> None:
     """Run `quorbit demo` and copy its report and runs into the site. Later builds reuse the runs."""
     if exception is None:
-        command = [sys.executable, "-m", "quorbit", "demo", "--no-nodes"]
+        command = [sys.executable, "-m", "quorbit", "demo"]
         subprocess.run(command, check=True, cwd=app.doctreedir, stdout=subprocess.DEVNULL)
         shutil.copytree(Path(app.doctreedir, "studies/demo"), Path(app.outdir, "demo"), dirs_exist_ok=True)
 
