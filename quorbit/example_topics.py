@@ -6,11 +6,13 @@ from typing import Final
 TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     "Start here": {"smoke": 1, "starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
     "Applications": {"ledger": 3},
+    "Committees that change": {"above_europe": 10},
     "Between cities": {"fibre_pbft": 10, "ground_relay_pbft": 20, "bent_pipe": 5},
     "Longest chains and large blocks": {"mining_starlink": 10, "internet_gossip": 5, "big_blocks_starlink": 10},
-    "Few satellites": {"booked_passes": 5, "five_satellites": 10, "no_ground_station": 30, "raft_in_orbit": 10},
+    "Few satellites": {"booked_passes": 5, "five_satellites": 10, "no_ground_station": 30},
     "Faults and attacks": {
         "byzantine_operator": 5,
+        "raft_in_orbit": 10,
         "attacks/tail_forking": 5,
         "attacks/missed_certificates": 5,
         "attacks/round_jumping": 5,
@@ -18,7 +20,6 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Real satellites, and real programs in real time": {
         "starlink_elements": 30,
-        "above_europe": 10,
         "etcd_in_orbit": 300,
         "ethereum_in_orbit": 240,
     },
@@ -44,6 +45,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Claims about chains in orbit": {
         "claims/data": 5,
+        "claims/location": 20,
         **dict.fromkeys(("claims/ground", "claims/propagation", "claims/ai_traffic", "claims/censorship"), 60),
         **dict.fromkeys(("claims/power", "claims/failures", "claims/radiation", "claims/radiation_pauses"), 120),
         "claims/starmind": 120,
@@ -53,7 +55,8 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         "claims/europe_epochs": 600,
     },
     "Published experiments": {
-        "papers/block_size_ring": 5,
+        **dict.fromkeys(("papers/block_size_ring", "papers/cardano_transfer"), 5),
+        **dict.fromkeys(("papers/cardano_cold", "papers/jolteon_batches"), 10),
         "papers/cometbft_idle": 60,
         **dict.fromkeys(("papers/jolteon_aws", "papers/mysticeti_aws", "papers/orbitbft_planes"), 10),
         **dict.fromkeys(("papers/jolteon_10", "papers/jolteon_one_dead", "papers/jolteon_three_dead"), 10),

@@ -53,7 +53,7 @@ def _list_examples(as_json: bool) -> None:
     for topic, times in topics.items():
         print(f"{topic}:")
         for name, time_s in times.items():
-            time = "" if time_s is None else f"{time_s:g} s" if time_s < 60 else f"{time_s / 60:g} min"
+            time = "" if time_s is None else f"{time_s:g} s" if time_s < 60 else f"{time_s / 60:.0f} min"
             head = f"  {name:<{indent}}{time:>6}  "
             hanging = " " * len(head)
             print(
