@@ -78,15 +78,16 @@ def python_without_unix(folder, *arguments):
 @pytest.mark.parametrize(
     ("commands", "printed"),
     [
-        ([f"run {SHORT}", "report", "export runs/latest out.xlsx"], "– MB"),
-        ([f"sweep {SHORT} --vary consensus.protocol=pbft,simplex --repeat 2 --workers 1"], "Over 2 repetitions"),
+        ([f"run {SHORT} --verbose", "report", "export runs/latest out.xlsx"], "– MB"),
+        ([f"sweep {SHORT} --vary consensus.protocol=pbft,simplex --repeat 2 --workers 1"], "over 2 repetitions"),
         (["fuzz pbft --runs 2"], "pbft"),
         (["sky smoke"], "satellites"),
         (["doctor"], "real nodes need"),
     ],
 )
 def test_virtual_time_needs_nothing_that_only_unix_has(commands, printed, tmp_path):
-    assert printed in "".join(python_without_unix(tmp_path, "-m", "quorbit", *each.split()) for each in commands)
+    out = "".join(python_without_unix(tmp_path, "-m", "quorbit", *each.split()) for each in commands)
+    assert printed in " ".join(out.split())
 
 
 @pytest.mark.validate

@@ -93,7 +93,8 @@ def test_the_list_has_each_example_with_its_question(capsys: pytest.CaptureFixtu
     assert text.startswith("Start here:\n  smoke ")
     assert sorted(entries) == sorted(all_examples())
     assert len(entries) == len(list(FOLDER.rglob("*.toml")))
-    assert {name for times in TOPICS.values() for name in times} <= set(entries)
+    assert {name for times in TOPICS.values() for name in times} == set(entries), "each example has a topic"
+    assert all(re.match(r"  \S+ +\d+ (s|min)  \S", line) for line in entries.values())
     words = " ".join(text.split())
     assert all(example.text("question") in words for example in all_examples().values())
     assert words.count("Needs a file of your own: --set shell.0.file=PATH") == 1
