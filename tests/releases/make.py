@@ -1,6 +1,6 @@
 """Make what a release leaves in its folder here, with that release: `README.md` says how.
 
-It finishes a folder that has `scenarios/`, `commands.txt`, `programs/` and `installed/`, which people write, and plays
+It finishes a folder that has `scenarios/`, `commands.txt` and `programs/`, which people write, and plays
 those with the release first: what does not work there is no promise.
 """
 
@@ -15,34 +15,41 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from built_in_studies import all_identifiers
 from outcomes import outcomes
 from played_commands import check, check_program, parts_of
 from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
 STORED = {
-    "run": "run scenarios/cities_through_satellites_tendermint.toml --set duration_s=2",
-    "run_of_own_protocol": "run started/scenario.toml --set duration_s=5",
-    "run_of_nodes": "run scenarios/aggregate_pbft.toml --bus mqtt --time-scale 8 --set duration_s=1",
-    "failed_run": "run scenarios/a_quorum_too_small_tendermint.toml --set expect.safety=true",
-    "run_with_contacts": "run scenarios/contacts_pbft.toml",
+    "run_with_epochs": "run scenarios/epochs_pbft.toml",
+    "run_with_transport": "run scenarios/tcp_and_batches_jolteon.toml",
+    "run_of_replica_program": "run replica/scenario.toml --set duration_s=3 committee.0.count=4",
+    "served_chain": "serve scenarios/ledger_tendermint.toml --port 0 --no-live"
+    " --set duration_s=2 mqtt.lateness_budget_ms=1000",
     "study": "sweep study.toml --workers 1",
-    "emulation": "emulate smoke --set duration_s=3 -- bash -c 'echo {number} > /dev/udp/10.0.0.1/9; sleep 1'",
 }
-"""Commands whose folders are kept, by name."""
+"""Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
 
 
 def make(folder):
     """Finish the folder of a release."""
-    play_all(folder)
-    shutil.rmtree(folder / "started", ignore_errors=True)
-    quorbit(folder, "init started")
+    for name, options in (("started", ""), ("replica", "--language javascript")):
+        shutil.rmtree(folder / name, ignore_errors=True)
+        quorbit(folder, f"init {name} {options}")
     store(folder)
+    play_all(folder)
     earlier = {promise for file in RELEASES.glob("*/surface.txt") if file.parent != folder for promise in read(file)}
     (folder / "surface.txt").write_text(listing(each for each in surface() if each not in earlier), encoding="utf-8")
     found = {file.stem: outcomes(file) for file in sorted((folder / "scenarios").glob("*.toml"))}
-    lines = (f"{json.dumps(name)}: {json.dumps(numbers)}" for name, numbers in found.items())
-    (folder / "outcomes.json").write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
+    write_by_line(folder / "outcomes.json", found)
+    write_by_line(folder / "studies.json", all_identifiers())
+
+
+def write_by_line(file, found):
+    """Write a JSON object with one line for each key."""
+    lines = (f"{json.dumps(name)}: {json.dumps(value)}" for name, value in found.items())
+    file.write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
 
 
 def read(file):

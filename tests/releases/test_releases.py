@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import shutil
+from functools import cache
 from pathlib import Path
 
 import pytest
 from pyarrow import parquet
 from scipy.stats import mannwhitneyu
 
-from quorbit import Result
+from quorbit import Result, load_scenario, simulate
+from tests.releases.built_in_studies import identifiers
 from tests.releases.forked_commands import command_server
 from tests.releases.outcomes import SEEDS, outcome
 from tests.releases.played_commands import check, check_program, parts_of
@@ -81,6 +83,26 @@ def test_what_is_drawn_keeps_its_distribution(scenario):
             assert not then or not now or mannwhitneyu(then, now).pvalue > 1e-5, f"{key}: {now} after {then}"
 
 
+# -- built-in studies -------------------------------------------------------------------------------------------------
+
+identifiers_today = cache(identifiers)
+
+
+def built_in_studies():
+    """A parameter for each built-in study of each release."""
+    for file in sorted(RELEASES.glob("*/studies.json")):
+        for name, promised in json.loads(file.read_text(encoding="utf-8")).items():
+            marks = () if name == "who_leads" else pytest.mark.validate
+            yield pytest.param(name, promised, id=f"{file.parent.name}-{name}", marks=marks)
+
+
+@pytest.mark.parametrize(("name", "promised"), [*built_in_studies()])
+def test_a_built_in_study_keeps_its_columns_and_variants(name, promised):
+    today = identifiers_today(name)
+    assert promised["columns"].items() <= today["columns"].items(), "keep an old heading in [study.aliases]"
+    assert {*promised["variants"]} <= {*today["variants"]}
+
+
 # -- commands and programs --------------------------------------------------------------------------------------------
 
 
@@ -111,6 +133,22 @@ def test_a_program_runs(program, as_user):
 def test_what_init_wrote_passes_its_own_test(starter, as_user):
     as_user(starter.parent)
     check_program("-m", "pytest", "-q", "started")
+
+
+def need_node():
+    if shutil.which("node") is None:
+        pytest.skip("Node.js is not installed")
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("scenario", cases("replica/scenario.toml"))
+def test_a_replica_program_runs_and_restarts(scenario):
+    need_node()
+    crash = 'fault=[{kind="crash", target="replica/1", window_s=[1, 3]}]'
+    result = simulate(load_scenario(scenario, ["duration_s=8", "committee.0.count=4", crash]))
+    assert result.ok
+    assert result.consensus.committed_blocks >= 5
+    assert not result.consensus.never_committed
 
 
 # -- what is stored ---------------------------------------------------------------------------------------------------
@@ -162,6 +200,8 @@ assert again.ok and again.consensus.committed_blocks == stored.consensus.committ
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", cases("stored/*/protocol"))
 def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_user):
+    if any(protocol.rglob("*.js")):
+        need_node()
     as_user(protocol.parents[2])
     shutil.rmtree("started")
     check_program("-c", REPEAT, f"stored/{protocol.parent.name}")
