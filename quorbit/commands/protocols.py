@@ -45,7 +45,6 @@ def protocols(
 
 
 def _show_protocol(name: str, as_json: bool) -> int:
-    """Print the declared properties and the parameters of one protocol."""
     from quorbit.commands.protocol_facts import describe, describe_parameters
     from quorbit.node.protocol_registry import load_protocol
 

@@ -32,10 +32,7 @@ begins. A gap is a time without any."""
 
 
 def sky_tables(found: Mapping[str, Any]) -> Group:
-    """Format the overview of a network as terminal tables: general figures, shells, stations, links and routes.
-
-    `found` is the dictionary that `analysis.network_statistics.survey` returns.
-    """
+    """Format the overview of a network as terminal tables: general figures, shells, stations, links and routes."""
     single = {key: found[key] for key in found if not _is_list(found[key]) and key != "contacts"}
     parts: list[RenderableType] = [_values_table("", single)]
     for key in ("shells", "planes", "conditions", "stations", "handovers", "links"):
@@ -56,10 +53,7 @@ def sky_tables(found: Mapping[str, Any]) -> Group:
 
 
 def _describe_contacts(contacts: Mapping[str, Any]) -> str:
-    """Describe in a few sentences how often links come up in a store-and-forward network, and how long delivery takes.
-
-    The text also gives the protocol's timeouts in this network.
-    """
+    """Describe how often store-and-forward links come up, how long delivery takes, and the timeouts."""
     times = {
         "Δ is {}": contacts["delta_s"],
         "the first view lasts {}": contacts["first_view_s"],
@@ -101,10 +95,7 @@ def _stations_table(rows: Sequence[Mapping[str, Any]]) -> Table:
 
 
 def route_tables(found: Mapping[str, Any]) -> Group:
-    """Build a table for each pair of endpoints that shows how their route changes over time.
-
-    `found` holds the routes and delays that `quorbit sky --between` computed.
-    """
+    """Build a table of the route over time for each pair of endpoints in `quorbit sky --between`."""
     routes: dict[str, list[dict[str, object]]] = {}
     for delay in found["delays"]:
         routes.setdefault(f"{delay['source']} to {delay['target']}", []).append(_route_row(delay))
@@ -223,10 +214,7 @@ def data_tables(found: Mapping[str, Any]) -> Group:
 
 
 def _survival(found: Mapping[str, Any]) -> str:
-    """Return a sentence that says how many orbital planes can fail before erasure-coded data is lost.
-
-    `found` holds the results of `quorbit sky --data`.
-    """
+    """Return a sentence that says how many orbital planes can fail before erasure-coded data is lost."""
     needed, columns, left = found["needed"], found["columns"], found["columns_left"]
     rebuild = f"Any {needed:,} of {counted(columns, 'column')} rebuild the data"
     if left < needed:
@@ -247,7 +235,6 @@ def _who(found: Mapping[str, Any]) -> str:
 
 
 def _values_table(title: str, values: Mapping[str, object]) -> Table:
-    """Build a two-column table with one row per key and value."""
     table = Table(title=title or None, title_justify="left", show_header=False, box=None, pad_edge=False)
     table.add_column()
     table.add_column(justify="right" if title else "left")

@@ -105,7 +105,6 @@ def warn(sentences: Iterable[str]) -> None:
 
 
 def print_json(value: Mapping[str, Any] | Sequence[Any]) -> None:
-    """Print a value as indented JSON on stdout, and flush."""
     stdout = _RESULTS.get() or sys.stdout
     escaped = not (stdout.encoding or "utf").lower().startswith("utf")
     print(json.dumps(value, indent=2, ensure_ascii=escaped, allow_nan=False), file=stdout, flush=True)
@@ -126,10 +125,7 @@ def print_page(file: Path, show: bool) -> None:
 
 
 def print_table(renderable: "RenderableType") -> None:
-    """Print a rich table or other renderable on stdout, and flush.
-
-    If stdout is a file or a pipe, the output is laid out for a width of `WIDE` characters.
-    """
+    """Print a rich renderable on stdout, `WIDE` characters wide for a file or a pipe, and flush."""
     from quorbit.commands.literal_console import LiteralConsole
 
     stdout = _RESULTS.get() or sys.stdout

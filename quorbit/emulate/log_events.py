@@ -49,7 +49,6 @@ class RunStart:
 
     @classmethod
     def now(cls, start_s: int) -> RunStart:
-        """Record the current time as the start of a run."""
         return cls(start_s, time.time(), time.monotonic_ns())
 
 

@@ -73,10 +73,7 @@ ATTEMPTS = 30
 
 
 def combine(protocols: Sequence[str], seed: int, number: int) -> Tables:
-    """Draw a random scenario that mixes many features, to fuzz the simulator itself.
-
-    The scenario uses one of `protocols`. The same `seed` and `number` always give the same scenario.
-    """
+    """Draw a scenario that mixes many features, to fuzz the simulator. `seed` and `number` determine it."""
     # The scenario has at most f Byzantine replicas. Its delay bound Δ is long enough for a broadcast without queueing.
     # The run is not required to commit any block.
 
@@ -223,10 +220,7 @@ def _add_censor(rng: random.Random, tables: Tables) -> None:
 
 
 def _add_orbital_fault(rng: random.Random, tables: Tables) -> None:
-    """Sometimes add a fault that is active only under an orbital condition, such as eclipse.
-
-    The new fault is a copy of a random fault that the scenario already has.
-    """
+    """Sometimes add a copy of a fault that is active only under an orbital condition, such as eclipse."""
     if "shell" not in tables or not tables["fault"] or rng.random() > 0.5:
         return
     fault = {**rng.choice(tables["fault"]), "during": rng.choice(sorted(CONDITIONS))}
@@ -272,10 +266,7 @@ def _resolve_reference(schema: JsonSchema) -> JsonSchema:
 
 
 def _set_keys(rng_for: RngFactory, share: float, tables: Tables) -> None:
-    """Give random values to some of the keys that the scenario `tables` leaves unset.
-
-    `share` is the probability that a key is chosen. The protocol's parameters are included.
-    """
+    """Give each unset key, including the protocol's parameters, a random value with the probability `share`."""
     by_stake = load_protocol(tables["consensus"]["protocol"]).facts.by_stake
     for key, schema in _schema()["properties"].items():
         if key in NOT_FROM_SCHEMA:
@@ -294,10 +285,7 @@ def _set_keys(rng_for: RngFactory, share: float, tables: Tables) -> None:
 
 
 def _item_schema(items: JsonSchema, item: Tables) -> JsonSchema:
-    """Return the JSON Schema that applies to the list entry `item`, such as one `[[shell]]` table of a scenario.
-
-    `items` is the schema of all entries of the list, and may offer several alternatives.
-    """
+    """Return the JSON Schema of the list entry `item`, among the alternatives that `items` offers."""
     # Among alternatives, the entry's `pattern` key selects one.
     kinds = [_resolve_reference(kind) for kind in items.get("oneOf", [items])]
     return next(kind for kind in kinds if len(kinds) == 1 or kind["properties"]["pattern"]["const"] == item["pattern"])
@@ -370,11 +358,7 @@ def _repair(rng: random.Random, tables: Tables) -> World:
 
 
 def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool) -> None:
-    """Fix the invalid key at `path` in the scenario `tables`, by removing the key or giving it a random value.
-
-    Set `late` after earlier repairs have failed. The key then gets its default, if it has one, instead of a random
-    value.
-    """
+    """Remove the invalid key at `path`, or give it a random value or, if `late`, its default if it has one."""
     # A key that `tables` sets is removed. Otherwise the rejected value is inherited, for example from a preset, and
     # must be overridden.
     if (path[0], path[-1]) == ("committee", "on"):

@@ -65,10 +65,7 @@ delays that a broadcast takes."""
 
 
 def draw(protocol: str, seed: int, number: int, in_orbit: float = 0.25) -> Tables:
-    """Draw random scenario `number` of this `seed` for fuzzing `protocol`, as the tables of a scenario file.
-
-    With probability `in_orbit` the scenario has satellites. Otherwise its network has synthetic delays and no orbits.
-    """
+    """Draw the tables of scenario `number`: with satellites with probability `in_orbit`, else synthetic delays."""
     replica_class = load_protocol(protocol)
     facts = replica_class.facts
     rng = python_random(seed, f"fuzz/{protocol}/{number}")
@@ -160,8 +157,7 @@ def draw_sleeper(protocol: str, seed: int, number: int) -> Tables:
 
 
 def draw_flapping(protocol: str, seed: int, number: int) -> Tables:
-    """Draw a scenario in which one replica crashes repeatedly, each time while it still fetches blocks that
-    it missed."""
+    """Draw a scenario in which one replica crashes repeatedly while it still fetches the blocks that it missed."""
     facts, rng = load_protocol(protocol).facts, python_random(seed, f"fuzz/{protocol}/{number}/flapping")
     n = max(facts.resilience + 1, facts.shape.chain + 2 if isinstance(facts.shape, Chained) else 0)
     place, delta_ms = _draw_laboratory(rng, n)
@@ -254,10 +250,7 @@ def _draw_handover_load(rng: random.Random, tables: Tables, candidates: int) -> 
 
 
 def _draw_boundary_fault(rng: random.Random, hosts: int, length_s: float, timeout_s: float) -> Tables:
-    """Draw a crash, a partition, message loss or delay that begins near the end of an epoch.
-
-    Epochs last `length_s`, and the fault is placed at the end of one of the first three.
-    """
+    """Draw a crash, a partition, message loss or delay that begins near the end of an epoch."""
     begin_s = max(0.0, length_s * rng.randint(1, 3) + rng.uniform(-1, 1) * min(timeout_s, length_s / 2))
     window_s = [round(begin_s, 3), round(min(begin_s + 0.002 + rng.expovariate(1 / length_s), 4 * length_s), 3)]
     target = [f"replica/{host}" for host in sorted(rng.sample(range(hosts), rng.randint(1, max(1, hosts // 2))))]
@@ -284,7 +277,6 @@ def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
 
 
 def committee_size(tables: Tables) -> int:
-    """Return the number of replicas in a scenario."""
     return len(_weights(tables))
 
 
@@ -369,10 +361,7 @@ def _draw_stakes(rng: random.Random, place: Tables, facts: ProtocolFacts, faulty
 
 
 def _draw_laboratory(rng: random.Random, n: int) -> tuple[Tables, float]:
-    """Draw a network of `n` replicas with synthetic delays and no orbits.
-
-    Returns the scenario tables for the network, and an upper bound on its delays in ms.
-    """
+    """Draw the tables of a network with synthetic delays. Return them and a bound on the delays in ms."""
     # The bound sometimes equals the longest delay.
     low_ms = rng.randint(1, 30)
     high_ms = low_ms + rng.randint(1, 60)
@@ -388,8 +377,7 @@ def _draw_laboratory(rng: random.Random, n: int) -> tuple[Tables, float]:
 
 
 def _draw_shell(rng: random.Random, n: int) -> tuple[Tables, float]:
-    """Draw a small shell with `n` replicas on satellites and ground stations. Return its tables and its delay bound in
-    ms."""
+    """Draw a small shell with replicas on satellites and stations. Return its tables and its delay bound in ms."""
     shell: Tables = {
         "name": "s1",
         "pattern": rng.choice(["walker_delta", "walker_star"]),
@@ -415,10 +403,7 @@ def _draw_shell(rng: random.Random, n: int) -> tuple[Tables, float]:
 
 
 def _draw_link_model(rng: random.Random) -> Tables:
-    """Draw a scenario's `network` keys for rate-limited links and a method of broadcasting.
-
-    In 60 % of the calls the result is empty, so that the network models only delays.
-    """
+    """Draw the `network` keys for rate-limited links and a method of broadcasting; none in 60 % of the calls."""
     if rng.random() < 0.6:
         return {}
     dissemination = rng.choice(list(DISSEMINATIONS.values()))
@@ -445,10 +430,7 @@ def _draw_faulty(rng: random.Random, facts: ProtocolFacts, n: int) -> list[int]:
 
 
 def _draw_faulty_by_plane(rng: random.Random, planes: Planes) -> list[int]:
-    """Draw a tolerable set of faulty replicas for a protocol that groups its replicas by orbital plane.
-
-    The replicas stay faulty for the whole run.
-    """
+    """Draw a tolerable set of permanently faulty replicas for a protocol that groups them by orbital plane."""
     # The protocol agrees within each plane, and then between planes. Up to f planes may have any number of faulty
     # replicas. In every other plane fewer than a third are faulty, and the first replica, which votes for the plane, is
     # honest.
@@ -539,10 +521,7 @@ def _draw_adversary(rng: random.Random, facts: ProtocolFacts, replica: int, n: i
 def _draw_extra_behaviours(
     rng_for: Callable[[str], random.Random], faults: Sequence[Tables], faulty: Sequence[int]
 ) -> Iterator[Tables]:
-    """Yield random extra faults, each of which gives another attack to a replica that is already Byzantine.
-
-    `faults` has the scenario's faults so far, and `faulty` has the numbers of its faulty replicas.
-    """
+    """Yield random extra faults, each of which gives another attack to a replica that is already Byzantine."""
     # Each behaviour has its own random generator, which `rng_for` returns.
     for behaviour in (name for name, each in BEHAVIOURS.items() if each.drawn_alone):
         rng = rng_for(behaviour)
@@ -553,10 +532,7 @@ def _draw_extra_behaviours(
 
 
 def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float) -> Tables:
-    """Draw random values for some of a protocol's parameters, and return them by name.
-
-    Durations are drawn in proportion to the network's delay bound `delta_ms`.
-    """
+    """Draw some of a protocol's parameters, by name. Durations are in proportion to `delta_ms`."""
     # Only parameters that a built-in protocol also has are drawn, because the valid range of others is unknown.
     # Durations are at most a few Δ, so that no replica waits for longer than a view lasts.
     chosen = {}

@@ -35,15 +35,11 @@ class WorkerPair:
         self._workers = [HashWorker(seed) for seed in HASH_SEEDS]
 
     def submit(self, tables: Tables) -> Callable[[], Trial]:
-        """Start the scenario `tables` in both processes, and return a function that waits for the outcome.
-
-        The outcome has a failed determinism check if the two runs differ.
-        """
+        """Start a scenario in both processes. Return a function that awaits the outcome, failed if they differ."""
         one, other = (worker.submit(tables) for worker in self._workers)
         return lambda: _compare_trials(one.result(), other.result())
 
     def close(self) -> None:
-        """End both processes."""
         for worker in self._workers:
             worker.close()
 
@@ -97,10 +93,7 @@ def run_engine_campaign(
 def _run_in_order(
     pairs: Sequence[WorkerPair], protocols: Sequence[str], seed: int, numbers: Iterator[int]
 ) -> Iterator[tuple[int, Tables, Trial]]:
-    """Generate and run one random scenario for each of `numbers`, and yield (number, scenario, outcome) in that order.
-
-    The scenarios run in parallel, each on one of the `pairs` of worker processes.
-    """
+    """Run a random scenario for each of `numbers` on `pairs`, and yield (number, scenario, outcome) in order."""
     under_way: deque[tuple[int, Tables, Callable[[], Trial]]] = deque()
     for number in numbers:
         tables = combine(protocols, seed, number)

@@ -68,10 +68,7 @@ def _simplify_scenario(tables: Tables) -> Iterator[Tables]:
 
 
 def _without_keys(tables: Tables) -> Iterator[Tables]:
-    """Yield copies of a scenario that each lack one key, table or list item, starting at the top level.
-
-    The copies are not validated, and many are invalid.
-    """
+    """Yield copies of a scenario, often invalid, that each lack one key, table or item, top level first."""
     if "epochs" in tables["consensus"]:
         yield {**tables, "consensus": {key: value for key, value in tables["consensus"].items() if key != "epochs"}}
     paths: deque[tuple[Any, ...]] = deque((key,) for key in tables if key not in _LEFT_ALONE)
@@ -93,10 +90,7 @@ def _without_keys(tables: Tables) -> Iterator[Tables]:
 
 
 def _without_one_replica(tables: Tables) -> Iterator[Tables]:
-    """Yield a copy of the scenario with one replica removed: the last one that is not involved in any fault.
-
-    Later replicas are renumbered. Nothing is yielded if every replica is a target or victim of a fault.
-    """
+    """Yield the scenario without its last replica that no fault involves, if any. Later ones are renumbered."""
     named = {name for fault in tables["fault"] for key in _NAMES for name in fault.get(key, ())}
     spare = [i for i in range(committee_size(tables)) if f"replica/{i}" not in named]
     if not spare:

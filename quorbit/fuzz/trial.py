@@ -30,14 +30,10 @@ FEATURES = ("view changes", "locks", "equivocations", "restarts", "partitions", 
 
 
 class RunFeatures(Observer):
-    """An observer that records whether a run had view changes, locks, equivocations and restarts, and whether it
-    recovered."""
+    """Records whether a run had view changes, locks, equivocations and restarts, and whether it recovered."""
 
     def __init__(self, heal_ns: int | None, awaited: frozenset[int]) -> None:
-        """Create an observer that checks whether the replicas in `awaited` commit again after the faults end.
-
-        `heal_ns` is the time at which the faults end. Pass None if no recovery is expected.
-        """
+        """Check that `awaited` commit again after `heal_ns`, the faults' end; None if no recovery is expected."""
         self._heal_ns = heal_ns
         self._stuck = set(awaited)
         self.view_changes = False

@@ -80,10 +80,7 @@ def format_precise_time(time_ms: float | None) -> str:
 
 
 def format_time_range(least_ms: float, most_ms: float) -> str:
-    """Format a range of times, such as `140 to 350 ms` or `20 min to 11.3 h`.
-
-    If both ends round to the same text, only one time is shown.
-    """
+    """Format a range such as `140 to 350 ms` or `20 min to 11.3 h`, or one time if both ends round to it."""
     least, most = time_text(least_ms), time_text(most_ms)
     digits, unit = least.split(" ")
     return most if least == most else f"{digits if most.endswith(f' {unit}') else least} to {most}"

@@ -66,7 +66,6 @@ class Comparison:
 
     @property
     def repetitions(self) -> int:
-        """The number of repetitions."""
         return len(next(iter(self.values.values())))
 
     @property
@@ -100,10 +99,7 @@ class Comparison:
         return disjoint | find_differences({name: self.values[name] for name in names})
 
     def within(self, share: float) -> bool:
-        """Return True if every variant's mean is known to the relative precision `share`, such as 0.02 for ±2 %.
-
-        The precision is taken from the confidence intervals.
-        """
+        """Return True if every variant's interval is within `share` of its mean, such as 0.02 for ±2 %."""
         return all(found.half <= share * abs(found.mean) for found in self.estimates.values() if found.count)
 
     def points(self) -> list[Point]:
@@ -148,10 +144,7 @@ class Comparison:
         return fmean(values) if values else None
 
     def _pool_shares(self, contender: Contender) -> Contender:
-        """Recompute a variant's rate, such as its fork rate, from all its runs together.
-
-        Returns an updated copy of `contender`, the variant's result. Metrics that are not rates are left unchanged.
-        """
+        """Return `contender` with a rate, such as the fork rate, recomputed from all its runs together."""
         # The counts are summed over all repetitions, because one repetition may have too few events for a good
         # estimate.
         if not self.metric.is_share:
@@ -162,10 +155,7 @@ class Comparison:
         return replace(contender, estimate=pool_rate(hits, of)) if len(of) else contender
 
     def _clip_intervals(self, contender: Contender, best: Estimate) -> Contender:
-        """Limit a variant's confidence intervals to possible values. For example, a rate cannot exceed 100 %.
-
-        Returns an updated copy of `contender`, the variant's result. `best` is the estimate for the best variant.
-        """
+        """Return `contender` with its intervals limited to possible values: a rate cannot exceed 100 %."""
         metric, found = self.metric, contender.estimate
         if not math.isfinite(found.half):
             return contender

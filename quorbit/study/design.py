@@ -110,10 +110,7 @@ class Design(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
 
     def level(self, variant: str, factor: int | None = None) -> Level:
-        """Return the value that a variant gives to one varied setting.
-
-        `factor` is the index of that setting. It defaults to the setting on the x-axis.
-        """
+        """Return the value that a variant gives to the factor with this index, by default that of the x-axis."""
         factor = self.main if factor is None else factor
         return self.factors[factor].levels[self.variants[variant][factor]]
 
@@ -130,10 +127,7 @@ class Design(msgspec.Struct, frozen=True):
         return [found[rest] for rest in sorted(found)]
 
     def label(self, variant: str, factors: Iterable[int] | None = None) -> str:
-        """Return a variant's display name, which lists the values of its varied settings: "100 kB, no ISLs".
-
-        `factors` has the indices of the settings to include. By default all are included.
-        """
+        """Return a variant's values of `factors` (indices; by default all) as a name: "100 kB, no ISLs"."""
         chosen = range(len(self.factors)) if factors is None else factors
         return ", ".join(self.level(variant, factor).phrase for factor in chosen)
 
@@ -150,10 +144,7 @@ class Design(msgspec.Struct, frozen=True):
         )
 
     def describe(self, variants: Collection[str]) -> str:
-        """Return a short description of a set of variants, or "" if the set holds all variants of the study.
-
-        For example, the set of all variants without inter-satellite links is described as "no ISLs".
-        """
+        """Describe a set of variants briefly, such as "no ISLs", or return "" if it holds them all."""
         names = [name for name in self.variants if name in variants]
         used = [sorted({self.variants[name][index] for name in names}) for index in range(len(self.factors))]
         if all(name in variants for name, levels in self.variants.items() if all(map(list.__contains__, used, levels))):
@@ -171,10 +162,7 @@ class Design(msgspec.Struct, frozen=True):
         return text[:1].upper() + text[1:]
 
     def qualify(self, subject: str, clause: str) -> str:
-        """Join `subject` and `clause` into a sentence, such as "Over fibre: no block became final."
-
-        `subject` names the study variants that the sentence is about, and may be empty.
-        """
+        """Return a sentence such as "Over fibre: no block became final." `subject` may be empty."""
         return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
 
     def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
@@ -200,10 +188,7 @@ def name_value(key: str, value: str) -> str:
 
 
 def list_levels(factor: Factor, indices: Sequence[int]) -> str:
-    """Format some values of a varied setting (`factor`) as a phrase, such as "1 and 10 MB" or "4 to 128 replicas".
-
-    `indices` selects the values.
-    """
+    """Format the values of `factor` at `indices` as a phrase, such as "1 and 10 MB" or "4 to 128 replicas"."""
     phrases = [factor.levels[index].phrase for index in indices]
     if not factor.numeric:
         return join_words(phrases) if len(phrases) <= MOST_NAMED else f"{phrases[0]} and {len(phrases) - 1} others"
@@ -213,10 +198,7 @@ def list_levels(factor: Factor, indices: Sequence[int]) -> str:
 
 
 def drop_shared_words(phrases: Sequence[str]) -> list[str]:
-    """Remove repeated words from a list of phrases: ["1 MB", "10 MB"] becomes ["1", "10 MB"].
-
-    A common prefix is kept in the first phrase only, and a common suffix in the last.
-    """
+    """Remove the prefix or suffix that phrases share: ["1 MB", "10 MB"] becomes ["1", "10 MB"]."""
     words = [phrase.split(" ") for phrase in phrases]
     if len(words) < 2:
         return list(phrases)
@@ -233,6 +215,5 @@ def drop_shared_words(phrases: Sequence[str]) -> list[str]:
 
 
 def join_words(words: Sequence[str]) -> str:
-    """Join words with commas and "and"."""
     *others, last = words
     return f"{', '.join(others)} and {last}" if others else last

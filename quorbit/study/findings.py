@@ -87,7 +87,6 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_values(self) -> bool:
-        """True if any variant has a value."""
         return any(point.mean is not None for point in self.variants)
 
     def marked_caveats(self, variant: str) -> list[Caveat]:
@@ -95,8 +94,7 @@ class Measure(msgspec.Struct, frozen=True, kw_only=True):
         return [caveat for caveat in self.caveats if caveat.marked and variant in caveat.variants]
 
     def display(self, name: str) -> tuple[str, DisplayUnit]:
-        """Return the heading and the display unit for a table column that shows this metric. `name` is the column's
-        name."""
+        """Return the heading and the display unit of this metric's column, which is called `name`."""
         # A column with the default name gets a convenient unit, such as seconds for long times. A column that the user
         # named keeps the stored unit, because the name may mention that unit. Fractions are always shown in percent.
         label = Metric(self.metric).label
@@ -134,10 +132,7 @@ class Capacity(msgspec.Struct, frozen=True):
 
 
 class Findings(Measure, frozen=True, kw_only=True):
-    """The complete outcome of a study, from which its tables, figures and report are made.
-
-    It holds the comparison of the variants by each metric, the study's design, the warnings and the scenario.
-    """
+    """The complete outcome of a study, from which its tables, figures and report are made."""
 
     design: Design
     columns: dict[str, Measure] = {}
@@ -219,18 +214,12 @@ class Findings(Measure, frozen=True, kw_only=True):
         return {text: _MARKS[index % len(_MARKS)] * (1 + index // len(_MARKS)) for index, text in enumerate(texts)}
 
     def footnotes(self, *, unmarked: bool = True) -> list[str]:
-        """Return the text of each footnote, preceded by its symbol.
-
-        If `unmarked` is set, the general caveats, which have no symbol, are appended.
-        """
+        """Return each footnote with its symbol, followed with `unmarked` by the caveats that have none."""
         notes = dict.fromkeys(caveat.text for caveat in self.shown_caveats if unmarked and not caveat.marked)
         return [*(f"{mark} {text}" for text, mark in self.marks.items()), *notes]
 
     def describe_warnings(self) -> list[str]:
-        """Return the study's warnings as sentences, each naming the variants that it concerns.
-
-        The list covers varied keys that had no effect, and the warnings of individual runs.
-        """
+        """Return sentences on varied keys without effect and on the runs' warnings, each naming its variants."""
         texts = [
             self.design.qualify(self.design.describe(caveat.variants), caveat.summary) if caveat.marked else caveat.text
             for caveat in self.caveats
@@ -243,6 +232,5 @@ class Findings(Measure, frozen=True, kw_only=True):
         return texts
 
     def to_dict(self) -> dict[str, Any]:
-        """Convert the findings to dictionaries and lists for JSON."""
         found: dict[str, Any] = msgspec.to_builtins(self)
         return {key: value for key, value in found.items() if value or key not in ("columns", "aliases", "capacities")}

@@ -35,8 +35,6 @@ _MOST_REPEATED: Final = 4
 
 @dataclass(frozen=True)
 class Plan:
-    """A study that has been prepared for running, with all its variants worked out."""
-
     name: str
     study: Study
     sweep: Sweep
@@ -50,7 +48,6 @@ class Plan:
 
     @property
     def metric(self) -> str:
-        """The metric by which the variants are compared."""
         return self.study.metric or next(iter(self.study.metrics), "") or metric_for(self.sweep.variants.values())
 
     def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:

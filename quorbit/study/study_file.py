@@ -119,10 +119,7 @@ def _explain_mistake(error: msgspec.ValidationError, table: Any) -> str:
 
 
 def unread_warnings(file: Path) -> list[str]:
-    """Return a warning if a study file has keys outside its `[study]` table.
-
-    Such keys look like scenario settings, but they are ignored.
-    """
+    """Return a warning if a study file has keys outside its `[study]` table, which are ignored."""
     tables = _tables_in(file)
     if "study" not in tables or len(tables) == 1:
         return []

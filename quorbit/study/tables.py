@@ -40,8 +40,6 @@ class Cell(NamedTuple):
 
 @dataclass(frozen=True)
 class Table:
-    """One table of a study."""
-
     header: list[str]
     rows: list[list[Cell]]
     title: str = ""
@@ -51,7 +49,6 @@ class Table:
 
     @property
     def texts(self) -> list[list[str]]:
-        """The rows as plain text."""
         return [list(map(str, row)) for row in self.rows]
 
 
@@ -79,10 +76,7 @@ def _tabulate_knees(findings: Findings) -> Table:
 
 
 def _tabulate_variants(findings: Findings) -> list[Table]:
-    """Build the tables that compare a study's variants. Normally there is one table, with a row per variant.
-
-    A study that varies several settings may instead get one table per metric, laid out as a grid of those settings.
-    """
+    """Build the table of a study's variants, or a grid for each metric if several settings vary."""
     design, shown = findings.design, findings.shown
     if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):
         shown = {findings.x.label: findings.x, **shown}
@@ -147,10 +141,7 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
 
 
 def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
-    """Return extra columns, such as the block interval and messages per block, for a study table with only one metric.
-
-    The result has the form {heading: {variant name: cell}}. Empty columns are omitted.
-    """
+    """Return the non-empty extra columns of a table with one metric, as {heading: {variant name: cell}}."""
     columns = {}
     if findings.design.axis.numeric:
         unit = findings.display(findings.label)[1]

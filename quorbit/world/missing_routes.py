@@ -102,10 +102,7 @@ def isl_limit_warning(
 def _count_connections(
     scenario: Scenario, topology: Topology, members: Sequence[str], outages: Sequence[Outage]
 ) -> int:
-    """Count the routes between the endpoints in `members` at time 0.
-
-    If `members` is empty, count the inter-satellite links instead.
-    """
+    """Count the routes between `members` at time 0 or, without members, the inter-satellite links."""
     if not members:
         return len(topology.isl_at(0.0))
     return int(build_delay_map(scenario, members, topology, outages).at(0).reachable.sum())

@@ -74,8 +74,7 @@ class Arena:
         ]
 
     def spawn(self, node: int) -> StateMachine:
-        """Create the replica of `node`. Its random generator is freshly seeded, so earlier simulations cannot affect
-        it."""
+        """Create the replica of `node`, freshly seeded, so that earlier simulations cannot affect it."""
         seat = replace(self.seats[node], random=random.Random(node))
         if seat.me != self.space.twin:
             return self.protocol(seat)
@@ -94,20 +93,14 @@ class Arena:
         )
 
     def hearing(self, groups: Partition, told: tuple[int, ...] = ()) -> Hearing:
-        """Return a table of which nodes can hear each other when the network is partitioned into `groups`.
-
-        The nodes in `told` are exempt: they receive messages from every group.
-        """
+        """Return which nodes hear each other in the partition `groups`. Those in `told` hear every group."""
         hearing = self._hearing.get((groups, told))
         if hearing is None:
             hearing = self._hearing[groups, told] = Hearing(groups, self.space.committee.n, self.space.twin, told)
         return hearing
 
     def hearing_votes(self, choice: Round) -> Hearing:
-        """Return a lookup table of which nodes receive each node's votes during the test round `choice`.
-
-        A round may partition the network differently for votes than for other messages.
-        """
+        """Return which nodes receive each node's votes in the round `choice`, which may partition votes apart."""
         groups = choice.votes_reach
         return self.hearing(groups, groups[0]) if groups else self.hearing(choice.groups)
 
@@ -116,7 +109,6 @@ class Arena:
         return Rounds(self.schedule(choices), self.protocol, self.space.committee)
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
-        """Return the leader of `view` in the schedule that is being played."""
         assert self.leads is not None, "replicas ask while they play"
         return self.leads(view)
 

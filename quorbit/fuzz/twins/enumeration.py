@@ -73,10 +73,7 @@ def has_schedules(protocol: type[Replica]) -> bool:
 
 
 def space_of(protocol: type[Replica]) -> Space:
-    """Return the set of all Twins schedules with which to test `protocol`.
-
-    They use the smallest committee that tolerates one Byzantine replica.
-    """
+    """Return all Twins schedules for `protocol`, in the smallest committee that tolerates one Byzantine replica."""
     facts = protocol.facts
     committee = Committee.of(facts.resilience + 1, resilience=facts.resilience, two_rounds=facts.two_rounds)
     return Space(committee, ROUNDS)

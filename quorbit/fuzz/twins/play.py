@@ -65,17 +65,12 @@ def play_all(arena: Arena, schedules: Iterable[Choices]) -> Iterator[Outcome]:
 
 
 def _is_first(alarm: Alarm, delivery: Delivery) -> bool:
-    """Return True if the timer `alarm` fires before the message `delivery` arrives.
-
-    At equal times, the event that was created first wins.
-    """
+    """Return True if `alarm` fires before `delivery` arrives. At equal times, the one created first wins."""
     due_ns, arrives_ns = alarm[0], delivery[0]
     return due_ns < arrives_ns or (due_ns == arrives_ns and alarm[1] < delivery[1])
 
 
 class Play:
-    """The state of the simulation of one Twins schedule."""
-
     def __init__(self, arena: Arena, choices: Choices) -> None:
         space = arena.space
         self.arena, self.identity = arena, arena.identity
@@ -129,7 +124,6 @@ class Play:
         """True once an honest replica has left the last round."""
 
     def leader(self, view: View) -> ReplicaId:
-        """Return the leader that the Twins schedule assigns to `view`."""
         leader = self.leaders.get(view)
         if leader is None:
             leader = self.leaders[view] = self.rounds.leader(self.arena.space.committee, view)
@@ -178,8 +172,7 @@ class Play:
         return True
 
     def _start(self) -> None:
-        """Start all replicas in order of their numbers. The two copies of the duplicated replica start in the same
-        event."""
+        """Start all replicas in order of their numbers, the two twins in the same event."""
         self.replicas = [self.arena.spawn(node) for node in range(len(self.identity))]
         self.receives = [replica.receive for replica in self.replicas]
         self.stores = [{} for _ in self.identity]
@@ -189,10 +182,7 @@ class Play:
                 self._deliver_to_self()
 
     def _fire_alarm(self, due_ns: int, serial: int, node: int, timer: str) -> None:
-        """Fire the timer named `timer` at `node`, unless it has been cancelled or set again.
-
-        `serial` identifies the call that set the timer.
-        """
+        """Fire `timer` at `node`, unless it was cancelled or set again after the call that `serial` identifies."""
         if self.timers[node].get(timer) == serial:
             del self.timers[node][timer]
             self.now_ns = due_ns
@@ -214,11 +204,7 @@ class Play:
         self._execute(node, replica.start(dict(self.stores[node]), self.now_ns))
 
     def _deliver(self, machines: Machines, sender: ReplicaId, message: Message) -> None:
-        """Deliver `message` from `sender` to each node in `machines`.
-
-        `machines` groups the receiving nodes. The two copies of the Byzantine replica form one group, and any other
-        node is a group of its own.
-        """
+        """Deliver `message` to each node in `machines`, where the twins form one group and other nodes one each."""
         # A group handles any messages that it sends to itself before the next group gets `message`.
         receives, now_ns, own = self.receives, self.now_ns, self.own
         for machine in machines:
@@ -265,10 +251,7 @@ class Play:
                 self.timers[node].pop(effect.timer, None)
 
     def _hold_back_late(self, node: int, effects: Sequence[Effect]) -> Sequence[Effect]:
-        """Delay the Byzantine replica's outgoing messages if the test schedule says so.
-
-        `node` is the copy of that replica that produced `effects`. Returns the effects that are not delayed.
-        """
+        """Delay the messages of the twin `node` if the schedule says so, and return the other effects."""
         # The schedule marks one round as late. Once a message of that round is held back, later messages are held back
         # too, which keeps their order.
         sends = [effect for effect in effects if isinstance(effect, Broadcast | Send)]
@@ -287,10 +270,7 @@ class Play:
             self._execute(node, (effect,))
 
     def _note_progress(self, node: int) -> None:
-        """Advance the schedule if `node` is the first honest replica to reach a new round.
-
-        Call this after `node` has entered a view or committed.
-        """
+        """After `node` enters a view or commits, advance the schedule if it is the first honest one in a round."""
         if self.identity[node] != self.twin:
             number = self._round_at(node)
             if number > self.furthest:
@@ -331,11 +311,7 @@ class Play:
     # Messages
 
     def _send(self, node: int, message: Message, to: int) -> None:
-        """Send `message` from `node` to the replica `to`, or to all replicas if `to` is `_TO_ALL`.
-
-        Each round of the schedule has a network partition. The partition of the message's round may block some
-        receivers.
-        """
+        """Send `message` to the replica `to`, or to `_TO_ALL`, as far as the partition of its round allows."""
         me, now_ns = self.identity[node], self.now_ns
         due_ns = now_ns + self.arena.delay_ns
         number = self._round_of(node, message)

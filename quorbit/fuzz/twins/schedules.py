@@ -42,10 +42,7 @@ earlier rounds."""
 
 
 def set_partitions(nodes: int, most_groups: int) -> Iterator[Partition]:
-    """Yield every way to split the nodes 0 to `nodes` - 1 into at most `most_groups` groups.
-
-    The order is fixed, and starts with all nodes in one group.
-    """
+    """Yield, in a fixed order, every split of `range(nodes)` into at most `most_groups` groups, one group first."""
 
     def grow(groups: list[list[int]], node: int) -> Iterator[Partition]:
         if node == nodes:
@@ -98,7 +95,6 @@ class Space:
 
     @property
     def size(self) -> int:
-        """Number of schedules in the space."""
         return int(len(self.choices) ** self.rounds)
 
     def __getitem__(self, index: int) -> Choices:

@@ -37,7 +37,6 @@ def search(arena: Arena, rng: random.Random) -> Iterator[Outcome]:
 
 
 def _copy_rng(rng: random.Random) -> random.Random:
-    """Return a copy of a random generator, in the same state."""
     same = random.Random()
     same.setstate(rng.getstate())
     return same
@@ -74,10 +73,7 @@ class Aim:
         )
 
     def schedule(self, begun: Choices) -> Choices:
-        """Extend the test schedule `begun`, which may be empty, with a few random rounds that attack safety.
-
-        The returned schedule ends with fault-free rounds.
-        """
+        """Extend `begun`, which may be empty, with a few random rounds that attack safety, then fault-free ones."""
         rng = self._rng
         rounds = list(begun) or [self._draw_fault_free_round() for _ in range(rng.randint(0, 3))]
         last = begun[-1] if begun else None
@@ -94,10 +90,7 @@ class Aim:
         return Round(self._rng.choice(self._honest), (self._everybody,))
 
     def _draw_adversarial_round(self, last: Round | None) -> Round:
-        """Draw the next round of a Twins schedule, with a network partition that is meant to endanger safety.
-
-        `last` is the previous round, if there is one.
-        """
+        """Draw the next round of a Twins schedule, with a network partition that is meant to endanger safety."""
         # The round is one of three kinds: only one replica receives the votes, the replica that learnt most in `last`
         # is cut off, or the partition is random.
         rng, space = self._rng, self._space
@@ -196,10 +189,7 @@ class Aim:
         )
 
     def attack_after_timeout(self) -> Choices:
-        """Draw a schedule in which the Byzantine replica's proposal arrives just after the honest replicas time out.
-
-        One or all of the honest replicas also restart before the proposal arrives.
-        """
+        """Draw a schedule whose Byzantine proposal arrives just after honest replicas time out and some restart."""
         # In the first variant, all honest replicas restart between their timeout and the proposal. This tests that they
         # persisted the timeout. In the second, one replica restarts early, and is then the first to see a quorum of
         # timeouts. It leads the next view before the late proposal arrives.
@@ -310,10 +300,7 @@ class Aim:
         )
 
     def _votes_only_to(self, *nodes: int) -> Partition:
-        """Return a network partition for votes that lets only `nodes` collect them.
-
-        Every other node receives just its own vote.
-        """
+        """Return a partition for votes in which only `nodes` collect them; every other node gets just its own."""
         return nodes, *((node,) for node in self._everybody if node not in nodes)
 
     def _without(self, *nodes: int) -> Partition:

@@ -79,10 +79,7 @@ def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
 
 
 def _check_habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    """Check that each attack rule in `fault.habits` parses and names a message type of the protocol.
-
-    An example of a rule is "Timeout to=leader late=0.5".
-    """
+    """Check that each of `fault.habits` parses and names a message type of the protocol."""
     if facts_of(places.draft.consensus.protocol) is None:
         return
     for index, text in enumerate(fault.habits or ()):

@@ -139,10 +139,7 @@ def check_parameters(
 
 
 def _parameter_limit(model: type[msgspec.Struct], key: str) -> float | None:
-    """Return the largest allowed value of the protocol parameter `key`, such as `block_interval_s`.
-
-    Only the time parameters of built-in protocols have such a limit. All others give None.
-    """
+    """Return the largest allowed value of a built-in protocol's time parameter `key`; None for all others."""
     owner = next((each for each in model.__mro__ if key in inspect.get_annotations(each)), model)
     if not owner.__module__.startswith("quorbit.consensus."):
         return None
