@@ -5,25 +5,12 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from itertools import chain, combinations
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from quorbit.commands.options import AsJson, ScenarioFile, Seed, Sets, Show, settings_of
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.sky_options import (
-    At,
-    Between,
-    Data,
-    Delays,
-    Domains,
-    Export,
-    GraphFile,
-    PassFile,
-    SpreadFrom,
-    View,
-    ViewFile,
-)
 from quorbit.commands.terminal import DONE, print_json, print_line, print_table, report_user_errors, warn
 
 if TYPE_CHECKING:
@@ -36,6 +23,61 @@ _MOST_STEPS: Final = 12
 _MOST_CHOICES: Final = 1_000_000
 """Maximum number of link reconfigurations to compute. That many take minutes for one satellite, and hours for
 a shell."""
+At = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="S …",
+        help="Times in seconds after the start, e.g. 0..86400:3600. Changes are counted up to the last.",
+    ),
+]
+Delays = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE", help="Write the delays between the replicas, or between the places of --between, as CSV."
+    ),
+]
+Between = Annotated[
+    list[str] | None,
+    typer.Option(metavar="PLACE …", help="Show the route between these places over time, e.g. gs/tokyo gs/london."),
+]
+SpreadFrom = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="PLACE …", help="Show when a block from this place has reached all satellites, e.g. gs/london."
+    ),
+]
+GraphFile = Annotated[
+    Path | None,
+    typer.Option(metavar="FILE", help="Write satellites, stations and links as GraphML, with their positions."),
+]
+PassFile = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE", help="Write the passes over ground stations as CSV, or all contacts for ION (.ionrc)."
+    ),
+]
+Domains = Annotated[
+    bool,
+    typer.Option("--domains", help="Show how many planes, shells or operators must fail before no quorum is left."),
+]
+Data = Annotated[
+    str | None,
+    typer.Option(
+        metavar="K/N", help="Show what clients learn of data in N coded columns, of which K rebuild it, e.g. 64/128."
+    ),
+]
+Export = Annotated[
+    str | None,
+    typer.Option(
+        metavar="netem|shadow|cometbft", help="Print the delays between replicas for a testbed of another kind."
+    ),
+]
+View = Annotated[
+    bool, typer.Option("--view", help="Write a page with the constellation on a globe, up to the last time of --at.")
+]
+ViewFile = Annotated[
+    Path | None, typer.Option("-o", "--out", metavar="FILE", help="File for --view. [default: sky.html]")
+]
 
 
 @report_user_errors

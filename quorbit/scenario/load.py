@@ -1,12 +1,15 @@
 """Loading of a `Scenario` from a TOML file or from dictionaries. All mistakes are reported together."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from pathlib import Path
-from typing import TypeGuard
+from typing import Final, TypeGuard
 
+import msgspec
+
+from quorbit.consensus.replica import Replica
 from quorbit.example_menu import Example, example_names, shipped_study
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
 from quorbit.network.tables.table_files import TableError
@@ -19,7 +22,6 @@ from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells, expand_constellation
-from quorbit.scenario.exclusive_keys import convert_duration, drop_replaced_keys, fill_in_block_size
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import read_stations
 from quorbit.scenario.files.time_windows import datetime_of
@@ -31,7 +33,7 @@ from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
 from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.programs import expand_scenario_folder
-from quorbit.scenario.quantities import did_you_mean, existing_file
+from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, did_you_mean, existing_file
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
@@ -45,6 +47,15 @@ _ENDPOINT_KEYS = {
 }
 """For each array of tables, the keys whose values can name endpoints."""
 _ARRAYS = frozenset({"committee", "follower", "shell", "ground_station", "client", "fault", "program"})
+_BLOCKS: Final = "duration_blocks"
+_ALTERNATIVES: Final[tuple[tuple[KeyPath, str, str], ...]] = (
+    ((), _BLOCKS, "duration_s"),
+    (("workload",), "block_bytes", "transactions_per_s"),
+    (("workload",), "block_bytes", "block_max_bytes"),
+)
+"""Pairs of mutually exclusive keys, as (path of their table, one key, the other key)."""
+_INTERVAL_UNITS_S: Final = {"block_interval_s": 1.0, "block_interval_ms": 1e-3, "round_interval_ms": 1e-3}
+"""The protocol parameters that set the time between blocks, with their units in seconds."""
 
 
 def load_scenario(
@@ -366,3 +377,57 @@ def _syntax_error_message(path: Path, text: str, error: ValueError) -> str:
     line, column = found.groups() if found else (str(text.count("\n") + 1), "")
     where = f" (column {column})" if column else " (at the end of the file)"
     return f"{path}:{line}: not TOML: {why[:1].lower()}{why[1:]}{where}"
+
+
+def drop_replaced_keys(tables: dict[str, object], overridden: Sequence[KeyPath]) -> None:
+    """Remove from a scenario's raw `tables` the keys that conflict with a key in `overridden`.
+
+    For example, overriding `duration_s` removes the file's `duration_blocks`. If both of these were overridden, the
+    later override is kept.
+    """
+    for (earlier,) in [path for path in overridden if path in ((_BLOCKS,), ("duration_s",))][:-1]:
+        del tables[str(earlier)]
+    for path, *pair in _ALTERNATIVES:
+        table = tables.get(str(path[0])) if path else tables
+        from_file = [key for key in pair if (*path, key) not in overridden and path not in overridden]
+        if isinstance(table, dict) and len(from_file) == 1:
+            table.pop(from_file[0], None)
+
+
+def fill_in_block_size(tables: dict[str, object]) -> None:
+    """If `workload.block_bytes` is set, default `block_max_bytes` to the same size and `transactions_per_s` to None."""
+    workload = tables.get("workload")
+    if isinstance(workload, dict) and "block_bytes" in workload:
+        workload.setdefault("transactions_per_s", None)
+        if isinstance(size := workload["block_bytes"], int | float) and 1 <= size <= 1e12 and size == int(size):
+            workload.setdefault("block_max_bytes", int(size))
+
+
+def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) -> Iterator[Mistake]:
+    """Replace `duration_blocks` by the equivalent `duration_s`, or yield the mistake that prevents the conversion.
+
+    An invalid number or protocol parameter is left in place for other checks to report.
+    """
+    blocks, consensus = tables.get(_BLOCKS), tables.get("consensus")
+    if isinstance(blocks, bool) or not isinstance(blocks, int | float) or not 1 <= blocks <= 1e12 or blocks % 1:
+        return
+    if "duration_s" in tables:
+        yield Mistake((_BLOCKS,), "takes the place of duration_s; give one", blocks)
+        return
+    if protocol is None:
+        return
+    try:
+        written = consensus.get("parameters", {}) if isinstance(consensus, dict) else {}
+        parameters = msgspec.convert(written, protocol.Parameters)
+    except msgspec.ValidationError:
+        return
+    key = next((key for key in _INTERVAL_UNITS_S if hasattr(parameters, key)), None)
+    duration_s = 0.0 if key is None else blocks * getattr(parameters, key) * _INTERVAL_UNITS_S[key]
+    if not duration_s:
+        remedy = "give duration_s" if key is None else f"set consensus.parameters.{key}, or give duration_s"
+        yield Mistake((_BLOCKS,), f"needs a block interval, and {protocol.facts.name} has none; {remedy}", blocks)
+    elif duration_s > MAX_TIME_S:
+        yield Mistake((_BLOCKS,), f"makes a run of {duration_s:g} s, and the longest is {MAX_TIME_TEXT}", blocks)
+    else:
+        tables["duration_s"] = float(f"{duration_s:.12g}")
+        del tables[_BLOCKS]

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.checks.transport_warnings import NO_TRANSPORT
+from quorbit.checks.stall_warnings import NO_TRANSPORT
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.channel_stack import ChannelConfig, channels

@@ -4,7 +4,7 @@ import pytest
 
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.place_names import PlaceNames
-from quorbit.world.committee_file import read_committees
+from quorbit.world.committee_schedule import read_committees
 
 CANDIDATES = ["sat/s1/00/00", "sat/s1/00/10", "sat/s1/10/00", "gs/New York"]
 A, B, C, D = CANDIDATES
