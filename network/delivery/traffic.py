@@ -53,7 +53,9 @@ class Loads:
         - `amounts`: the number of messages and the number of bytes
         """
         codes, code = np.unique(ends[:, 0] * len(names) + ends[:, 1], return_inverse=True)
-        named = [(names[one], names[other]) for one, other in zip(*divmod(codes, len(names) or 1), strict=True)]
+        one, other = (nodes.tolist() for nodes in divmod(codes, len(names) or 1))
+        name = {node: names[node] for node in {*one, *other}}
+        named = [(name[begin], name[end]) for begin, end in zip(one, other, strict=True)]
         links = sorted(set(named))  # two nodes can have one name
         place = {link: number for number, link in enumerate(links)}
         link = np.array([place[each] for each in named], dtype=np.int64)[code]
@@ -157,4 +159,4 @@ class Traffic:
         self._names = routes.names
         amounts = np.stack([routes.load(messages), routes.load(size_bytes)], axis=1).round().astype(np.int64)
         used = np.flatnonzero(amounts[:, 0])
-        self._closed.append((window, routes.links[used], amounts[used]))
+        self._closed.append((window, routes.links.take(used, axis=0), amounts.take(used, axis=0)))

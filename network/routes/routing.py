@@ -10,6 +10,7 @@ Bellman-Ford find the same routes.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -34,7 +35,7 @@ STATES_AT_ONCE: Final = 200_000
 SCIPY_THRESHOLD: Final = 300_000
 """Number of (target, edge) pairs that a process searches with numpy before it switches to scipy's Dijkstra. Scipy saves
 1 µs per pair but takes 300 ms to import, a quarter of a short run."""
-_looked_at = 0
+_looked_at = SCIPY_THRESHOLD if "scipy.sparse.csgraph" in sys.modules else 0
 
 
 def _compiled_search_pays(pairs: int) -> bool:
@@ -74,18 +75,6 @@ class Graph:
         inner = np.flatnonzero(self._entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
         return edge, self.tail[edge], _csr_offsets(self.head[edge], self.nodes)
-
-    @cached_property
-    def ranks(self) -> list[IntArray]:
-        """The edge indices, split into groups that each hold at most one outgoing edge per node.
-
-        A whole group can thus be processed in one array operation, without two edges writing to the same node.
-        """
-        # Group 0 has every node's last edge, group 1 every node's second-to-last edge, and so on. Each group is sorted
-        # by start node.
-        from_end = self.first_edge[self.tail + 1] - np.arange(len(self.tail))
-        order = np.argsort(from_end, kind="stable")
-        return np.split(order, np.flatnonzero(np.diff(from_end[order])) + 1)
 
     def costs_from(self, source: int, cost: FloatArray) -> FloatArray:
         """Return the least total `cost` of edges from `source` to each node; inf where there is no route."""
@@ -202,10 +191,10 @@ class RouteTrees:
         """Return the load on each edge: the sum of `amount[source, target]` over all routes that cross the edge."""
         routed = self.state != NOWHERE
         load = np.bincount(self.state[routed], weights=amount[routed], minlength=len(self.edge)).astype(np.float64)
-        for begin, end in reversed(self._levels()):
+        for (below, begin), (_, end) in reversed(list(pairwise(pairwise(self.level.tolist())))):
             # All states of a level lead to the level below it.
-            load += np.bincount(self.following[begin:end], weights=load[begin:end], minlength=len(load))
-        moving = self.edge != NOWHERE
+            load[below:begin] += np.bincount(self.following[begin:end] - below, load[begin:end], begin - below)
+        moving = slice(self.level[1], None)
         loads = np.bincount(self.edge[moving], weights=load[moving], minlength=len(self.graph.tail))
         return loads.astype(np.float64)
 
@@ -386,13 +375,18 @@ def _next_edges(graph: Graph, cost: FloatArray, best: FloatArray) -> IntArray:
     """
     # Ties go to the lowest-numbered neighbour. The entry is `NOWHERE` at the target itself, and undefined if there is
     # no route.
-    # This loop is memory-bound, so use int32 and reuse buffers.
-    rank = np.zeros(best.shape, dtype=np.int32)
-    one, other = np.empty_like(best), np.empty_like(best)
-    for number, edges in enumerate(graph.ranks, start=1):
-        here = graph.tail[edges]
-        ahead = np.take(best, graph.head[edges], axis=0, out=one[: len(edges)], mode="clip")
+    # Round r tries every node's r-th edge from the end. In order of falling degree, the nodes that have one come first.
+    # The loop is memory-bound, so it uses small integers and reuses its buffer.
+    degree = np.diff(graph.first_edge)
+    nodes = np.argsort(-degree, kind="stable")
+    end, own, buffer = graph.first_edge[nodes + 1], best.take(nodes, axis=0), np.empty(best.shape)
+    rank = np.zeros(best.shape, dtype=np.min_scalar_type(degree.max()))
+    for number, count in enumerate((graph.nodes - np.cumsum(np.bincount(degree))[:-1]).tolist(), start=1):
+        edges = end[:count] - number
+        ahead = np.take(best, graph.head[edges], axis=0, out=buffer[:count], mode="clip")
         ahead += cost[edges, None]
-        tight = ahead == np.take(best, here, axis=0, out=other[: len(edges)], mode="clip")
-        rank[here] = np.where(tight, np.int32(number), rank[here])
-    return np.where(rank > 0, graph.first_edge[1:, None] - rank, NOWHERE)
+        np.maximum(rank[:count], (ahead == own[:count]) * rank.dtype.type(number), out=rank[:count])
+    rank = rank.take(np.argsort(nodes), axis=0)
+    found: IntArray = graph.first_edge[1:, None] - rank
+    found[rank == 0] = NOWHERE
+    return found

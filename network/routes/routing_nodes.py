@@ -142,7 +142,7 @@ class RoutingNodes:
         return np.concatenate((isl, isl, others))
 
     def _isl_waits_ns(self, links: Links) -> IntArray:
-        return np.asarray(np.broadcast_to(self._isl_wait_ns, self._satellites)[links.isl].max(axis=1))
+        return np.asarray(np.maximum(*np.broadcast_to(self._isl_wait_ns, self._satellites)[links.isl].T))
 
     def jitter_ns(self, links: Links) -> IntArray | None:
         """Return each edge's mean jitter, in the order of `edges`, or None if no station has jitter."""
@@ -153,7 +153,7 @@ class RoutingNodes:
 
     def ns_per_byte(self, links: Links, rates: LinkRates) -> FloatArray:
         """Return each edge's transmission time per byte, in the order of `edges`."""
-        isl = NS_PER_BYTE_AT_1_GBPS / np.broadcast_to(rates.isl_gbps, self._satellites)[links.isl].min(axis=1)
+        isl = NS_PER_BYTE_AT_1_GBPS / np.minimum(*np.broadcast_to(rates.isl_gbps, self._satellites)[links.isl].T)
         up, down = (
             NS_PER_BYTE_AT_1_MBPS / np.broadcast_to(mbps, self._stations)[links.gsl[:, 0]]
             for mbps in (rates.gsl_up_mbps, rates.gsl_down_mbps)

@@ -147,7 +147,7 @@ def permanent_pairs(constellation: Constellation, shell: int, policy: IslPolicy)
 
 def unique_pairs(pairs: IntArray) -> IntArray:
     """Normalise pairs: put the smaller index first, sort them, and remove duplicates and self-links."""
-    apart = pairs[pairs[:, 0] != pairs[:, 1]]
+    apart = pairs.compress(pairs[:, 0] != pairs[:, 1], axis=0)
     # Encode each pair as one integer, because numpy sorts rows far more slowly.
     count = 1 + int(apart.max(initial=0))
     number = np.sort(np.minimum(apart[:, 0], apart[:, 1]) * count + np.maximum(apart[:, 0], apart[:, 1]))
@@ -257,8 +257,9 @@ def pairs_in(pairs: IntArray, others: IntArray) -> BoolArray:
     """
     if not len(others):
         return np.zeros(len(pairs), dtype=np.bool_)
-    count = 1 + max(int(pairs.max(initial=0)), int(others.max()))
-    asked, known = (each[:, 0] * count + each[:, 1] for each in (pairs, others))
+    if np.array_equal(pairs, others):
+        return np.ones(len(pairs), dtype=np.bool_)
+    asked, known = (each[:, 0].astype(np.int64) << 32 | each[:, 1] for each in (pairs, others))
     place = np.searchsorted(known, asked)
     return np.asarray(known[np.minimum(place, len(known) - 1)] == asked)
 

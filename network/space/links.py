@@ -222,7 +222,7 @@ class Topology:
     def _measured(self, isl: IntArray, gsl: IntArray, position_km: FloatArray) -> Links:
         return Links(
             isl,
-            lengths_km(position_km[isl[:, 0]], position_km[isl[:, 1]]),
+            lengths_km(position_km.take(isl[:, 0], axis=0), position_km.take(isl[:, 1], axis=0)),
             gsl,
             lengths_km(self.ground.position_km[gsl[:, 0]], position_km[gsl[:, 1]]),
         )
