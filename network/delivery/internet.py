@@ -155,15 +155,13 @@ class Internet(Channel):
         latency_ns: IntArray = exact_ns.astype(np.int64)
         # Use Python's `pow` where rounding matters: numpy's last bits differ on some processors.
         close = np.flatnonzero(np.abs(exact_ns - np.rint(exact_ns)) <= _POW_TOLERANCE * exact_ns)
-        powers = map(pow, left[close].tolist(), exponent[close].tolist())
-        latency_ns[close] = [int(least * power) for least, power in zip(least_ns[close].tolist(), powers, strict=True)]
+        for at in close.tolist():
+            latency_ns[at] = int(least_ns.item(at) * left.item(at) ** exponent.item(at))
         return latency_ns
 
-    def soonest_ns(self, source: IntArray, target: IntArray, now_ns: IntArray) -> FloatArray:
-        """Return the earliest possible arrival of each message. All must be small enough to bypass the uplink."""
-        pair = self._place[source] * len(self._place) + target
-        soonest_ns: FloatArray = self._least_ns.take(pair) + (now_ns + self._small_ns - 1)
-        return soonest_ns
+    def soonest_ns(self, source: IntArray, target: IntArray) -> IntArray:
+        """Return the least delay from each `source` to its `target`, for messages that bypass the uplink's queue."""
+        return self._least_ns[self._place[source], target].astype(np.int64) + self._small_ns
 
     def small_due_ns(self, source: IntArray, target: IntArray, size_bytes: IntArray, now_ns: IntArray) -> IntArray:
         """Return the arrival time of each message. All must be small enough to bypass the uplink's queue."""

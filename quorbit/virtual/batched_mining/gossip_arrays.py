@@ -94,6 +94,7 @@ class GossipArrays:
         self.peers = np.repeat(np.arange(len(peers))[:, None], int(self.degree.max()), axis=1)
         for member, some in enumerate(peers):
             self.peers[member, : len(some)] = some
+        self.soonest_ns = internet.soonest_ns(np.arange(len(peers))[:, None], self.peers)
         takes = [None] * len(peers) if compact is None else compact.rules
         self.takes_compact = np.array([each is not None for each in takes], np.bool_)
         self.question_bytes = np.array([0 if each is None else each.request_bytes for each in takes], np.int64)
@@ -134,6 +135,7 @@ class GossipBatch:
         self._idle_ns = np.zeros_like(self._free_ns if gossip.cpu.takes_time else self._free_ns[:0])
         """Time at which each CPU becomes idle, for each group and miner."""
         cells = np.arange(blocks) * self._n + mined.miner
+        self._heard_ns[cells] = 0
         # A miner's own block has no validation delay.
         self._phase[cells], self._next_ns[cells] = BODY, mined.mined_ns - gossip.validation_ns
 
@@ -290,15 +292,17 @@ class GossipBatch:
         order = np.argsort(-now_ns, kind="stable")
         cells, now_ns = cells[order], now_ns[order]
         member = cells % n
-        goals = ((cells - member)[:, None] + gossip.peers[member]).ravel()
-        heeded = np.flatnonzero(self._phase[goals] == TOLD)
-        goals, teller = goals[heeded], heeded // gossip.peers.shape[1]
+        goals = gossip.peers.take(member, axis=0)
+        goals += (cells - member)[:, None]
+        # Skip the many announcements that would be too late even at their minimum latency. This includes all to miners
+        # whose request has been answered.
+        soonest_ns = gossip.soonest_ns.take(member, axis=0)
+        soonest_ns += now_ns[:, None]
+        in_time = np.flatnonzero(soonest_ns < self._heard_ns.take(goals))
+        goals, teller = goals.take(in_time), in_time // gossip.peers.shape[1]
         source, sent_ns = member[teller], now_ns[teller]
-        # Skip the many announcements that would be too late even at their minimum latency.
-        in_time = gossip.internet.soonest_ns(source, goals % n, sent_ns) < self._heard_ns[goals]
-        goals, source, sent_ns = goals[in_time], source[in_time], sent_ns[in_time]
         sizes = np.full(len(goals), gossip.rules.announcement_bytes)
-        due_ns = gossip.internet.small_due_ns(source, goals % n, sizes, sent_ns)
+        due_ns = gossip.internet.small_due_ns(source, goals - cells[teller] + source, sizes, sent_ns)
         sooner = np.flatnonzero(due_ns < self._heard_ns[goals])
         np.minimum.at(self._heard_ns, goals[sooner], due_ns[sooner])
         first = sooner[self._heard_ns[goals[sooner]] == due_ns[sooner]]
