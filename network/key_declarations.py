@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import linecache
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import MISSING, dataclass, field, fields, replace
 from functools import cache
@@ -106,7 +107,7 @@ def field_docstrings(kind: type) -> Mapping[str, str]:
 
     They are parsed from the source code. Raises OSError or TypeError if that is unavailable.
     """
-    (definition,) = ast.parse(dedent(inspect.getsource(kind))).body
+    (definition,) = ast.parse(_class_source(kind)).body
     assert isinstance(definition, ast.ClassDef)
     return {
         one.target.id: " ".join(str(other.value.value).split())
@@ -114,3 +115,10 @@ def field_docstrings(kind: type) -> Mapping[str, str]:
         if isinstance(one, ast.AnnAssign) and isinstance(one.target, ast.Name)
         if isinstance(other, ast.Expr) and isinstance(other.value, ast.Constant)
     }
+
+
+def _class_source(kind: type) -> str:
+    """Return the source of a class. Unlike `inspect.getsource`, this avoids parsing its whole module."""
+    lines, heads = linecache.getlines(inspect.getfile(kind)), tuple(f"class {kind.__qualname__}{end}" for end in "(:")
+    found = [number for number, line in enumerate(lines) if line.startswith(heads)]
+    return "".join(inspect.getblock(lines[found[0] :])) if len(found) == 1 else dedent(inspect.getsource(kind))

@@ -17,7 +17,6 @@ from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import ProtocolFacts, Replica
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, intercept_exits
 from quorbit.node.external.command import CommandName
-from quorbit.node.external.protocol import protocol_of_command, was_started
 from quorbit.node.protocol_source import (
     Source,
     find_other_version,
@@ -71,6 +70,8 @@ def protocol_of(name: str, folder: Path | None) -> type[Replica]:
     has already loaded different code under the same module name.
     """
     if isinstance(name, CommandName):
+        from quorbit.node.external.protocol import protocol_of_command
+
         return protocol_of_command(name.command)
     path = _path(name, folder)
     protocol = _load(name, path, folder)
@@ -117,8 +118,12 @@ def load_protocol(name: str) -> type[Replica]:
     Raises `LookupError`, with a one-sentence message, if the name is unknown or the class is not a complete protocol.
     """
     if isinstance(name, CommandName):
+        from quorbit.node.external.protocol import was_started
+
         if name.stored and not was_started(name.command):
             raise LookupError(f"protocol {name!r} is the program of a stored run, and was not started")
+        from quorbit.node.external.protocol import protocol_of_command
+
         return protocol_of_command(name.command)
     return _load(name, _path(name), None)
 
@@ -126,6 +131,8 @@ def load_protocol(name: str) -> type[Replica]:
 def needs_import(name: str, folder: Path | None) -> bool:
     """Return True if loading `name` could run third-party code: it is neither built in nor imported yet."""
     if isinstance(name, CommandName):
+        from quorbit.node.external.protocol import was_started
+
         return not was_started(name.command)
     try:
         path = _path(name, folder)

@@ -113,6 +113,11 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
     return sys.modules[module]
 
 
+def any_imported() -> bool:
+    """Return True if this process has imported a user's protocol or application."""
+    return bool(_SOURCES)
+
+
 def loaded_source(module: str) -> Source | None:
     """Return the recorded source of a module that `import_protocol` has loaded.
 

@@ -22,7 +22,6 @@ from quorbit.consensus.byzantine import (
     wrap_in_adversaries,
     wrap_in_partitions,
 )
-from quorbit.consensus.epochs.assembly import build_participant
 from quorbit.consensus.epochs.messages import wire_messages
 from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.membership import Membership
@@ -191,6 +190,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
             make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
 
         if self.membership is not None and self.sync is not None:
+            from quorbit.consensus.epochs.assembly import build_participant
+
             make = partial(build_participant, protocol, self.membership, self.sync, mine, misbehaviours, snapshot)
 
         def spawn() -> StateMachine:

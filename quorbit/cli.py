@@ -128,9 +128,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     # Pydantic would look through all installed packages for plugins, of which tables of a scenario need none.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
-    # Collect garbage less often: at the default threshold of 700, it takes a tenth of a short command's time.
-    gc.set_threshold(50_000)
     words = spread_options(sys.argv[1:] if arguments is None else list(arguments))
+    # Collect garbage less often: at the default threshold of 700, it takes a tenth of a short command's time. A process
+    # that makes a single run has almost none.
+    gc.set_threshold(500_000 if arguments is None and words[:1] == ["run"] else 50_000)
     try:
         code = app(args=words, prog_name="quorbit", standalone_mode=False)
         sys.stdout.flush()
@@ -150,12 +151,22 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"quorbit: the output cannot be written: {error.strerror}", file=sys.stderr)
         return MISTAKE
     code = code if isinstance(code, int) else 0
+    if arguments is None:
+        _prepare_exit(code)
+    return code
+
+
+def _prepare_exit(code: int) -> None:
+    """Make the process end promptly. It exits here, with `code`, if other threads would keep it alive."""
     others = {*threading.enumerate()} - {threading.main_thread()}
-    if arguments is None and not all(thread.daemon for thread in others):
+    if not all(thread.daemon for thread in others):
         # A protocol has left threads behind, for which Python would wait, perhaps for ever.
         sys.stderr.flush()
         os._exit(code)
-    return code
+    sources = sys.modules.get("quorbit.node.protocol_source")
+    if sources is None or not sources.any_imported():
+        # Freeing all objects one by one takes a tenth of a short run. A user's code may need it, to flush its files.
+        gc.freeze()
 
 
 def _discard_stdout() -> None:

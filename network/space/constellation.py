@@ -17,11 +17,9 @@ from sgp4.api import Satrec, SatrecArray
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.space.constants import EARTH_TURNS_RAD_S
-from quorbit.network.space.elements import median_epoch
 from quorbit.network.space.endpoint_names import Endpoints, WalkerNames
 from quorbit.network.space.frames import Epoch, itrs_from_teme
 from quorbit.network.space.planes import OrbitalPlanes
-from quorbit.network.space.usable_satellites import fleet_at
 from quorbit.network.space.walker import WalkerShell, walker_models
 
 
@@ -176,7 +174,11 @@ class Constellation(Propagator):
         files = [shell.file for shell in shells if isinstance(shell, ElementShell)]
         if start is None and not files:
             raise ValueError("a start is needed unless a shell has element sets")
-        epoch = Epoch(median_epoch(files) if start is None else start)
+        if start is None:
+            from quorbit.network.space.elements import median_epoch
+
+            start = median_epoch(files)
+        epoch = Epoch(start)
         self.shells = tuple(
             _at_epoch(shell, epoch) if isinstance(shell, WalkerShell) else shell for shell in self.shells
         )
@@ -221,6 +223,8 @@ class Constellation(Propagator):
             if isinstance(shell, WalkerShell):
                 yield from walker_models(shell, self.start, places)
             else:
+                from quorbit.network.space.usable_satellites import fleet_at
+
                 models = fleet_at(shell.file, self.start).models
                 yield from (models[place] for place in places)
 
@@ -256,6 +260,8 @@ def _walker_fleet(shell: WalkerShell, start: datetime) -> _Fleet:
 
 
 def _element_fleet(shell: ElementShell, epoch: Epoch) -> _Fleet:
+    from quorbit.network.space.usable_satellites import fleet_at
+
     found = fleet_at(shell.file, epoch.start)
     return _Fleet(
         tuple(f"sat/{shell.name}/{name}" for name in found.names),

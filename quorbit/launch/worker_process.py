@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import multiprocessing
 import os
 import signal
@@ -82,6 +83,7 @@ def begin_worker() -> None:
     If Ctrl-C cut a worker's simulation short, the result would look like a stalled protocol.
     """
     leave_ctrl_c_to_parent()
+    gc.freeze()  # the modules stay, and collections that visit them would copy the pages that forked workers share
     Finalize(None, stop_programs, exitpriority=0)  # forked workers skip `atexit`
     Thread(target=_end_with_parent, name="quorbit-orphan", daemon=True).start()
 

@@ -10,11 +10,9 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.analysis.block_propagation import everywhere_ms
-from quorbit.analysis.committee_exposure import committee_exposure
 from quorbit.analysis.handover_counts import lasers_at_start, turns_until
 from quorbit.bounds.compare import BoundComparison, compare
 from quorbit.bounds.ignored_faults import ignored_faults
-from quorbit.bounds.reorg_theory import add_reversals
 from quorbit.checks.invariants import (
     Confirmations,
     Verdict,
@@ -43,7 +41,6 @@ from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
 from quorbit.network.arrays import BoolArray
 from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.cpu import Work
-from quorbit.node.external.protocol import why_inapplicable
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 from quorbit.result.columns import (
@@ -184,6 +181,8 @@ def _epoch_metrics(setup: Setup, watch: Watch, metrics: BlockMetrics) -> EpochMe
     """Compute the `epochs` part of a result, or return None for a run without epochs."""
     if watch.handovers is None:
         return None
+    from quorbit.analysis.committee_exposure import committee_exposure
+
     found = watch.handovers.metrics(metrics, setup.world.hosts, setup.honest)
     terms = [(seconds(each.scheduled_s), each.voters) for each in found.schedule]
     exposure = committee_exposure(setup.world, terms, setup.committee.quorum, metrics.duration_ns)
@@ -254,6 +253,8 @@ def _consensus_metrics(setup: Setup, metrics: BlockMetrics, mempool: Pool, bound
     if setup.facts.timeout_deltas is not None:
         found = replace(found, view_timeout_ms=view_ns_of(setup.scenario, setup.facts) / 1e6)
     if not led:
+        from quorbit.bounds.reorg_theory import add_reversals
+
         found = add_reversals(found, setup, metrics, bound.stale_rate)
     # The predicted fork rates apply only to honest miners.
     if found.byzantine_revenue or bound.fork_rate is None or bound.stale_rate is None:
@@ -295,6 +296,8 @@ def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArr
 def _warn_of_idle_faults(setup: Setup, account: EngineReport) -> Iterator[str]:
     """Yield a warning for each fault that began but had no effect on the run."""
     for fault in account.begun:
+        from quorbit.node.external.protocol import why_inapplicable
+
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it affected no target"
         elif not fault.count and fault.behaviour and (why := why_inapplicable(fault.behaviour, setup.protocol)):

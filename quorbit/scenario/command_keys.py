@@ -11,7 +11,6 @@ from typing import Any, Final
 import msgspec
 
 from quorbit.node.external.command import Command, CommandName, matching_files, named_files
-from quorbit.node.external.protocol import protocol_of_command
 from quorbit.node.protocol_registry import PROTOCOLS, protocol_names
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
@@ -75,6 +74,8 @@ def resolve_command(tables: dict[str, object], folder: Path, overridden: Collect
     try:
         command = command.hashed()
         command.snapshot()  # read the files now, before the user can edit them
+        from quorbit.node.external.protocol import protocol_of_command
+
         name = CommandName(protocol_of_command(command).facts.name, command)
     except (LookupError, OSError) as error:
         return ResolvedCommand(failed=True, mistakes=[Mistake(_COMMAND, str(error), keys["command"])])

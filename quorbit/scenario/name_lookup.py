@@ -10,7 +10,6 @@ from typing import Final
 import numpy as np
 
 from quorbit.network.arrays import NO_PLANE
-from quorbit.network.space.elements import median_epoch, read_elements
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.cities import find_city, suggest_city
@@ -135,6 +134,8 @@ class Places:
 
         files = [other.file for other in self.draft.shell if isinstance(other, Elements)]
         try:
+            from quorbit.network.space.elements import median_epoch
+
             plane_of = fleet_at(shell.file, self.draft.start or median_epoch(files)).planes.plane_of
         except (ValueError, OSError):
             raise UnreadableError("file") from None  # the file has its own check
@@ -341,6 +342,8 @@ class Places:
 
 def _catalogue_numbers(shell: Elements) -> tuple[str, ...]:
     try:
+        from quorbit.network.space.elements import read_elements
+
         return tuple(dict.fromkeys(read_elements(shell.file).names))
     except (ValueError, OSError):
         raise UnreadableError("file") from None  # the file has its own check

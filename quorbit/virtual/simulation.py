@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from multiprocessing import parent_process
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -23,8 +22,6 @@ from quorbit.node.watchdog import HANDLER_TIMEOUT_S, watched
 from quorbit.result.build_result import EngineReport, build_result
 from quorbit.result.model import Result
 from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
-from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
-from quorbit.virtual.batched_mining.engine import mine, why_mining_needs_events
 from quorbit.virtual.single_replica_limit import check_pace
 from quorbit.world.client_settings import refuse_external_application
 from quorbit.world.fault_effects import fault_effects
@@ -91,6 +88,9 @@ def simulate(
     wall_s, cpu_s = time.perf_counter(), time.process_time()
     ruled_out = why_votes_need_events(machine.setup, observers)
     if machine.setup.protocol is LongestChain:
+        from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
+        from quorbit.virtual.batched_mining.engine import why_mining_needs_events
+
         watching = observers or enough is not None
         ruled_out = "the caller observes single events" if watching else why_mining_needs_events(machine.setup)
         try:
@@ -118,6 +118,8 @@ def _run_batched_mining(
 
     Raises `NeedsEventsError` if the run turns out to need an event-by-event simulation.
     """
+    from quorbit.virtual.batched_mining.engine import mine
+
     end_ns = machine.setup.config.duration_ns
     machine.setup.world.whole_plan.forget()  # free the cached delays, which are no longer needed
 
@@ -225,7 +227,11 @@ def _stop_on_interrupt(machine: Machine) -> Iterator[None]:
 
     This does nothing outside the main thread, or in a worker process that ignores Ctrl-C.
     """
-    ignored = parent_process() is not None and signal.getsignal(signal.SIGINT) is signal.SIG_IGN
+    ignored = False
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+        from multiprocessing import parent_process
+
+        ignored = parent_process() is not None
     if ignored or threading.current_thread() is not threading.main_thread():
         yield
         return

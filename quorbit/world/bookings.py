@@ -12,7 +12,6 @@ from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
 from quorbit.network.routes.ground_schedule import GroundWindow
 from quorbit.network.space.constellation import Constellation, ElementShell
-from quorbit.network.space.elements import read_elements
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.files.booking_files import read_bookings
@@ -112,6 +111,8 @@ def _satellite_indices(constellation: Constellation) -> dict[str, int]:
     Names are normalised, and ambiguous ones are left out.
     """
     # A satellite is named by its endpoint, with or without "sat/" and the shell, or by the name in its element set.
+    from quorbit.network.space.elements import read_elements
+
     titles = {
         f"sat/{shell.name}/{number}": title
         for shell in constellation.shells

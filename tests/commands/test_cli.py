@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 import time
+from importlib.util import find_spec
 from io import StringIO
 from pathlib import Path
 from types import SimpleNamespace
@@ -475,3 +476,44 @@ def test_delays_between_places_that_are_no_members(capsys, tmp_path):
     shown = json.loads(capsys.readouterr().out)
     assert shown["routes"][0]["routes"] == 2, "the summary is about these places too, not about the members"
     assert shown["routes"][0]["max_ms"] == max(row["one_way_ms"] for row in shown["delays"] if row["at_s"] == 0)
+
+
+UNUSED_BY_SMOKE = (
+    "quorbit.analysis.committee_exposure",
+    "quorbit.bounds.reorg_theory",
+    "quorbit.consensus.epochs.assembly",
+    "quorbit.emulate",
+    "quorbit.fuzz",
+    "quorbit.launch",
+    "quorbit.network.space.elements",
+    "quorbit.node.external.protocol",
+    "quorbit.node.process",
+    "quorbit.report.figures",
+    "quorbit.report.page",
+    "quorbit.study",
+    "quorbit.virtual.batched_mining",
+    *("asyncio", "matplotlib", "multiprocessing", "networkx", "scipy", "sqlite3"),
+)
+
+
+@pytest.mark.validate
+def test_smoke_imports_no_feature_that_it_does_not_use(tmp_path):
+    script = "import sys; from quorbit.cli import main; assert main(sys.argv[1:]) == 0; print(*sys.modules)"
+    command = [sys.executable, "-c", script, "run", "smoke", "--out", str(tmp_path / "run")]
+    imported = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=True).stdout.split()
+    assert "quorbit.consensus.protocols.pbft" in imported
+    assert [name for name in UNUSED_BY_SMOKE if name in imported] == []
+    assert [name for name in UNUSED_BY_SMOKE if name.startswith("quorbit.") and not find_spec(name)] == []
+
+
+@pytest.mark.validate
+def test_a_file_that_a_users_protocol_leaves_open_is_flushed_at_the_end(tmp_path):
+    (tmp_path / "logging_pbft.py").write_text(
+        "from quorbit.consensus.protocols.pbft import Pbft\n"
+        "class Logging(Pbft):\n"
+        "    log = open('log.txt', 'w')\n"
+        "    log.write('kept')\n"
+    )
+    sets = ["--set", "consensus.protocol=logging_pbft:Logging", "duration_s=1"]
+    subprocess.run([sys.executable, "-m", "quorbit", "run", "smoke", *sets], cwd=tmp_path, check=True)
+    assert (tmp_path / "log.txt").read_text() == "kept"

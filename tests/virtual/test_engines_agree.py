@@ -14,7 +14,7 @@ import pytest
 
 from quorbit.fuzz.combine import _draw_value, _resolve_reference, _schema
 from quorbit.scenario import ScenarioError, make_scenario
-from quorbit.virtual import assemble, simulation
+from quorbit.virtual import assemble
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.simulation import simulate
@@ -101,7 +101,7 @@ def compare_with_events(world, changes):
     name = fast.pop("engine")["name"]
     if name != "events":
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(simulation, "why_mining_needs_events", lambda setup: "the test asks for events")
+            patch.setattr(mining, "why_mining_needs_events", lambda setup: "the test asks for events")
             patch.setattr(assemble, "BATCH_VOTES_FROM", 10_000)
             events = simulate(world.scenario, sky=world).to_dict()
         assert events.pop("engine")["name"] == "events"

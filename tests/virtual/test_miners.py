@@ -13,7 +13,6 @@ import pytest
 from quorbit.node.trace_observers import Observer
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, make_scenario
-from quorbit.virtual import simulation
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
@@ -31,13 +30,13 @@ class Runs:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.ended = 0
         self._monkeypatch = monkeypatch
-        mine = simulation.mine
+        mine = mining.mine
 
         def counted(*details: Any) -> None:
             mine(*details)
             self.ended += 1
 
-        monkeypatch.setattr(simulation, "mine", counted)
+        monkeypatch.setattr(mining, "mine", counted)
         # Small runs and dense ones are faster with events.
         monkeypatch.setattr(mining, "MIN_ARRIVALS", 0)
         monkeypatch.setattr(fixed_point, "ROUND_COST", 0)
@@ -47,7 +46,7 @@ class Runs:
         world = build_world(scenario)
         lazy = simulate(scenario, sky=world)
         with self._monkeypatch.context() as patch:
-            patch.setattr(simulation, "why_mining_needs_events", lambda setup: "they are asked for")
+            patch.setattr(mining, "why_mining_needs_events", lambda setup: "they are asked for")
             return lazy, simulate(scenario, sky=world)
 
 
@@ -354,7 +353,7 @@ def test_a_run_that_is_stopped_before_it_turns_out_to_need_events_does_not_begin
         machine.clock.stop()
         raise NeedsEventsError("a miner requests a missing block")
 
-    monkeypatch.setattr(simulation, "mine", mine)
+    monkeypatch.setattr(mining, "mine", mine)
     stopped = simulate(scenario_of(FIXED))
     assert stopped.partial
     assert len(stopped.blocks) == 0

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.mqtt.broker_address import check_broker
-from quorbit.network.space.elements import read_elements
 from quorbit.network.space.isl import STRIDES
 from quorbit.network.space.walker import HIGHEST_SUN_SYNCHRONOUS_KM, MOST_EPOCH_DAYS
 from quorbit.network.spreading import DISSEMINATIONS
@@ -207,6 +206,8 @@ def check_elements(_: Places, shell: Shell, path: KeyPath) -> Iterator[Mistake]:
         text = "is for Walker shells, not for element sets"
         yield Mistake((*path, "polar_cutoff_deg"), text, shell.polar_cutoff_deg)
     try:
+        from quorbit.network.space.elements import read_elements
+
         read_elements(shell.file)
     except (ValueError, OSError) as error:
         for line in str(error).splitlines():

@@ -41,7 +41,7 @@ _WEEKDAY: Final = r"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? )?"
 _ZONE: Final = r"(?:z|utcg?|gmt)?(?:(?P<zone_hours>[-+]\d\d?)(?::?(?P<zone_minutes>[0-5]\d))?)?"
 _CLOCK: Final = rf"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(?P<half>[ap]m)? ?{_ZONE}"
 _DATES: Final = tuple(
-    re.compile(rf"{_WEEKDAY}{date},?(?: +|[-t_:/]){_CLOCK}", re.IGNORECASE)
+    rf"(?i){_WEEKDAY}{date},?(?: +|[-t_:/]){_CLOCK}"  # compiled on first use, which takes 15 ms
     for date in (
         r"(?P<day>\d\d?)[- ](?P<month>[a-z]{3,9})[- ](?P<year>\d{4})",
         r"(?P<day>\d\d?)-(?P<month>[a-z]{3})-(?P<year>\d\d)",  # a spreadsheet's default
@@ -96,7 +96,7 @@ def parse_timestamp_ns(text: str) -> int:
             return unix_ns(datetime.fromisoformat(text))
         except ValueError:
             pass
-    found = next((match for pattern in _DATES if (match := pattern.fullmatch(text))), None)
+    found = next((match for pattern in _DATES if (match := re.fullmatch(pattern, text))), None)
     if found is None:
         raise ValueError(text)
     parts = found.groupdict()
