@@ -161,10 +161,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
 
 
 def _block_metrics(setup: Setup, watch: Watch, until_ns: int) -> tuple[BlockMetrics, dict[int, BlockMetrics] | None]:
-    """Return a pair: the block metrics of the whole run, and a dictionary with the metrics of each epoch.
-
-    The dictionary is None if the run has no epochs.
-    """
+    """Return the block metrics of the whole run, and a dictionary of each epoch's, or None without epochs."""
     ledger, membership, weights = watch.ledger, setup.config.membership, np.array(setup.committee.weights)
     honest = np.isin(np.arange(setup.hosts), sorted(setup.honest))
     if watch.router is None or membership is None or membership.length_ns is None:
@@ -281,10 +278,7 @@ def fault_report(fault: FaultEffect, recovered: FaultRecovery | None = None) -> 
 
 
 def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> FaultRecovery | None:
-    """Measure how the replicas recovered from a fault.
-
-    Return None if the fault affected nothing, or lasted until the end of the run.
-    """
+    """Measure the recovery from a fault; None if it affected nothing, or lasted until the end of the run."""
     if fault.struck_ns == ():
         return None
     begin_ns, *end_ns = map(seconds, fault.window_s)

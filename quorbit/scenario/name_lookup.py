@@ -37,8 +37,7 @@ def place_of(endpoint: str) -> str:
 
 
 def plane_of(endpoint: str) -> str | None:
-    """Return the orbital plane in a Walker satellite's endpoint name, such as s1/03. Return None for other
-    endpoints."""
+    """Return the plane in a Walker satellite's name, such as s1/03, or None for other endpoints."""
     parts = endpoint.split("/")
     return "/".join(parts[1:3]) if len(parts) == _PARTS_WITH_PLANE and parts[0] == "sat" else None
 
@@ -86,7 +85,6 @@ class Places:
 
     @cached_property
     def station_names(self) -> tuple[str, ...]:
-        """All ground stations' names, in order."""
         return tuple(station.name for station in self.draft.ground_station)
 
     @cached_property
@@ -101,7 +99,6 @@ class Places:
 
     @cached_property
     def operators(self) -> tuple[str, ...]:
-        """The names of all operators of shells and ground stations."""
         tables = (*self.draft.shell, *self.draft.ground_station)
         return tuple(dict.fromkeys(table.operator for table in tables if table.operator is not None))
 
@@ -163,7 +160,6 @@ class Places:
         return f"{satellites[0]}, gs/NAME, net/NAME"
 
     def planes(self, shell: Shell) -> int:
-        """Return the number of orbital planes of a shell."""
         return shell.all_planes if isinstance(shell, Walker) else len(self.plane_sizes(shell))
 
     def population(self, block: CommitteeTable) -> int | None:

@@ -42,8 +42,6 @@ _STANDSTILL_ROUNDS = 20
 
 @dataclass(frozen=True)
 class Progress:
-    """The progress of a run in virtual time."""
-
     virtual_s: float
     duration_s: float
     blocks: int

@@ -233,7 +233,6 @@ def check_laboratory_keys(places: Places) -> Iterator[Mistake]:
 
 
 def check_uniform(places: Places) -> Iterator[Mistake]:
-    """Check that `delay_low_ms` does not exceed `delay_high_ms`."""
     if "delay_low_ms" not in MODELS[places.draft.network.model].needed:
         return
     low, high = places.draft.network.values_ms
@@ -274,14 +273,12 @@ def check_background_traffic(places: Places) -> Iterator[Mistake]:
 
 
 def check_delay_matrix(places: Places) -> Iterator[Mistake]:
-    """Check that the delay table in `network.file` can be parsed."""
     network = places.draft.network
     if network.delay_file is not None:
         yield from _check_data_file(network.matrix_reader, network.delay_file, ("network", "file"))
 
 
 def check_regions(places: Places) -> Iterator[Mistake]:
-    """Check that the table in `network.regions_file` can be parsed."""
     if places.draft.network.regions_file is not None:
         yield from _check_data_file(read_regions, places.draft.network.regions_file, ("network", "regions_file"))
 
