@@ -125,7 +125,10 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         return numpy_random(self.seed, consumer)
 
     def mempool(self, facts: ProtocolFacts) -> Mempool:
-        """Create the kind of mempool that suits the workload and the protocol's properties, `facts`."""
+        """Create the kind of mempool that suits the workload and the protocol's properties, `facts`.
+
+        Transaction arrival times derive from the seed, so all nodes agree on them without communicating.
+        """
         if self.full_blocks:
             return FullBlocks(self.transaction_bytes, self.block_max_bytes, per_replica=isinstance(facts.shape, Dag))
         if isinstance(facts.shape, Dag):
