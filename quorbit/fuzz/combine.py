@@ -267,14 +267,16 @@ def _resolve_reference(schema: JsonSchema) -> JsonSchema:
 
 def _set_keys(rng_for: RngFactory, share: float, tables: Tables) -> None:
     """Give each unset key, including the protocol's parameters, a random value with the probability `share`."""
-    by_stake = load_protocol(tables["consensus"]["protocol"]).facts.by_stake
+    # The replicas and stakes must stay those that faults and epochs were drawn for. A customer hosts no replica.
+    fixed = {"count", "weight"} if load_protocol(tables["consensus"]["protocol"]).facts.by_stake else {"count"}
+    if any(block["on"] in ("ground", "terrestrial") for block in tables["committee"]):
+        fixed.add("customer")
     for key, schema in _schema()["properties"].items():
         if key in NOT_FROM_SCHEMA:
             continue
         for number, item in enumerate(tables.get(key, ()) if schema.get("type") == "array" else ()):
-            known = _item_schema(schema["items"], item)
-            if by_stake:  # `draw` sets the stakes, which keeps the faulty replicas within the bound
-                known = {"properties": {name: each for name, each in known["properties"].items() if name != "weight"}}
+            keys = _item_schema(schema["items"], item)["properties"]
+            known = {"properties": {name: each for name, each in keys.items() if name not in fixed}}
             _fill_table(rng_for, share, item, known, f"{key}/{number}")
         if "$ref" in schema:
             _fill_table(rng_for, share, tables.setdefault(key, {}), _resolve_reference(schema), key)

@@ -65,6 +65,16 @@ def test_stations_that_no_shell_talks_to_keep_their_places_in_the_committee() ->
     assert is_within_fault_bound(tables, facts_of(tables))
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("number", [2, 8, 75])
+def test_drawn_keys_do_not_shrink_the_committee(number: int) -> None:
+    """These scenarios would otherwise have too few candidates for an epoch, or no station for a committee."""
+    tables = combine([*PROTOCOLS], 1, number)
+    assert any(block["on"] == "ground" for block in tables["committee"])
+    assert not any(station.get("customer") for station in tables["ground_station"])
+    assert is_within_fault_bound(tables, facts_of(tables))
+
+
 def test_a_new_key_is_drawn_by_itself_and_changes_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     schema = {"properties": {"old_ms": {"type": "number"}, "seam": {"enum": ["closed", "open"]}}}
     newer = {"properties": {"new_us": {"type": "integer", "minimum": 5}, **schema["properties"]}}
