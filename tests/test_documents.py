@@ -18,13 +18,13 @@ from textwrap import fill
 import pytest
 from rich.console import Console
 
+from docs.generators.metrics import metrics_markdown
+from docs.generators.parameters import parameters_markdown
+from docs.generators.scenario import scenario_markdown
 from quorbit import Observer, load_scenario, simulate
 from quorbit.cli import main
-from quorbit.commands.protocol_facts import parameters_markdown
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
-from quorbit.result.schema import metrics_markdown
-from quorbit.scenario.reference import scenario_markdown
 from tests.cases import validated
 
 ROOT = Path(__file__).parent.parent

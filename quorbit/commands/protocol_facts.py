@@ -6,7 +6,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 
 from quorbit.network.key_declarations import field_docstring
-from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import load_protocol
 
 LABELS: Final = {
     "paper": "paper",
@@ -57,18 +57,3 @@ def _meaning(parameters: type[msgspec.Struct], field: msgspec.structs.FieldInfo)
 
 def _default(field: msgspec.structs.FieldInfo) -> object:
     return None if field.default is msgspec.NODEFAULT else field.default
-
-
-def parameters_markdown() -> str:
-    """Return the Markdown table of the built-in protocols' parameters for `docs/protocols.md`."""
-    having: dict[tuple[str, str, str], list[str]] = {}
-    for protocol in PROTOCOLS:
-        said = describe_parameters(load_protocol(protocol).Parameters)
-        for name, value in describe(protocol)["parameters"].items():
-            default = "" if value is None else f"`{json.dumps(value)}`"
-            having.setdefault((name, default, said[name]), []).append(protocol)
-    rows = (
-        f"| `{name}` | {default} | {', '.join(protocols)} | {meaning} |"
-        for (name, default, meaning), protocols in having.items()
-    )
-    return "\n".join(["| parameter | default | protocols | meaning |", "|---|---|---|---|", *rows])

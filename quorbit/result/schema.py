@@ -1,4 +1,4 @@
-"""Generates the JSON Schema of `result.json` and the page `docs/reference/metrics.md` from the result structs."""
+"""Generates the JSON Schema of `result.json` from the result structs."""
 
 from __future__ import annotations
 
@@ -13,46 +13,13 @@ from quorbit.measure.result_structs import OR_INF, SIGNED, AtMost, Beside, Bette
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.network.key_declarations import field_docstrings
 from quorbit.node.external.lines import replica_schema
-from quorbit.result.columns import COLUMNS
 from quorbit.result.model import TABLES, Result
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 
-_BLOCKS: Final = (
+BLOCK_TIMES: Final = (
     "A block's times are measured from the moment its proposer's host takes the proposal, before signing. A block's "
     "live replicas are those that are honest and up at that moment. The proposer receives the block at time 0."
 )
-_INTRODUCTION: Final = f"""\
-# What every number of a result means
-
-These are the keys of `result.json`, and the attributes of a `Result` in Python: `result.consensus.finality_ms.p50`.
-In a key, `*` stands for any name and `[]` for any entry of a list. A link's `from` and `to` are the attributes `source`
-and `target`, because `from` is a Python keyword.
-
-{_BLOCKS}
-
-Under `mysticeti` and `autobahn` all replicas propose at once, and agree on the order of the blocks later. That order is
-the chain in a result:
-
-- A block's parent is the block that was committed before it, and its height is its number in the order. A block that
-  no replica has committed has height 0, and is neither stale nor a fork.
-- `view` is the block's round, or its number among the batches of its replica.
-- Transactions go to replicas in turn, and each replica proposes its own.
-- Under `mysticeti` the zero-load bound ends when the first leader's block above this block can be final. The related
-  protocols that `family` can choose have no bound. Under `autobahn` the bound is for the best case, in which a leader
-  can propose the block as soon as it has the block.
-
-A *summary* is {{count, mean, p50, p90, p99, max}}; a percentile of m values is the ⌈p·m⌉-th smallest. A *rate* is
-{{value, low, high, count, of}}. `low` and `high` are the ends of its 95 % interval (Wilson's). If theory expects a
-value, the rate also has `predicted`. The column *better* says whether studies rank lower or higher values first.
-"""
-_TABLES: Final = """\
-## The tables
-
-A run's folder has a Parquet file for each table. In Python each table is an attribute of the `Result`, such as
-`result.blocks`, and is a pyarrow table. After `pip install "quorbit[notebook]"` its `to_pandas()` works as well.
-Times are integer nanoseconds since the start of the run. The metadata of each file has the run's title, question,
-expectation and digest, the format of the run's folder (`schema`) and the release that wrote it (`quorbit`).
-"""
 _NAMES: Final[dict[object, str]] = {
     int: "integer",
     float: "number",
@@ -129,7 +96,7 @@ def all_keys(part: type[ReportPart] = Result, above: str = "") -> Iterator[Defin
         while get_origin(inner) in (Mapping, Sequence):
             path += ".*" if get_origin(inner) is Mapping else "[]"
             inner = get_args(inner)[-1]
-        if _is_expandable(inner):
+        if is_expandable(inner):
             for child in all_keys(inner, f"{path}."):
                 # Measurements inherit the unit of their parent key; counts do not.
                 measured = child.type in (float, Summary) and not child.unit
@@ -140,7 +107,7 @@ def all_keys(part: type[ReportPart] = Result, above: str = "") -> Iterator[Defin
                 )
 
 
-def _is_expandable(kind: object) -> TypeGuard[type[ReportPart]]:
+def is_expandable(kind: object) -> TypeGuard[type[ReportPart]]:
     return isinstance(kind, type) and issubclass(kind, ReportPart) and kind not in (Summary, Rate)
 
 
@@ -151,7 +118,7 @@ def result_schema() -> JsonSchema:
     """Return the JSON Schema of `result.json`. Each key's description has its definition and source."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "description": _BLOCKS,
+        "description": BLOCK_TIMES,
         **_object_schema(Result),
         "$defs": {"summary": _object_schema(Summary), "rate": _object_schema(Rate)},
     }
@@ -183,7 +150,7 @@ def _schema_of(kind: object) -> JsonSchema:
         return {"$ref": f"#/$defs/{_NAMES[kind]}"}
     if kind in _NAMES:
         return {"type": _NAMES[kind]}
-    if _is_expandable(kind):
+    if is_expandable(kind):
         return _object_schema(kind)
     if get_origin(kind) is Mapping:
         return {"type": "object", "additionalProperties": _schema_of(get_args(kind)[1])}
@@ -202,37 +169,3 @@ def schema_text(which: str | None) -> str:
     """Return the named schema as JSON text, or all schemas if `which` is None. Raises KeyError for an unknown name."""
     found = SCHEMAS[which]() if which is not None else {name: schema() for name, schema in SCHEMAS.items()}
     return json.dumps(found, indent=2, ensure_ascii=False)
-
-
-# docs/reference/metrics.md
-
-
-def metrics_markdown() -> str:
-    """Generate the text of `docs/reference/metrics.md`."""
-    parts = [definition for definition in definitions(Result) if _is_expandable(definition.type)]
-    names = tuple(f"{part.key}." for part in parts)
-    keys = [key for key in all_keys() if key.key not in {part.key for part in parts}]
-    sections = [_INTRODUCTION, _format_section("The run", "", [key for key in keys if not key.key.startswith(names)])]
-    for part in parts:
-        own = [key for key in keys if key.key.startswith(f"{part.key}.")]
-        sections.append(_format_section(f"`{part.key}`", f"{part.meaning}\n\n", own))
-    return "\n".join([*sections, _TABLES, *(_format_columns(table) for table in definitions(Result, tables=True))])
-
-
-def _format_columns(table: Definition) -> str:
-    """Format the Markdown section that lists the columns of one table."""
-    rows = [f"| `{name}` | {meaning} |" for name, meaning in COLUMNS[table.key].items()]
-    return "\n".join([f"### `{table.key}`\n\n{table.meaning}\n", "| column | meaning |", "|---|---|", *rows, ""])
-
-
-def _format_section(title: str, text: str, keys: Sequence[Definition]) -> str:
-    lines = ["| key | type | unit | better | meaning | source |", "|---|---|---|---|---|---|"]
-    for key in keys:
-        better = key.better if key.type in (int, float, Summary, Rate) else ""
-        row = f"| `{key.key}` | {key.type_name} | {key.unit} | {better} | {key.meaning} | {_escape_cell(key.source)} |"
-        lines.append(row.replace("  ", " "))
-    return f"## {title}\n\n{text}" + "\n".join(lines) + "\n"
-
-
-def _escape_cell(text: str) -> str:
-    return text.replace("|", "\\|")

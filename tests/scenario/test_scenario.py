@@ -10,6 +10,7 @@ import tomli_w
 from hypothesis import given
 from hypothesis import strategies as st
 
+from docs.generators.scenario import scenario_markdown
 from quorbit.example_menu import Example, example_names
 from quorbit.scenario import (
     Consensus,
@@ -26,7 +27,7 @@ from quorbit.scenario import (
 from quorbit.scenario.files.data_files import TableError, read_delays, read_rtts
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.overrides import FILE_KEYS
-from quorbit.scenario.reference import scenario_markdown, scenario_schema
+from quorbit.scenario.reference import scenario_schema
 from quorbit.scenario.toml_line_numbers import index_lines, line_of
 from tests.scenario.mistakes import SCHEDULE
 

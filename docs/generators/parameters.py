@@ -1,0 +1,21 @@
+"""Generates the table of parameters in `docs/protocols.md`."""
+
+import json
+
+from quorbit.commands.protocol_facts import describe, describe_parameters
+from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+
+
+def parameters_markdown() -> str:
+    """Return the Markdown table of the built-in protocols' parameters for `docs/protocols.md`."""
+    having: dict[tuple[str, str, str], list[str]] = {}
+    for protocol in PROTOCOLS:
+        said = describe_parameters(load_protocol(protocol).Parameters)
+        for name, value in describe(protocol)["parameters"].items():
+            default = "" if value is None else f"`{json.dumps(value)}`"
+            having.setdefault((name, default, said[name]), []).append(protocol)
+    rows = (
+        f"| `{name}` | {default} | {', '.join(protocols)} | {meaning} |"
+        for (name, default, meaning), protocols in having.items()
+    )
+    return "\n".join(["| parameter | default | protocols | meaning |", "|---|---|---|---|", *rows])
