@@ -5,11 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from quorbit.checks.chain_of_epochs import EpochVoters, InEachEpoch, OneChain
-from quorbit.checks.epoch_router import EpochRouter
-from quorbit.checks.fetched_bytes import FetchedBytes
 from quorbit.checks.invariants import (
     Agreement,
     CertificateSoundness,
@@ -44,6 +41,9 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import committee_with, format_stake
 
+if TYPE_CHECKING:
+    from quorbit.checks.epoch_router import EpochRouter
+
 LARGE_DELTA_RATIO: Final = 3.0
 """Ratio of the default Δ to the slowest route's delay above which a warning suggests a smaller Δ."""
 
@@ -70,6 +70,8 @@ class Watch:
         """Return the observers in the order in which they must receive events."""
         first = [self.digest] if self.executions is None else [self.digest, self.executions]
         if self.router is not None:
+            from quorbit.checks.chain_of_epochs import InEachEpoch
+
             across = [check for check in self.checks if not isinstance(check, InEachEpoch)]
             optional = filter(None, (self.handovers, self.followers, self.stranded))
             return [*first, *across, *self.router.observers(), *optional]
@@ -100,6 +102,9 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     membership, rules = setup.config.membership, setup.config.sync
     if membership is None or rules is None:
         return replace(watch, checks=[*_protocol_checks(setup, honest, mempool, notary), *watch.checks])
+    from quorbit.checks.chain_of_epochs import EpochVoters, OneChain
+    from quorbit.checks.epoch_router import EpochRouter
+
     stranded = None
     if membership.length_ns is not None and isinstance(mempool, Lanes) and setup.submissions is not None:
         stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
@@ -124,14 +129,18 @@ def _protocol_checks(setup: Setup, honest: frozenset[int], mempool: Pool, notary
         order = [Confirmations(committee.n, getattr(parameters, "confirmations", 1))]
     elif setup.scenario.consensus.epochs is None:  # with epochs a voter may skip blocks, which `OneChain` checks
         order.append(CommitOrder(committee.n))
-    return [
+    checks = [
         *order,
         Validity(facts, committee, notary, mempool, proposer_rule(setup), setup.view_name),
         NoDoubleVote(facts, honest, setup.view_name),
         CertificateSoundness(facts, committee, notary, honest, setup.view_name),
         *([Elections(honest, setup.view_name)] if facts.elected else []),
-        *([FetchedBytes(setup)] if setup.scenario.fault else []),
     ]
+    if setup.scenario.fault:
+        from quorbit.checks.fetched_bytes import FetchedBytes
+
+        checks.append(FetchedBytes(setup))
+    return checks
 
 
 def setup_warnings(setup: Setup) -> Iterator[str]:

@@ -129,7 +129,9 @@ class RunFiles(msgspec.Struct, frozen=True):
             (unfinished / self.numbers).write_text(text + "\n", encoding="utf-8")
             for name in self.tables:
                 table = tables[name].replace_schema_metadata(about)
-                parquet.write_table(table, unfinished / f"{name}.parquet", compression="zstd")
+                # Times rarely repeat, so a dictionary of them is slower to write and makes the file larger.
+                repeating = [column for column in table.column_names if not column.endswith("_ns")]
+                parquet.write_table(table, unfinished / f"{name}.parquet", compression="zstd", use_dictionary=repeating)
             portable = Portable.of(scenario, files)
             portable.write(unfinished)
         return portable

@@ -25,12 +25,12 @@ from quorbit.node.random_streams import seed_bytes
 from quorbit.node.store import MemoryArchive, MemoryStore, NoStore
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.transactions.mempool import Pool
-from quorbit.virtual.batched_votes.ballots import SUPPORTS, Ballots
 from quorbit.virtual.client_streams import build_clients, build_intake, build_lanes
 from quorbit.virtual.messaging import Messaging, build_messaging
 from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
+    from quorbit.virtual.batched_votes.ballots import Ballots
     from quorbit.world.build import World
 
 BATCH_VOTES_FROM = 100
@@ -132,6 +132,8 @@ def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | 
     """
     if setup.committee.n < BATCH_VOTES_FROM:
         return None
+    from quorbit.virtual.batched_votes.ballots import SUPPORTS
+
     if unsupported := setup.features.outside(SUPPORTS):
         return f"batched votes do not support {unsupported[0]}"
     return "an observer watches messages arrive" if Trace(observers).observes_received else None
@@ -141,4 +143,6 @@ def _ballots(setup: Setup, observers: Sequence[Observer], clock: VirtualClock) -
     n, config = setup.committee.n, setup.config
     if n < BATCH_VOTES_FROM or why_votes_need_events(setup, observers) is not None:
         return None
+    from quorbit.virtual.batched_votes.ballots import Ballots
+
     return Ballots(clock, n, config.cpu, frozenset(i for i in range(n) if setup.down[i]), config.faulty)

@@ -6,6 +6,7 @@ from array import array
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import TYPE_CHECKING
 
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import VirtualBus
@@ -26,8 +27,10 @@ from quorbit.node.host import Host
 from quorbit.node.random_streams import python_random
 from quorbit.node.transactions.client_intake import Intake
 from quorbit.node.wire import Envelope
-from quorbit.virtual.batched_votes.ballots import Ballots, CountingDirect
 from quorbit.world.messaging_rules import CompactBlocks, MessagingRules
+
+if TYPE_CHECKING:
+    from quorbit.virtual.batched_votes.ballots import Ballots
 
 
 @dataclass(frozen=True, eq=False)
@@ -102,6 +105,8 @@ def build_messaging(
 
     def direct(count: Count) -> Direct:
         if ballots is not None:
+            from quorbit.virtual.batched_votes.ballots import CountingDirect
+
             return CountingDirect(ballots, clock, stack.channel, count if rules.counts_traffic else None, meter)
         if rules.counts_traffic:
             return Direct(clock, stack.channel, count, meter)

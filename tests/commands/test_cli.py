@@ -481,6 +481,8 @@ def test_delays_between_places_that_are_no_members(capsys, tmp_path):
 UNUSED_BY_SMOKE = (
     "quorbit.analysis.committee_exposure",
     "quorbit.bounds.reorg_theory",
+    "quorbit.checks.epoch_router",
+    "quorbit.checks.fetched_bytes",
     "quorbit.consensus.epochs.assembly",
     "quorbit.emulate",
     "quorbit.fuzz",
@@ -492,6 +494,7 @@ UNUSED_BY_SMOKE = (
     "quorbit.report.page",
     "quorbit.study",
     "quorbit.virtual.batched_mining",
+    "quorbit.virtual.batched_votes",
     *("asyncio", "matplotlib", "multiprocessing", "networkx", "scipy", "sqlite3"),
 )
 

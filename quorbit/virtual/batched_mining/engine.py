@@ -134,7 +134,8 @@ def _mine_in_order(
         mined_block.due_ns = machine.messaging.bus.broadcast(
             me, mined_block.envelope.size_bytes, mined_block.envelope, mined_block.sent_ns
         )
-        came_ns = np.insert(np.where(mined_block.due_ns < 0, FAR_NS, mined_block.due_ns), me, due_ns)
+        others_ns = np.where(mined_block.due_ns < 0, FAR_NS, mined_block.due_ns)
+        came_ns = np.concatenate((others_ns[:me], (due_ns,), others_ns[me:]))
         turns = np.full(len(came_ns), 2 * len(mined_blocks) + 1)
         turns[me] -= 1  # a block leaves before it arrives, even with zero delay
         known.add(mined_block.block, tip, came_ns, turns)
