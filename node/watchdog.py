@@ -13,7 +13,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any
 
 from quorbit.node import contract
@@ -21,6 +21,7 @@ from quorbit.node.applications.execution import ApplicationCaller
 from quorbit.node.contract import ProtocolError
 from quorbit.node.handler_timeout import HANDLER_TIMEOUT_S, TIMEOUT_VARIABLE, OverdueError, patience_s
 from quorbit.node.host import Host
+from quorbit.node.signal_handlers import handling
 
 __all__ = [
     "HANDLER_TIMEOUT_S",
@@ -140,18 +141,10 @@ def interrupt(thread: int) -> None:
         signal.pthread_kill(thread, signal.SIGURG)
 
 
-@contextmanager
-def wakeable() -> Iterator[None]:
+def wakeable() -> AbstractContextManager[object]:
     """Let `interrupt` wake this thread from a sleep. This works only in the main thread, on Unix."""
-    if not _can_wake() or threading.current_thread() is not threading.main_thread():
-        yield
-        return
     # SIGURG is ignored by default; with a handler installed, it ends a sleep.
-    before = signal.signal(signal.SIGURG, lambda number, frame: None)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGURG, before)
+    return handling(signal.SIGURG, lambda number, frame: None) if _can_wake() else nullcontext()
 
 
 def _can_wake() -> bool:

@@ -9,12 +9,13 @@ import typer
 from quorbit.analysis.data_availability import Coding, data_in_orbit
 from quorbit.analysis.domains import domain_rows
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.sky_tables import data_tables, domain_table, in_short
+from quorbit.commands.sky_tables import data_tables, domain_table
 from quorbit.commands.terminal import print_json, print_line, print_table, warn
 from quorbit.escaping import command_line
-from quorbit.report.number_format import number
+from quorbit.report.number_format import NAMED, number
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import is_lottery
+from quorbit.scenario.quantities import in_short
 from quorbit.world.build import World, build_world
 from quorbit.world.contact_waits import snapshot_option_warning
 
@@ -72,7 +73,8 @@ def show_domains(
         else:
             until = "" if cut["cut_until_s"] is None else f" until {number(cut['cut_until_s'])} s"
             print_line(
-                f"\nNo quorum is connected without {in_short(cut['cut'])}{until}, as this run shows:\n{cut['run']}"
+                f"\nNo quorum is connected without {in_short(cut['cut'], NAMED)}{until}, "
+                f"as this run shows:\n{cut['run']}"
             )
     if domains and data:
         print_line("")

@@ -8,6 +8,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.report.number_format import NAMED, counted, format_percent
+from quorbit.scenario.quantities import in_short
 from quorbit.time_units import format_duration
 
 _LABELS: Final = {
@@ -173,7 +174,7 @@ def domain_table(rows: Sequence[Mapping[str, Any]]) -> Table:
             "fewest with ⅓ of the votes": row["hold_a_third"],
             "fewest that stop the chain": _between(row["cut_at_least"], row["cut_at_most"]),
             "data survives": row["data_survives"],
-            "example": in_short(row["cut"]),
+            "example": in_short(row["cut"], NAMED),
         }
         for row in rows
     ]
@@ -182,12 +183,6 @@ def domain_table(rows: Sequence[Mapping[str, Any]]) -> Table:
 
 def _between(least: int | None, most: int | None) -> str:
     return "-" if most is None else f"{most:,}" if least == most else f"{least:,} to {most:,}"
-
-
-def in_short(names: Sequence[str]) -> str:
-    """Join the first few `names` with commas, followed by "and N more" if there are others."""
-    more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
-    return ", ".join(names[:NAMED]) + more
 
 
 def data_tables(found: Mapping[str, Any]) -> Group:

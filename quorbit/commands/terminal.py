@@ -7,9 +7,8 @@ import shutil
 import signal
 import sys
 import textwrap
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, redirect_stdout
+from contextlib import AbstractContextManager, contextmanager, redirect_stdout
 from contextvars import ContextVar
 from functools import wraps
 from io import TextIOWrapper
@@ -17,6 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TextIO
 
 import typer
+
+from quorbit.node.signal_handlers import handling
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -154,17 +155,9 @@ def report_write_errors(file: Path, option: str) -> Iterator[None]:
         raise typer.BadParameter(f"{file}: cannot be written: {error.strerror}", param_hint=option) from None
 
 
-@contextmanager
-def uninterrupted() -> Iterator[None]:
+def uninterrupted() -> AbstractContextManager[object]:
     """Ignore Ctrl-C inside the `with` block. This has no effect outside the main thread."""
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    before = signal.signal(signal.SIGINT, signal.SIG_IGN)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, before)
+    return handling(signal.SIGINT, signal.SIG_IGN)
 
 
 @contextmanager

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import signal
-import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.emulate.log_text import without_colours
 from quorbit.emulate.log_values import read_value
+from quorbit.node.signal_handlers import handling
 from quorbit.scenario.log_formulas import Formula
 
 if TYPE_CHECKING:
@@ -163,20 +163,19 @@ def _cpu_limit(limit_s: float) -> Iterator[None]:
 
     This interrupts even a regular expression. It has no effect outside the main thread.
     """
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
 
     def expire(number: int, frame: object) -> None:
         raise TimeoutError
 
-    before = signal.signal(signal.SIGVTALRM, expire)
-    try:
-        signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
-        signal.signal(signal.SIGVTALRM, before)
+    with handling(signal.SIGVTALRM, expire) as installed:
+        if not installed:
+            yield
+            return
+        try:
+            signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
+            yield
+        finally:
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
 
 def needs_clock(event: LogEvent) -> bool:

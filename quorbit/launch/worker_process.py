@@ -11,11 +11,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from multiprocessing import resource_tracker
 from multiprocessing.util import Finalize
-from threading import Thread, current_thread, main_thread
+from threading import Thread
 from typing import Final
 
 from quorbit.node.contract import end_process
 from quorbit.node.external.process import stop_programs
+from quorbit.node.signal_handlers import handling
 
 _MOST_ON_WINDOWS: Final = 61
 """Largest pool that `ProcessPoolExecutor` allows on Windows."""
@@ -64,15 +65,11 @@ def shield_children_from_ctrl_c() -> Iterator[None]:
 def _defer_sigint() -> Iterator[None]:
     """Defer SIGINT until the context exits. A signal mask is not enough, because another thread can receive
     the signal."""
-    if current_thread() is not main_thread():
-        yield
-        return
     heard: list[int] = []
-    handler = signal.signal(signal.SIGINT, lambda number, _: heard.append(number))
     try:
-        yield
+        with handling(signal.SIGINT, lambda number, _: heard.append(number)):
+            yield
     finally:
-        signal.signal(signal.SIGINT, handler)
         if heard:
             signal.raise_signal(signal.SIGINT)
 

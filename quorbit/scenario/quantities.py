@@ -6,12 +6,12 @@ Validation is strict: `true` is not 1, and `"5"` is not 5. Integers are accepted
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, get_args
+from typing import Annotated, Any, Final, Literal, TypeVar, get_args
 
 from pydantic import (
     AfterValidator,
@@ -38,10 +38,19 @@ def mistake(text: str) -> PydanticCustomError:
     return PydanticCustomError(MISTAKE, "{text}", {"text": text})
 
 
+_Item = TypeVar("_Item")
+
+
 def did_you_mean(word: str, menu: tuple[str, ...]) -> str:
     """Return a hint such as `, did you mean "plus_grid"?` if an entry of `menu` resembles `word`, else ""."""
     close = get_close_matches(word, menu, n=1, cutoff=0.6)
     return f', did you mean "{close[0]}"?' if close else ""
+
+
+def in_short(items: Sequence[_Item], most: int, text: Callable[[_Item], str] = str) -> str:
+    """List the first `most` items and count the others: `a, b and 3 more`."""
+    more = f" and {len(items) - most:,} more" if len(items) > most else ""
+    return ", ".join(map(text, items[:most])) + more
 
 
 def unknown_name_message(name: str, kind: str, known: Sequence[str]) -> str:

@@ -6,10 +6,9 @@ import gc
 import os
 import signal
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -22,6 +21,7 @@ from quorbit.network.arrays import SECOND_NS
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.traffic_statistics import NetworkUsage, with_endpoint_bytes
+from quorbit.node.signal_handlers import handling
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S, watched
 from quorbit.result.build_result import EngineReport, build_result
 from quorbit.result.model import Result
@@ -230,29 +230,17 @@ def _progress(machine: Machine, end_ns: int, began_s: float, *, over: bool = Fal
     )
 
 
-@contextmanager
-def _stop_on_interrupt(machine: Machine) -> Iterator[None]:
+def _stop_on_interrupt(machine: Machine) -> AbstractContextManager[object]:
     """Inside the `with` block, make Ctrl-C stop the run after the current event instead of interrupting that event.
 
     This does nothing outside the main thread, or in a worker process that ignores Ctrl-C.
     """
-    ignored = False
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         from multiprocessing import parent_process
 
-        ignored = parent_process() is not None
-    if ignored or threading.current_thread() is not threading.main_thread():
-        yield
-        return
-
-    def stop(signum: int, frame: object) -> None:
-        machine.clock.stop()
-
-    before = signal.signal(signal.SIGINT, stop)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, before)
+        if parent_process() is not None:
+            return nullcontext()
+    return handling(signal.SIGINT, lambda number, frame: machine.clock.stop())
 
 
 def keep_freed_memory() -> None:

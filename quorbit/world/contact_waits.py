@@ -18,7 +18,7 @@ from quorbit.network.model import DAY_NS
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.routes.contacts import ContactPlan
 from quorbit.network.routes.slowest_delivery import longest_delivery_ns
-from quorbit.scenario.quantities import seconds
+from quorbit.scenario.quantities import in_short, seconds
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
@@ -112,8 +112,7 @@ def describe_disconnected_replicas(world: World) -> str:
     # Replicas at the same endpoint always reach each other, so ignore those pairs.
     alone = [name for name, node, cut in zip(names, nodes, apart, strict=True) if (cut | (nodes == node)).all()]
     if alone:
-        more = f" and {len(alone) - MOST_NAMED:,} more" if len(alone) > MOST_NAMED else ""
-        whom = f"from {', '.join(alone[:MOST_NAMED])}{more} to any replica at another endpoint"
+        whom = f"from {in_short(alone, MOST_NAMED)} to any replica at another endpoint"
     else:
         one, other = pairs[0]
         more = f", nor between {len(pairs) - 1:,} other pairs" if len(pairs) > 1 else ""

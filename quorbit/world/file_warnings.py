@@ -17,6 +17,7 @@ from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import read_region_table, read_rtts, read_transactions
 from quorbit.scenario.load import station_warnings
 from quorbit.scenario.name_lookup import Places
+from quorbit.scenario.quantities import in_short
 from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
 
 if TYPE_CHECKING:
@@ -61,8 +62,7 @@ def _placement_warning(scenario: Scenario, file: Path) -> Iterator[str]:
     places = Places(scenario)
     nodes, count = places.contact_nodes, places.laboratory_members
     if len(scenario.network.nodes) < count < len(nodes):
-        more = f" and {count - _MOST_NAMED:,} more" if count > _MOST_NAMED else ""
-        hosts = ", ".join(nodes[: min(count, _MOST_NAMED)]) + more
+        hosts = in_short(nodes[:count], _MOST_NAMED)
         first = f"the first {count:,} of {len(nodes):,} nodes"
         yield f"{file}: the replicas are on {first} ({hosts}); network.nodes chooses others"
 
@@ -73,8 +73,7 @@ def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:
     labels = Places(scenario).labels_in(read_rtts(file))
     unlisted = [station.name for station in scenario.ground_station if station.name not in labels]
     if unlisted and scenario.network.hybrid:
-        more = f" and {len(unlisted) - 3:,} more" if len(unlisted) > 3 else ""
-        yield f"{file}: has no round-trip times for {', '.join(unlisted[:3])}{more}; no fibre leads there"
+        yield f"{file}: has no round-trip times for {in_short(unlisted, 3)}; no fibre leads there"
     stations = [station for station in stations_of(scenario) if station.name in labels]
     one_way_ns, km = terrestrial_delays_ns(scenario, stations), great_circle_km(stations)
     rtt_ms = np.where(one_way_ns == UNREACHABLE, np.inf, 2 * one_way_ns / MILLISECOND_NS)

@@ -13,6 +13,7 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology
 from quorbit.scenario import Scenario
+from quorbit.scenario.quantities import in_short
 from quorbit.world.network_objects import build_delay_map
 
 PAIRS_NAMED: Final = 3
@@ -26,8 +27,7 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
         return
     missing = np.argwhere(~reachable)
     count = len(plan.endpoints)
-    named = ", ".join(f"{plan.endpoints[one]} to {plan.endpoints[other]}" for one, other in missing[:PAIRS_NAMED])
-    more = f" and {len(missing) - PAIRS_NAMED:,} more" if len(missing) > PAIRS_NAMED else ""
+    named = in_short(range(len(missing)), PAIRS_NAMED, lambda i: " to ".join(plan.endpoints[at] for at in missing[i]))
     together = _largest_connected_group(reachable)
     sparse = topology is not None and 2 * together <= count
     blind = "" if topology is None else describe_uncovered_stations(plan.endpoints, topology)
@@ -38,7 +38,7 @@ def missing_routes(plan: DelayMap, topology: Topology | None) -> Iterator[str]:
         else "no two replicas are connected"
     )
     yield (
-        f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named}{more};"
+        f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named};"
         f" {connected}"
         f"{blind and f'; {blind}'}{wait}"
     )
@@ -57,10 +57,9 @@ def describe_uncovered_stations(endpoints: Sequence[str], topology: Topology) ->
     ]
     if not blind:
         return ""
-    more = f" and {len(blind) - PAIRS_NAMED:,} more" if len(blind) > PAIRS_NAMED else ""
     range_km = topology.rules.gsl.max_range_km
     where = "above the elevation_mask_deg" if range_km is None else f"within network.gsl_max_range_km = {range_km:g}"
-    return f"no satellite is {where} of {', '.join(blind[:PAIRS_NAMED])}{more}"
+    return f"no satellite is {where} of {in_short(blind, PAIRS_NAMED)}"
 
 
 def _largest_connected_group(reachable: BoolArray) -> int:

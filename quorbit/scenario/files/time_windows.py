@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.tables.table_columns import SECONDS, Column, Header
 from quorbit.network.tables.table_files import TableError, TableFile
-from quorbit.scenario.quantities import MAX_TIME_S
+from quorbit.scenario.quantities import MAX_TIME_S, in_short
 
 # STK calls a UTC date "UTCG", and seconds since the start of its scenario "EpSec".
 _TIME_UNITS: Final = {**SECONDS, "min": 60, "h": 3600, **dict.fromkeys(("utc", "utcg", "gmt", "z", "epsec"), 1)}
@@ -255,7 +255,5 @@ def check_overlaps(
 def warning_on_lines(file: Path, lines: Sequence[int], text: str) -> str:
     """Format one warning that applies to several lines of a file: `plan.csv:3: TEXT (also lines 5, 8)`."""
     first, *others = lines
-    listed = ", ".join(map(str, others[:_MOST_LINES]))
-    more = f" and {len(others) - _MOST_LINES:,} more" if len(others) > _MOST_LINES else ""
-    likewise = f" (also line{'s' * (len(others) > 1)} {listed}{more})" if others else ""
+    likewise = f" (also line{'s' * (len(others) > 1)} {in_short(others, _MOST_LINES)})" if others else ""
     return f"{file}:{first}: {text}{likewise}"
