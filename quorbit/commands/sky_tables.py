@@ -49,7 +49,8 @@ def sky_tables(found: Mapping[str, Any]) -> Group:
     if "contacts" in found:
         parts += ["", Text(_describe_contacts(found["contacts"]))]
     elif rows := found["routes"]:
-        parts += ["", _rows_table(f"routes between {_who(found)}, delays in ms", rows, title_unit="ms")]
+        who = f"{found['members']:,} replicas" if found["members"] else f"{found['ground_stations']:,} ground stations"
+        parts += ["", _rows_table(f"routes between {who}, delays in ms", rows, title_unit="ms")]
     return Group(*parts)
 
 
@@ -223,10 +224,6 @@ def _survival(found: Mapping[str, Any]) -> str:
 
 def _is_list(value: object) -> bool:
     return isinstance(value, Sequence) and not isinstance(value, str)
-
-
-def _who(found: Mapping[str, Any]) -> str:
-    return f"{found['members']:,} replicas" if found["members"] else f"{found['ground_stations']:,} ground stations"
 
 
 def _values_table(title: str, values: Mapping[str, object]) -> Table:

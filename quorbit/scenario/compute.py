@@ -84,13 +84,12 @@ million cycles, or 11.6 ms: 181 times the server's 64 µs. The same calculation 
 batch. One factor is used for all operations, because there are no published figures for the others."""
 
 
-def _scaled(times: Mapping[str, float]) -> dict[str, float]:
-    return {key: time_us * _HARDENED_SLOWDOWN for key, time_us in times.items()}
-
-
 _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
     "server": _SERVERS,
-    "radiation_hardened": {verification: _scaled(times) for verification, times in _SERVERS.items()},
+    "radiation_hardened": {
+        verification: {key: time_us * _HARDENED_SLOWDOWN for key, time_us in times.items()}
+        for verification, times in _SERVERS.items()
+    },
 }
 
 

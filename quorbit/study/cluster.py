@@ -15,7 +15,7 @@ from distributed import Client, Future, KilledWorker, as_completed
 
 from quorbit.atomic_files import scratch_folder
 from quorbit.node.external.process import stop_programs
-from quorbit.scenario import Scenario, ScenarioError, load_scenario
+from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
 
@@ -70,7 +70,8 @@ def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
             jobs, refused = [], []
             for one in parcels:
                 try:
-                    jobs.append(Job(one.key, one.variant, one.repetition, _unpack(one, folder)))
+                    scenario = load_scenario(Portable(one.scenario, one.files).write(folder / one.key))
+                    jobs.append(Job(one.key, one.variant, one.repetition, scenario))
                 except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
                     why = " ".join(f"on a worker: {error}".replace(f"{folder / one.key}{os.sep}", "").split())
                     refused.append(
@@ -90,7 +91,3 @@ def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
             for module, loaded in list(sys.modules.items()):
                 if folder in Path(getattr(loaded, "__file__", None) or "").parents:
                     del sys.modules[module]
-
-
-def _unpack(parcel: PortableJob, folder: Path) -> Scenario:
-    return load_scenario(Portable(parcel.scenario, parcel.files).write(folder / parcel.key))

@@ -293,7 +293,8 @@ def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os
     blocks = duration_ns * len(ledger.blocks) / max(1, int(ledger.proposed_ns.max()))
     if blocks <= MAX_BLOCKS:
         return
-    interval = next((f", or set consensus.parameters.{key}" for key in INTERVALS if _has_parameter(setup, key)), "")
+    known = setup.protocol.Parameters.__struct_fields__
+    interval = next((f", or set consensus.parameters.{key}" for key in INTERVALS if key in known), "")
     text = (
         f"a single replica has no network delay, and would make {three_digits(blocks)} blocks in "
         f"{format_duration(duration_ns / SECOND_NS)}; use 4 or more replicas{interval}; "
@@ -302,7 +303,3 @@ def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os
     count = scenario.committee[0].count
     path = ("committee", 0) if count is None else ("committee", 0, "count")
     raise scenario.error([Mistake(path, text, ABSENT if count is None else count)])
-
-
-def _has_parameter(setup: Setup, parameter: str) -> bool:
-    return parameter in setup.protocol.Parameters.__struct_fields__

@@ -196,13 +196,9 @@ def _check_count(places: Places, block: CommitteeTable, path: KeyPath) -> Iterat
     whole = block.select == "all" or block.select not in _SELECTIONS
     if block.count > population:
         yield Mistake((*path, "count"), f"must be at most {population}, the number of {what}", block.count)
-    elif whole and block.count != (size := _selected_count(places, block, population)):
+    elif whole and block.count != (size := population if block.select == "all" else places.members(block)):
         text = f"must be {size}, as many as select takes, or be left out"
         yield Mistake((*path, "count"), text, block.count)
-
-
-def _selected_count(places: Places, block: CommitteeTable, population: int) -> int:
-    return population if block.select == "all" else places.members(block)
 
 
 def check_matrix_size(places: Places) -> Iterator[Mistake]:

@@ -130,7 +130,8 @@ def _check_condition(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mi
     if fault.during is None:
         for key in (*owners, "after_s"):
             if (value := getattr(fault, key)) is not None:
-                yield Mistake((*path, key), f"has no effect without during{_condition_suffix(owners.get(key))}", value)
+                during = f'during = "{owners[key]}"' if owners.get(key) else "during"
+                yield Mistake((*path, key), f"has no effect without {during}", value)
         return
     if not places.draft.shell:
         yield Mistake((*path, "during"), "needs satellites, and there is no [[shell]]", fault.during)
@@ -161,10 +162,6 @@ def _check_random_crashes(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     elif fault.kind != Crash.name or fault.during not in (None, Belt.name):
         text = 'belongs to kind = "crash", without during or with during = "belt"'
         yield Mistake((*path, "crashes_per_day"), text, fault.crashes_per_day)
-
-
-def _condition_suffix(owner: str | None) -> str:
-    return "" if owner is None else f' = "{owner}"'
 
 
 # Schedules of twins
