@@ -103,7 +103,7 @@ def test_real_nodes_say_that_they_need_linux(command, monkeypatch, capsys):
 
 
 def test_a_worker_that_ignores_ctrl_c_finishes_its_run(monkeypatch):
-    monkeypatch.setattr("quorbit.virtual.simulation.parent_process", object)
+    monkeypatch.setattr("multiprocessing.parent_process", object)
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
         scenario = load_scenario("smoke", ["duration_s=0.3"])
