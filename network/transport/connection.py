@@ -17,7 +17,7 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
@@ -35,6 +35,8 @@ LONGEST_TIMEOUT_NS: Final = 120e9
 """The upper limit of the retransmission timeout (Linux's TCP_RTO_MAX)."""
 GIVE_UP_NS: Final = 924.6e9
 """Time without an acknowledgement after which Linux closes a connection (tcp_retries2 = 15)."""
+FEWEST_REHEARSALS, MOST_REHEARSALS = 3, 30
+"""Limits on the number of earlier messages from which a warm connection gets its window; see `Connection._warm_up`."""
 
 
 @dataclass(slots=True)
@@ -77,6 +79,7 @@ class Connection:
         "_handed_ns",
         "_in_flight",
         "_known_lost",
+        "_largest_bytes",
         "_rng",
         "_room_bytes",
         "_small_acked_ns",
@@ -100,6 +103,8 @@ class Connection:
         self.rules = rules
         self._rng = rng
         self.retransmitted_bytes = 0.0
+        self._largest_bytes = rules.initial_window_bytes / 2
+        """The message size for which a warm connection's window was last prepared. It serves up to twice that size."""
         self._close(LONG_AGO_NS)
 
     def _close(self, until_ns: float) -> None:
@@ -164,14 +169,15 @@ class Connection:
         # `SparseRow.send` is the array form of this method.
         rules, round_trip_ns, sent_ns = self.rules, path.round_trip_ns, self.sent_ns
         if sent_ns == LONG_AGO_NS:
-            left_ns = now_ns + rules.handshake_trips * round_trip_ns
+            left_ns = now_ns + rules.opening_trips * round_trip_ns
         elif now_ns < sent_ns:
             left_ns = sent_ns
         else:
             left_ns = max(now_ns, sent_ns + round_trip_ns) if rules.holds_small_segments else now_ns
         if path.loss >= 1 or left_ns >= path.until_ns:
             return None
-        self.idle_timeouts += (left_ns - sent_ns) // (round_trip_ns + rules.timeout_margin_ns)
+        if sent_ns != LONG_AGO_NS:
+            self.idle_timeouts += (left_ns - sent_ns) // (round_trip_ns + rules.timeout_margin_ns)
         self.sent_ns = left_ns
         self.sparse_from_ns = max(self.sparse_from_ns, now_ns - round_trip_ns) + round_trip_ns / SPARSE_PER_ROUND_TRIP
         return left_ns
@@ -206,16 +212,40 @@ class Connection:
         if self.sent_ns == LONG_AGO_NS:
             self._shake_hands()
             self._busy_from_ns = self._acked_ns = self.clock_ns
+            self._warm_up(size_bytes, was_idle=True)
             return
         if now_ns >= self.sent_ns:
             self._busy_from_ns = self.clock_ns
         self._take_acks()
+        timeouts = 0.0
         if not self._flights:
             if self._acked is None or self._acked.last_ack_ns <= self.clock_ns:
                 self._acked_ns = max(self._acked_ns, self.clock_ns)
             timeouts = self.idle_timeouts + max(0.0, self.clock_ns - self.sent_ns) // self._timeout_ns
             self.control.on_idle(self.clock_ns - self._flight_sent_ns, timeouts)
         self.idle_timeouts = 0.0
+        self._warm_up(size_bytes, was_idle=timeouts > 0)
+
+    def _warm_up(self, size_bytes: int, *, was_idle: bool) -> None:
+        """Give a warm connection the window that earlier messages of this size on the same path would have left."""
+        rules = self.rules
+        if not rules.warm or size_bytes <= 2 * self._largest_bytes or self.path.loss >= 1:
+            return
+        self._largest_bytes, path = size_bytes, replace(self.path, until_ns=math.inf)
+        # Long use leaves nothing of a window that shrinks in every pause. Only steady traffic keeps it open.
+        if rules.restarts and was_idle:
+            return
+        # Under loss the window settles only after about ten losses.
+        for_losses = math.ceil(10 * rules.segment_bytes / (path.loss * size_bytes)) if path.loss else 0
+        earlier, at_ns = Connection(replace(rules.cold, restart_after_idle=False), self._rng), LONG_AGO_NS / 1e3
+        for _ in range(min(max(for_losses, FEWEST_REHEARSALS), MOST_REHEARSALS)):
+            at_ns = earlier.send(at_ns, size_bytes, path) + path.round_trip_ns
+            if at_ns == math.inf:
+                return
+        while earlier._flights:
+            earlier._acknowledge()
+        self.control, earlier.control.rules = earlier.control, rules
+        self.control.on_idle(self.clock_ns - earlier.sent_ns, 0)
 
     @property
     def awaited(self) -> Flight | None:
@@ -307,10 +337,10 @@ class Connection:
         self.control.on_ack(flight, self.path.round_trip_ns)
 
     def _shake_hands(self) -> None:
-        if self.rules.handshake_trips:
+        if self.rules.opening_trips:
             sent_ns = self._back_off(self.clock_ns, FIRST_TIMEOUT_NS, 0)
             if self.unsent_bytes:
-                self.clock_ns = sent_ns + self.rules.handshake_trips * self.path.round_trip_ns
+                self.clock_ns = sent_ns + self.rules.opening_trips * self.path.round_trip_ns
 
     def _hold_last_segment(self, end_ns: float) -> float:
         """Return when Nagle's algorithm releases a message's last, partial packet, otherwise due at `end_ns`."""
@@ -425,6 +455,7 @@ class Connection:
             if path.loss < 1 and at_ns >= give_up_ns == path.end_ns:
                 return at_ns  # only the run is over: the connection lives, and QUIC's other streams go on
             if at_ns >= give_up_ns:
+                self.rules = self.rules.cold
                 self._close(math.inf if give_up_ns == path.end_ns else give_up_ns)
                 return at_ns
             self.retransmitted_bytes += size_bytes

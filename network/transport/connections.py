@@ -95,8 +95,10 @@ class Connections:
             del self._reset_ns[connection]
             connection = None
         if connection is None:
-            connection = by_target[target] = Connection(self.rules, self.rng)
-            if source in self.crashes_ns or target in self.crashes_ns:
+            crashes = source in self.crashes_ns or target in self.crashes_ns
+            reopened = crashes and min(self.next_crash_ns(source, -1), self.next_crash_ns(target, -1)) <= now_ns
+            connection = by_target[target] = Connection(self.rules.cold if reopened else self.rules, self.rng)
+            if crashes:
                 self._reset_ns[connection] = min(self.next_crash_ns(source, now_ns), self.next_crash_ns(target, now_ns))
         return connection
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, Literal
 
@@ -27,6 +27,18 @@ class TransportRules:
     nagle: bool = False
     handshake_trips: int = 1
     lanes: Literal["one", "by_type"] = "one"
+    warm: bool = False
+    """True if the connection was in use long before the run began."""
+
+    @cached_property
+    def cold(self) -> TransportRules:
+        """The same settings for a connection that is opened during the run."""
+        return replace(self, warm=False)
+
+    @cached_property
+    def opening_trips(self) -> int:
+        """The round trips for which a connection's first message waits."""
+        return 0 if self.warm else self.handshake_trips
 
     @cached_property
     def quic(self) -> bool:
@@ -37,6 +49,10 @@ class TransportRules:
     def segment_bytes(self) -> int:
         # TCP with timestamps carries 1,448 bytes in a 1,500-byte packet. QUIC carries 1,160 in a 1,200-byte datagram.
         return 1160 if self.quic else 1448
+
+    @cached_property
+    def initial_window_bytes(self) -> int:
+        return self.initial_window * self.segment_bytes
 
     @cached_property
     def buffer_segments(self) -> float:

@@ -56,12 +56,13 @@ class SparseRow:
         left_ns = np.maximum(sent_ns, now_ns)
         if rules.holds_small_segments:
             left_ns = np.where(now_ns < sent_ns, sent_ns, np.maximum(now_ns, sent_ns + round_trip_ns))
-        left_ns = np.where(sent_ns == LONG_AGO_NS, now_ns + rules.handshake_trips * round_trip_ns, left_ns)
+        left_ns = np.where(sent_ns == LONG_AGO_NS, now_ns + rules.opening_trips * round_trip_ns, left_ns)
         chosen &= left_ns < until_ns
         arrival_ns: FloatArray = left_ns + travel_ns
         if not rules.quic:
             np.maximum(arrival_ns, delivered_ns, out=arrival_ns)
-        idle_timeouts += np.floor((left_ns - sent_ns) / (round_trip_ns + rules.timeout_margin_ns))
+        idle_ns = np.where(sent_ns == LONG_AGO_NS, 0.0, left_ns - sent_ns)
+        idle_timeouts += np.floor(idle_ns / (round_trip_ns + rules.timeout_margin_ns))
         sparse_from_ns[:] = np.maximum(sparse_from_ns, now_ns - round_trip_ns) + round_trip_ns / SPARSE_PER_ROUND_TRIP
         sent_ns[:], delivered_ns[:] = left_ns, arrival_ns
         if chosen.all():

@@ -55,7 +55,7 @@ class Follower(Table):
     on: Annotated[Names, Label("Follower location")]
     """Location of the followers, as in `committee.on`."""
     select: Annotated[Names, Label("Follower placement")] = "spread"
-    """Endpoints at that location that get a follower: all, spread, random, first, plane:N or a list, as in
-    `committee.select`."""
+    """Endpoints at that location that get a follower: all, spread, stratified, random, first, plane:N or a list, as
+    in `committee.select`."""
     count: Annotated[Count | None, Label("Followers", counts="followers")] = None
     """Number of endpoints to select. When left out, all are selected. It is required for "laboratory"."""

@@ -132,14 +132,15 @@ class CommitteeTable(Table):
     shells, such as ["s1", "s2"], is one pool of satellites in that order. "orbit" means all shells."""
     select: Annotated[Names, Label("Replica placement")] = "spread"
     """Endpoints at that location that get a replica. all: every endpoint. spread: `count` endpoints, evenly spaced in
-    their order. random: `count` random endpoints. first: the first `count`. plane:N: all satellites of orbital plane N.
-    compact: the satellite that is nearest to `near` at the start, and those with the shortest route delays from it. Or
-    a list of endpoints."""
+    their order; if `count` divides a shell's planes, all get the same slot. stratified: one random endpoint from each
+    of `count` equal parts of their order. random: `count` random endpoints. first: the first `count`. plane:N: all
+    satellites of orbital plane N. compact: the satellite that is nearest to `near` at the start, and those with the
+    shortest route delays from it. Or a list of endpoints."""
     count: Annotated[Count | None, Label("Committee size", counts="replicas")] = None
     """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory"."""
     offset: Annotated[NonNegativeInteger | None, Label("Placement offset")] = None
     """select = "spread": Number of endpoints by which the selection is shifted, wrapping around at the end. select =
-    "random": Seed of the selection, instead of the scenario's seed."""
+    "stratified" or "random": Seed of the selection, instead of the scenario's seed."""
     near: Annotated[Text | None, Label("Centre of the committee")] = None
     """select = "compact": Ground station or known city above which the replicas are at the start."""
     weight: Annotated[Positive, Label("Stake")] = 1.0

@@ -26,6 +26,8 @@ TERRESTRIAL: Final = "terrestrial"
 LABORATORY: Final = "laboratory"
 PLACES: Final = (GROUND, TERRESTRIAL, LABORATORY)
 ORBIT: Final = "orbit"
+DRAWN: Final = ("stratified", "random")
+"""The values of `committee.select` that draw endpoints at random."""
 PLANE: Final = "plane:"
 _PLACE_OF: Final = {"sat": ORBIT, "gs": GROUND, "net": TERRESTRIAL, "lab": LABORATORY}
 _PARTS_WITH_PLANE: Final = 4

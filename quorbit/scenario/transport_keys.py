@@ -46,6 +46,10 @@ class TransportTable(Table):
     handshake_trips: Annotated[_Trips, Label("Handshake", counts="round trips")] = 1
     """Round trips before the first message of a connection, and again after a crash of either end: 1 for TCP or QUIC, 2
     for TCP with TLS 1.3, and 0 for connections that were opened beforehand."""
+    warm: Annotated[Flag, Label("Warm connections")] = False
+    """If true, connections start as after long use: open, and with the congestion window that earlier messages of the
+    same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
+    idle. A connection that is opened after a crash is new."""
     lanes: Annotated[Literal["one", "by_type"], Choice(), Label("Connections per pair", values=_LANES)] = "one"
     """Connections per pair of replicas. one: all messages from one replica to another share a connection. by_type:
     messages with blocks, messages with transactions, and all others (such as votes) each have their own. So do the
@@ -65,6 +69,7 @@ class TransportTable(Table):
             nagle=self.nagle,
             handshake_trips=self.handshake_trips,
             lanes=self.lanes,
+            warm=self.warm,
         )
 
     def unused_keys(self) -> Iterator[str]:

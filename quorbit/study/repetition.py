@@ -13,6 +13,7 @@ from typing import Final
 
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
+from quorbit.scenario.name_lookup import DRAWN
 
 DAY_S: Final = 86_400
 YEAR_DAYS: Final = 365
@@ -69,9 +70,9 @@ def repetition(scenario: Scenario, number: int, start: datetime | None, over: tu
     committee = []
     for place, block in enumerate(scenario.committee):
         offset = block.offset
-        if block.select == "random" and offset is None:
+        if block.select in DRAWN and offset is None:
             offset = scenario.seed  # keep the placement under a new seed, unless `over` varies it
-        if "places" in over and block.select in ("spread", "random"):
+        if "places" in over and block.select in ("spread", *DRAWN):
             offset = draw(f"places/{place}", MOST)
         committee.append(block.model_copy(update={"offset": offset}))
     return scenario.model_copy(update={**changes, "committee": tuple(committee)})

@@ -15,7 +15,7 @@ import msgspec
 from quorbit.consensus.replica import Lottery
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import Scenario
-from quorbit.scenario.name_lookup import LABORATORY
+from quorbit.scenario.name_lookup import DRAWN, LABORATORY
 from quorbit.study.repetition import OVER, repetition, with_epochs
 from quorbit.study.row import Job, Row, read_row
 from quorbit.study.run_key import run_key
@@ -73,7 +73,7 @@ def _is_variable(what: str, scenario: Scenario) -> bool:
     if what == "leader":
         return not isinstance(load_protocol(scenario.consensus.protocol).facts.shape, Lottery)
     if what == "places":
-        return any(block.select in ("spread", "random") and block.on != LABORATORY for block in scenario.committee)
+        return any(block.select in ("spread", *DRAWN) and block.on != LABORATORY for block in scenario.committee)
     return what not in ("start", "season") or bool(scenario.shell)
 
 

@@ -7,7 +7,7 @@ import numpy as np
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
-from quorbit.node.random_streams import sample_indices
+from quorbit.node.random_streams import numpy_random, sample_indices
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import (
@@ -153,10 +153,15 @@ def _select_endpoints(
 def _select_indices(seed: int, stream: str, block: CommitteeTable, count: int, total: int) -> list[int]:
     """Pick `count` of `total` endpoints, and return their sorted indices.
 
-    `block.select` says how: evenly spread, at random, or the first ones. `stream` names the random stream.
+    `block.select` says how: evenly spread, stratified, at random, or the first ones. `stream` names the random stream.
     """
     if block.select == "spread":
         return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
+    seed = seed if block.offset is None else block.offset
+    if block.select == "stratified":
+        edges = np.arange(count + 1) * total // max(count, 1)
+        chosen: list[int] = numpy_random(seed, stream).integers(edges[:-1], edges[1:]).tolist()
+        return chosen
     if block.select == "random":
-        return sample_indices(seed if block.offset is None else block.offset, stream, count, total)
+        return sample_indices(seed, stream, count, total)
     return list(range(count))

@@ -70,6 +70,17 @@ def test_selections():
     assert members({"on": "s1", "select": ["sat/s1/05/01", "sat/s1/00/09"]}) == ("sat/s1/00/09", "sat/s1/05/01")
 
 
+@pytest.mark.parametrize("count", [1, 4, 7, 120])
+def test_stratified_selection_draws_one_endpoint_from_each_part(count):
+    block = {"on": "s1", "select": "stratified", "count": count}
+    one, again, other = members(block, seed=1), members(block | {"offset": 1}, seed=2), members(block, seed=2)
+    numbers = [int(name[7:9]) * 10 + int(name[10:]) for name in one]
+    assert len(numbers) == count
+    assert all(k * 120 // count <= number < (k + 1) * 120 // count for k, number in enumerate(numbers))
+    assert one == again
+    assert (one == other) == (count == 120)
+
+
 def test_random_selection_hangs_on_the_seed_and_the_block_alone():
     block = {"on": "s1", "select": "random", "count": 20}
     one, again, other = (members(block, seed=seed) for seed in (1, 1, 2))

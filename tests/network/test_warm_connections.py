@@ -1,0 +1,53 @@
+"""`network.transport.warm`: a connection's first messages take as long as those of one that has long been in use."""
+
+import random
+from dataclasses import replace
+from statistics import mean
+
+import pytest
+
+from quorbit.network.transport.connection import Connection, Path
+from quorbit.network.transport.connections import Connections, TransportConfig
+from quorbit.network.transport.rules import TransportRules
+
+TUNED = TransportRules(restart_after_idle=False)
+WARM = replace(TUNED, warm=True)
+
+
+def last_of(count, rules, size_bytes=500_000, loss=0.0, seed=0):
+    """Milliseconds that the last of `count` messages takes, with one every 10 s."""
+    connection = Connection(rules, random.Random(seed))
+    for at_ns in range(0, count * 10**10, 10**10):
+        taken_ns = connection.send(at_ns, size_bytes, Path(40e6, 80e6, 0.08, loss)) - at_ns
+    return taken_ns / 1e6
+
+
+@pytest.mark.parametrize("rules", [TUNED, TransportRules(), TransportRules(control="bbr"), TransportRules(kind="quic")])
+@pytest.mark.parametrize("size_bytes", [200, 500_000])
+def test_the_first_message_takes_as_long_as_the_twentieth(rules, size_bytes):
+    settled_ms = last_of(20, rules, size_bytes)
+    assert last_of(1, replace(rules, warm=True), size_bytes) == pytest.approx(settled_ms, rel=0.1)
+    assert last_of(1, rules, size_bytes) > settled_ms + 79
+
+
+def test_losses_have_already_shrunk_the_window():
+    settled_ms = mean(last_of(10, TUNED, 100_000, 0.01, seed) for seed in range(60))
+    warm_ms = mean(last_of(1, WARM, 100_000, 0.01, seed) for seed in range(60))
+    assert warm_ms == pytest.approx(settled_ms, rel=0.25)
+    assert warm_ms > 3 * last_of(1, WARM, 100_000)
+
+
+@pytest.mark.parametrize(("gap_ns", "expected_ms"), [(100e6, 40), (1e9, 440)])
+def test_only_steady_votes_keep_the_window_of_default_tcp_open(gap_ns, expected_ms):
+    connection = Connection(TransportRules(warm=True))
+    for vote in range(3):
+        connection.send(vote * gap_ns, 200, Path(40e6, 80e6))
+    assert connection.send(3 * gap_ns, 500_000, Path(40e6, 80e6)) - 3 * gap_ns == expected_ms * 1e6
+
+
+def test_a_connection_after_a_crash_is_new():
+    connections = Connections(TransportConfig(WARM, 100, ((), ((10, 20),), ())), None, random.Random(0))
+    warm = [
+        connections.between(*ends, at_ns).rules.warm for *ends, at_ns in [(0, 1, 5), (0, 1, 30), (2, 1, 30), (0, 2, 30)]
+    ]
+    assert warm == [True, False, False, True]
