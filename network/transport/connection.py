@@ -35,7 +35,7 @@ LONGEST_TIMEOUT_NS: Final = 120e9
 """The upper limit of the retransmission timeout (Linux's TCP_RTO_MAX)."""
 GIVE_UP_NS: Final = 924.6e9
 """Time without an acknowledgement after which Linux closes a connection (tcp_retries2 = 15)."""
-FEWEST_REHEARSALS, MOST_REHEARSALS = 3, 30
+FEWEST_REHEARSALS, MOST_REHEARSALS = 3, 60
 """Limits on the number of earlier messages from which a warm connection gets its window; see `Connection._warm_up`."""
 
 
@@ -235,8 +235,8 @@ class Connection:
         # Long use leaves nothing of a window that shrinks in every pause. Only steady traffic keeps it open.
         if rules.restarts and was_idle:
             return
-        # Under loss the window settles only after about ten losses.
-        for_losses = math.ceil(10 * rules.segment_bytes / (path.loss * size_bytes)) if path.loss else 0
+        # Under loss the window settles only after some twenty losses.
+        for_losses = math.ceil(25 * rules.segment_bytes / (path.loss * size_bytes)) if path.loss else 0
         earlier, at_ns = Connection(replace(rules.cold, restart_after_idle=False), self._rng), LONG_AGO_NS / 1e3
         for _ in range(min(max(for_losses, FEWEST_REHEARSALS), MOST_REHEARSALS)):
             at_ns = earlier.send(at_ns, size_bytes, path) + path.round_trip_ns

@@ -30,8 +30,9 @@ def test_the_first_message_takes_as_long_as_the_twentieth(rules, size_bytes):
     assert last_of(1, rules, size_bytes) > settled_ms + 79
 
 
+@pytest.mark.validate
 def test_losses_have_already_shrunk_the_window():
-    settled_ms = mean(last_of(10, TUNED, 100_000, 0.01, seed) for seed in range(60))
+    settled_ms = mean(last_of(40, TUNED, 100_000, 0.01, seed) for seed in range(60))
     warm_ms = mean(last_of(1, WARM, 100_000, 0.01, seed) for seed in range(60))
     assert warm_ms == pytest.approx(settled_ms, rel=0.25)
     assert warm_ms > 3 * last_of(1, WARM, 100_000)

@@ -24,7 +24,7 @@ from quorbit.scenario.network_keys import LABORATORY_MODELS
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.toml_line_numbers import KeyPath
 
-_SELECTIONS = ("all", "spread", "random", "first", "compact")
+_SELECTIONS = ("all", "spread", "stratified", "random", "first", "compact")
 
 
 def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
@@ -160,8 +160,8 @@ def _check_listed_endpoints(
 
 
 def _check_offset(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
-    if block.offset is not None and (block.select not in ("spread", "random") or block.on == LABORATORY):
-        yield Mistake((*path, "offset"), 'is for select = "spread" or "random"', block.offset)
+    if block.offset is not None and (block.select not in ("spread", "stratified", "random") or block.on == LABORATORY):
+        yield Mistake((*path, "offset"), 'is for select = "spread", "stratified" or "random"', block.offset)
 
 
 def _check_compact(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
