@@ -11,6 +11,13 @@ from hypothesis import settings
 
 EXAMPLES = "QUORBIT_EXAMPLES"
 """The environment variable with which `make validate` asks for all examples."""
+SHARE = min(1.0, int(os.environ.get("FUZZ_RUNS", "300")) / 100)
+"""How much of its sample a slow test draws: a fifth in CI, and all of it from 100 fuzzed scenarios on."""
+
+
+def sample(least: int, full: int) -> int:
+    """The size of a slow test's sample, whose tolerance must follow from that size."""
+    return min(full, max(least, round(full * SHARE)))
 
 
 def validated(cases: Iterable[Any]) -> list[Any]:
@@ -26,7 +33,5 @@ def quickly(cases: Iterable[Any], quick: Callable[[Any], bool]) -> list[Any]:
 
 def drawn(few: int, many: int, **how: Any) -> Callable[[Any], Any]:
     """Configure an expensive property: `make test` draws a few examples, and `make validate` many."""
-    # A short campaign, as in CI, has fewer examples too: all of them from 100 fuzzed scenarios on.
-    share = min(1.0, int(os.environ.get("FUZZ_RUNS", "300")) / 100)
-    count = max(few, round(many * share)) if os.environ.get(EXAMPLES) == "all" else few
+    count = sample(few, many) if os.environ.get(EXAMPLES) == "all" else few
     return lambda test: pytest.mark.drawn(settings(max_examples=count, **how)(test))

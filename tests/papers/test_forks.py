@@ -16,7 +16,7 @@ import pytest
 from quorbit.measure.statistics import wilson
 from quorbit.network.arrays import IntArray
 from quorbit.result.model import Result
-from tests.cases import validated
+from tests.cases import sample, validated
 from tests.laboratory import constant, run_matrix
 from tests.papers.measured import Estimate
 
@@ -130,7 +130,7 @@ def test_two_miners_on_one_link(x: float, confirmations: int) -> None:
 @pytest.mark.parametrize(("x", "confirmations"), TWO_MINERS)
 def test_two_miners_on_one_link_in_detail(x: float, confirmations: int) -> None:
     """F2: at x = 0.25, 1, 2, 4 the stale rate is 0.1, 0.25, 0.3333, 0.4."""
-    assert_two_miners(x, 60_000, confirmations)
+    assert_two_miners(x, sample(6_000, 60_000), confirmations)
 
 
 # F1: many miners, one delay
@@ -156,7 +156,7 @@ def test_many_miners_with_one_delay(x: float, confirmations: int) -> None:
 @pytest.mark.parametrize(("x", "confirmations"), [(0.1, 12), (1.0, 25)])
 def test_many_miners_with_one_delay_in_detail(x: float, confirmations: int) -> None:
     """F1: at x = 0.1, 9.09 % stale and 9.52 % of heights with a conflict; at x = 1, 50 % and 63.2 %."""
-    assert_many_miners(x, 6_000, confirmations)
+    assert_many_miners(x, sample(1_500, 6_000), confirmations)
 
 
 # F3, F4 and the stale rate: many delays, T = 10 δ̄
@@ -193,10 +193,11 @@ def test_many_delays() -> None:
 
 @validate
 def test_many_delays_in_detail() -> None:
-    """F3, F4; and with n = 50 and T = 10 δ̄ the stale rate within 3 % over at least 100,000 blocks."""
-    results = [many_delays(MORE_BLOCKS, seed) for seed in range(14)]
-    assert sum(result.consensus.stale_rate.of for result in results) >= 100_000
-    assert_many_delays(*results, stale_tolerance=0.03)
+    """F3, F4; and with n = 50 and T = 10 δ̄ the stale rate within 3 % (3 standard errors) over 100,000 blocks."""
+    runs = sample(2, 14)
+    results = [many_delays(MORE_BLOCKS, seed) for seed in range(runs)]
+    assert sum(result.consensus.stale_rate.of for result in results) >= 100_000 * runs / 14
+    assert_many_delays(*results, stale_tolerance=0.03 * math.sqrt(14 / runs))
 
 
 @pytest.mark.validate

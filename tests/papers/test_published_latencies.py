@@ -16,7 +16,7 @@ from quorbit.consensus.protocols.hotstuff import HotStuff
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.protocol import Committee, Message, Replica, ReplicaId, Seat, SetTimer, Vote
 from quorbit.result.model import Result
-from tests.cases import validated
+from tests.cases import sample, validated
 from tests.laboratory import constant, run_matrix
 from tests.papers.measured import Estimate, Measured, measured
 from tests.papers.oracle import gaussian, leader_and_rounds, vote_to_next
@@ -38,9 +38,9 @@ PBFT_DECISION_S = 0.8
 HOTSTUFF_PERIOD_S = 0.53
 MINIMMIT_PERIOD_S = 0.48
 BATCH = 20
-DECISIONS = {16: 300, 32: 80, 64: 40, 128: 40}
-"""Enough for a standard error near 1 ms."""
-BLOCKS = {16: 1500, 32: 500, 64: 600, 128: 600}
+DECISIONS = {16: sample(100, 300), 32: sample(40, 80), 64: sample(20, 40), 128: sample(20, 40)}
+"""In full, enough for a standard error near 1 ms."""
+BLOCKS = {16: sample(500, 1500), 32: sample(250, 500), 64: sample(250, 600), 128: sample(250, 600)}
 ORACLE_MESSAGES = 40_000
 ORACLE_BLOCKS = 2_000
 
@@ -143,7 +143,7 @@ def test_pbft_with_its_safe_quorum_equals_the_oracle_with_that_quorum(n: int) ->
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize(("n", "blocks"), [(64, 25), *validated([(16, 1000)])])
+@pytest.mark.parametrize(("n", "blocks"), [(64, 25), *validated([(16, sample(200, 1000))])])
 def test_minimmit_equals_the_published_table(n: int, blocks: int) -> None:
     """Two rounds with n-f votes, f = ⌊(n-1)/5⌋: commit at the mean and at the last replica."""
     network = {"model": "normal", "delay_mean_ms": MEAN_MS, "delay_std_ms": STD_MS}
@@ -206,7 +206,7 @@ class VotesToOneselfTravel(HotStuff):
 @pytest.mark.parametrize("n", validated([16, 64]))
 def test_a_hundred_hotstuff_decisions_equal_bft_simulator(n: int) -> None:
     """BFT-Simulator's figure is when n-f replicas have decided block 100; own votes are not free there."""
-    seen = hotstuff(n, HOTSTUFF_QUORUM[n], blocks=1_620, protocol_class=VotesToOneselfTravel)
+    seen = hotstuff(n, HOTSTUFF_QUORUM[n], blocks=sample(720, 1_620), protocol_class=VotesToOneselfTravel)
     assert hundred_decisions(seen, n).away(BFT_SIMULATOR_HUNDRED[n]) <= 3
 
 

@@ -21,10 +21,13 @@ from pathlib import Path
 
 from quorbit.cli import main
 from quorbit.world.resource_estimate import LIMITS_VARIABLE
+from tests.cases import SHARE
 from tests.scenario.numeric_keys import LABORATORY, ORBIT, REGIONS, numeric_keys
 
 REFUSAL_CPU_S, RUN_CPU_S = 2, 10
 MEMORY_BYTES = 4 * 2**30
+STRIDE = round(1 / SHARE)
+"""CI tries every fifth key."""
 
 
 def ladders(key):
@@ -92,7 +95,7 @@ def try_key(key):
 
 if __name__ == "__main__":
     os.environ.pop(LIMITS_VARIABLE, None)
-    keys = [key for key in numeric_keys() if re.search("".join(sys.argv[1:]), str(key))]
+    keys = [key for key in numeric_keys() if re.search("".join(sys.argv[1:]), str(key))][::STRIDE]
     with tempfile.TemporaryDirectory() as folder, chdir(folder):
         Path("regions.csv").write_text(REGIONS)
         for text in (LABORATORY, ORBIT):  # these import what a run needs

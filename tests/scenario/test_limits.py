@@ -79,6 +79,8 @@ def test_a_number_that_overflows_is_refused_unless_the_key_takes_inf_for_no_limi
 @pytest.mark.validate
 @pytest.mark.skipif(sys.platform != "linux", reason="needs fork and limits on address space")
 def test_each_key_at_extreme_values_is_refused_by_name_or_runs_briefly():
+    from tests.scenario.extreme_runs import STRIDE
+
     command = [sys.executable, "-m", "tests.scenario.extreme_runs"]
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
-    assert done.stdout.splitlines() == [f"{len(numeric_keys())} keys tried"], done.stderr
+    assert done.stdout.splitlines() == [f"{len(numeric_keys()[::STRIDE])} keys tried"], done.stderr

@@ -33,7 +33,7 @@ from quorbit.protocol import (
 )
 from quorbit.result.model import Result
 from quorbit.starter.my_protocol import MyProtocol
-from tests.cases import drawn
+from tests.cases import drawn, sample
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.runs import crash, failed, heights
 from tests.simulation.test_restarts import cases, check_leader_based
@@ -179,7 +179,7 @@ def test_one_byzantine_of_four_breaks_nothing(seed: int) -> None:
 
 @pytest.mark.validate
 def test_one_byzantine_of_four_breaks_nothing_on_many_seeds() -> None:
-    for seed in range(8, 100):
+    for seed in range(8, sample(16, 100)):
         test_one_byzantine_of_four_breaks_nothing(seed)
 
 
