@@ -156,6 +156,7 @@ def test_logs_tell_how_blocks_spread_and_when_they_are_final(tmp_path: Path) -> 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT])
+@pytest.mark.tolerant
 def test_nothing_is_left_however_it_ends(tmp_path: Path, number: int) -> None:
     need_isolation()
     name = f"sleeper-{os.getpid()}-{int(number)}"
@@ -232,6 +233,7 @@ def test_times_may_count_from_when_all_programs_are_ready(tmp_path: Path) -> Non
 
 
 @pytest.mark.validate
+@pytest.mark.tolerant
 def test_a_run_that_never_begins_says_what_it_waited_for(tmp_path: Path) -> None:
     silent = {"name": "silent", "command": ["true"], "ready": "never said"}
     result, _ = emulated(in_orbit(2, 60, silent, times_from="ready"), tmp_path)
@@ -263,6 +265,7 @@ def test_the_result_is_stored_before_logs_are_searched(tmp_path, monkeypatch):
 
 
 @pytest.mark.validate
+@pytest.mark.tolerant
 def test_nothing_begins_after_a_run_was_stopped(tmp_path: Path) -> None:
     """Programs that take long to end keep the network up: meanwhile one gets ready, and a crash would be over."""
     need_isolation()

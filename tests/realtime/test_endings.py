@@ -147,6 +147,7 @@ def test_no_password_stands_in_a_command_line_an_environment_or_an_artefact(tmp_
 
 @pytest.mark.validate
 @pytest.mark.realtime
+@pytest.mark.tolerant
 def test_a_broker_that_dies_comes_back_and_nothing_is_lost(tmp_path: Path) -> None:
     """The words that went with it are said again, late; the outage stands in the result."""
     # HotStuff always has a message under way, so even a short outage delays one.

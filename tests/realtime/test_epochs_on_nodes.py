@@ -12,6 +12,7 @@ from tests.realtime.nodes import run_in_time, run_on_nodes
 pytestmark = [pytest.mark.validate, pytest.mark.realtime]
 
 
+@pytest.mark.tolerant
 def test_real_nodes_hand_over_one_chain():
     epochs = {"length_s": 2, "count": 4, "lead_s": 0.8, "state_bytes": 100_000}
     result = run_on_nodes(

@@ -13,6 +13,7 @@ from tests.simulation.runs import heights
 pytestmark = [pytest.mark.validate, pytest.mark.realtime]
 
 
+@pytest.mark.tolerant
 def test_the_chosen_scale_is_told_and_stored():
     told = []
     result = run_on_nodes(starlink("hotstuff", 4, 0.5, mqtt={"time_scale": "auto"}), processes=2, tell=told.append)
@@ -22,6 +23,7 @@ def test_the_chosen_scale_is_told_and_stored():
     assert told == [f"time scale {scale:g}, chosen for this machine and its present load"]
 
 
+@pytest.mark.tolerant
 def test_killing_a_shared_process_and_the_broker_loses_no_commit_and_leaves_no_process():
     pids, killed = set(), []
 

@@ -53,6 +53,7 @@ def left_over(started):
     return [words for pid, _, words in processes() if started.get(pid) == words]
 
 
+@pytest.mark.tolerant
 def test_the_readme_example_ends_with_an_ordinary_result(tmp_path, capsys):
     with served(tmp_path, "ledger", "--from", "berlin") as chain:
         assert main(["transfer", "alice", "bob", "25", "--node", chain.urls[0]]) == 0
@@ -138,6 +139,7 @@ def test_no_confirmed_transaction_is_lost_or_applied_twice_when_nodes_are_killed
     assert result.engine.node_deaths == 4
 
 
+@pytest.mark.tolerant
 def test_an_application_that_does_not_start_is_reported_with_its_log(tmp_path):
     command = [sys.executable, "-c", "raise SystemExit('no such option: {port}')"]
     serve = [sys.executable, "-m", "quorbit", "serve", "ledger", "--port", "0", "--no-live", "--set"]

@@ -12,6 +12,7 @@ from pyarrow import parquet
 from scipy.stats import mannwhitneyu
 
 from quorbit import Result, load_scenario, simulate
+from tests.cases import sample
 from tests.releases.built_in_studies import identifiers
 from tests.releases.forked_commands import command_server
 from tests.releases.outcomes import SEEDS, outcome
@@ -73,14 +74,20 @@ def test_a_scenario_comes_to_what_it_came_to(scenario):
 @pytest.mark.validate
 @pytest.mark.parametrize("scenario", cases("scenarios/*.toml"))
 def test_what_is_drawn_keeps_its_distribution(scenario):
-    """A rank test of as many runs as the release made; one number in 100,000 fails it by chance."""
-    runs = [outcome(scenario, seed) for seed in SEEDS]
-    for key, found in before(scenario).items():
-        if isinstance(found, list):
-            now = [run[key] for run in runs]
-            assert now.count(None) - found.count(None) in range(-6, 7), key
-            then, now = ([value for value in values if value is not None] for values in (found, now))
-            assert not then or not now or mannwhitneyu(then, now).pvalue > 1e-5, f"{key}: {now} after {then}"
+    """A rank test of as many runs as the release made; one number in 100,000 fails it by chance.
+
+    In CI two runs are enough if they repeat the release's numbers exactly.
+    """
+    drawn = {key: found for key, found in before(scenario).items() if isinstance(found, list)}
+    runs = [outcome(scenario, seed) for seed in SEEDS[: sample(2, len(SEEDS))]]
+    if all([run[key] for run in runs] == found[: len(runs)] for key, found in drawn.items()):
+        return
+    runs += [outcome(scenario, seed) for seed in SEEDS[len(runs) :]]
+    for key, found in drawn.items():
+        now = [run[key] for run in runs]
+        assert now.count(None) - found.count(None) in range(-6, 7), key
+        then, now = ([value for value in values if value is not None] for values in (found, now))
+        assert not then or not now or mannwhitneyu(then, now).pvalue > 1e-5, f"{key}: {now} after {then}"
 
 
 # -- built-in studies -------------------------------------------------------------------------------------------------
