@@ -17,7 +17,7 @@ import numpy as np
 from quorbit.network.arrays import NEVER_NS, SECOND_NS, BoolArray, IntArray
 from quorbit.network.cache import Cache
 from quorbit.network.delay_map import Outage
-from quorbit.network.routes.isl_cache import CACHED_STEPS, IslCache, Lasers
+from quorbit.network.routes.isl_cache import CACHE_BYTES, CACHED_STEPS, IslCache, Lasers
 from quorbit.network.space.isl import NO_PAIRS, pairs_in, unique_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.space.passes import POSITIONS_PER_BLOCK
@@ -146,7 +146,11 @@ class Handover:
         """Return the time at which each inter-satellite link chosen at `chosen_ns` becomes usable; 0 means at once."""
         carries_ns = self._carries_ns.get(chosen_ns)
         if carries_ns is None:
-            carries_ns = self._carries_ns.put(chosen_ns, self._compute_ready_ns(chosen_ns))
+            carries_ns = self._compute_ready_ns(chosen_ns)
+            # The report on each outage asks again, and many outages make the answer slow to recompute.
+            fitting = CACHE_BYTES // max(1, carries_ns.nbytes)
+            self._carries_ns.limit = max(self._carries_ns.limit, min(2 * len(self.choices.more_ns), fitting))
+            self._carries_ns.put(chosen_ns, carries_ns)
         return carries_ns
 
     def changes_ns(self, until_ns: int) -> set[int]:
