@@ -49,8 +49,8 @@ MUTANTS = "tests.fuzz.mutants"
 WITH_VIEWS = [name for name in PROTOCOLS if has_schedules(load_protocol(name))]
 QUICKLY = quickly(WITH_VIEWS, ("pbft", "hotstuff", "mysticeti").__contains__)
 """A protocol of each shape, and for `make validate` the others."""
-CAMPAIGN = 4_000 * int(os.environ.get("FUZZ_RUNS", "300")) // 300
-"""Number of schedules that a protocol has to bear."""
+CAMPAIGN = max(666, 4_000 * int(os.environ.get("FUZZ_RUNS", "300")) // 300)
+"""Number of schedules that a protocol has to bear. The first few hundred leave PBFT without a lock."""
 
 
 def arena(name: str, rounds: int, most_groups: int = 2) -> Arena:
