@@ -49,8 +49,8 @@ MUTANTS = "tests.fuzz.mutants"
 WITH_VIEWS = [name for name in PROTOCOLS if has_schedules(load_protocol(name))]
 QUICKLY = quickly(WITH_VIEWS, ("pbft", "hotstuff", "mysticeti").__contains__)
 """A protocol of each shape, and for `make validate` the others."""
-CAMPAIGN = max(666, 4_000 * int(os.environ.get("FUZZ_RUNS", "300")) // 300)
-"""Number of schedules that a protocol has to bear. The first few hundred leave PBFT without a lock."""
+CAMPAIGN = 4_000 * int(os.environ.get("FUZZ_RUNS", "300")) // 300
+"""Number of schedules that a protocol has to bear."""
 
 
 def arena(name: str, rounds: int, most_groups: int = 2) -> Arena:
@@ -166,6 +166,8 @@ def test_nothing_breaks_a_protocol_and_much_happens(name: str) -> None:
     facts = load_protocol(name).facts
     # Rounds of several views take as many times as long, and lanes talk ten times as much.
     campaign = CAMPAIGN // (10 if isinstance(facts.shape, LaneCuts) else facts.views_per_turn)
+    if name == "pbft":  # the first few hundred schedules leave it without a lock
+        campaign = max(campaign, 666)
     seen = play_enumerated(name, 0, campaign)
     assert not seen.failures
     assert seen.schedules == campaign
