@@ -409,19 +409,20 @@ def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
 
 
 def _predict_fork_rates(setup: Setup, metrics: BlockMetrics) -> tuple[Prediction, Prediction] | None:
-    """Predict a longest chain's fork rate and stale-block rate from the mean delay between miners.
+    """Predict a longest chain's fork rate and stale-block rate from the mean time that a block takes to a miner.
 
     Return None if that delay is unknown, for example because some miner is unreachable.
     """
-    # If links have queues or broadcasts are relayed, the delay is measured. Otherwise the network model gives it.
-    network = setup.world.network
+    # The network model gives the delay of a direct message without size on an idle network. Any other is measured.
+    network, conditions = setup.world.network, setup.config.conditions
     interval_s = protocol_parameters(setup.scenario, setup.protocol).block_interval_s
-    if network.queues or DISSEMINATIONS[setup.scenario.network.dissemination].relayed:
+    indirect = network.queues or DISSEMINATIONS[setup.scenario.network.dissemination].relayed
+    mean_s = None if indirect else mean_delay_s(setup.world, np.array(setup.committee.weights), metrics.duration_ns)
+    sized = conditions.transport is not None or (conditions.transmission and metrics.payload_bytes > 0)
+    if indirect or (sized and mean_s is not None):
         found = metrics.propagation()
         # The theory does not cover miners that no block reaches.
         mean_s = None if found.t100_ms is None or found.mean_weighted_ms is None else found.mean_weighted_ms / 1e3
-    else:
-        mean_s = mean_delay_s(setup.world, np.array(setup.committee.weights), metrics.duration_ns)
     if mean_s is None:
         return None
     return predicted_forks(mean_s, interval_s, metrics.chain.heights, len(metrics.chain.rows) + metrics.chain.stale)

@@ -1,4 +1,4 @@
-"""Warnings that explain why a run made little progress, or that it should model TCP or QUIC.
+"""Warnings that explain why a run made little progress.
 
 The causes are short timeouts or epochs, blocks too large for a satellite pass, unreachable clients, and overload. A
 warning needs both a symptom in the run and a cause in the run's settings.
@@ -16,16 +16,13 @@ import numpy as np
 
 from quorbit.checks.client_warnings import backlog_cause, client_warnings
 from quorbit.consensus.membership import epoch_of, timestamp_ns
-from quorbit.consensus.replica import Lottery
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE
 from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.transport.connection import Connection, Path
-from quorbit.network.transport.rules import TransportRules
 from quorbit.node.transactions.client_mempools import Lanes
-from quorbit.scenario.features import Feature
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
 from quorbit.world.run_settings import epoch_length_ns, view_ns_of
@@ -47,16 +44,6 @@ ENOUGH_VIEWS: Final = 10
 """Number of views after which any protocol should have a final block."""
 SINGLE_BLOCK_EPOCHS: Final = 3
 """Number of consecutive epochs of one block, at the end of a run, for a warning that epochs are too short."""
-INITIAL_WINDOW_BYTES: Final = TransportRules().initial_window * TransportRules().segment_bytes
-NO_TRANSPORT: Final = (
-    "this run has no transport, and its messages exceed TCP's initial window of 14 kB, so a real network may be several"
-    ' times slower; set network.transport.kind = "tcp" to include that'
-)
-_SENT_OTHERWISE: Final = (
-    *(Feature.STORE_AND_FORWARD, Feature.MULTICAST, Feature.FLOODING),
-    *(Feature.SHREDS, Feature.COMPACT_BLOCKS),
-)
-"""Features with which a block does not cross a connection in one piece."""
 _DRAWS: Final = 5
 """Number of simulated transfers whose median estimates the transfer time on a lossy path."""
 
@@ -76,7 +63,6 @@ def cause_warnings(
     oversized = list(_oversized_block_warning(setup, metrics))
     timeouts = oversized or list(_slow_transport_warning(setup, metrics))
     yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
-    yield from missing_transport(setup, metrics)
     yield from _short_epoch_warning(setup, metrics)
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
@@ -201,22 +187,6 @@ def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[st
             f" route carries {int(most_bytes):,} bytes; Δ and the timeout do not allow for that, and a lower"
             " workload.block_max_bytes avoids it"
         )
-
-
-def missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Yield a warning if the run does not model TCP or QUIC, although slow start would delay its messages.
-
-    That is the case if some message type is sent for most final blocks, and its mean size exceeds TCP's initial window.
-    Mining protocols are exempt, because the block interval dominates their finality.
-    """
-    if Feature.TRANSPORT in setup.features or isinstance(setup.facts.shape, Lottery):
-        return
-    if any(feature in setup.features for feature in _SENT_OTHERWISE):
-        return
-    ledger, final = metrics.ledger, len(metrics.finality_ns[0])
-    regular = [kind for kind, count in ledger.messages.items() if 2 * count >= final * (ledger.n - 1) > 0]
-    if any(ledger.bytes[kind] > INITIAL_WINDOW_BYTES * ledger.messages[kind] for kind in regular):
-        yield NO_TRANSPORT
 
 
 def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator[str]:

@@ -86,7 +86,7 @@ def plot(
 
 def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block: str | None) -> None:
     from quorbit.report.figures.canvas import FULL_IN
-    from quorbit.report.figures.registry import FIGURES, figures_of
+    from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
 
     entry = FIGURES[name]
     if not entry.applies(result):
@@ -97,7 +97,7 @@ def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block
     options = {} if block is None else {"block": _block_row(result, name, block)}
     with ProgressLine("drawing"):
         try:
-            figure = entry.draw(result, width_in=width_mm / INCH_MM, **options)
+            figure = standalone_figure(result, name, width_in=width_mm / INCH_MM, **options)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--block") from None
     _save(figure, file)

@@ -74,6 +74,12 @@ def summary(values: FloatArray, digits: int = 6) -> Summary | None:
     )
 
 
+def around_median(values: IntArray | FloatArray, most: int) -> IntArray:
+    """Return the indices of the values nearest to the median by rank: a fifth of all, but at most `most`."""
+    middle, reach = (len(values) - 1) // 2, min(len(values) // 10, most // 2)
+    return np.argsort(values, kind="stable")[middle - reach : middle + reach + 1]
+
+
 def reached_at(times: IntArray, votes: int, stakes: Sequence[int] | None = None) -> IntArray:
     """Return the time at which enough replicas have voted, given each replica's voting time in `times`.
 

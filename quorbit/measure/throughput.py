@@ -14,6 +14,7 @@ from typing import Annotated
 import numpy as np
 
 from quorbit.measure.censorship import Censorship
+from quorbit.measure.confirmation import LatencyParts
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import (
     LESS,
@@ -106,6 +107,9 @@ class WorkloadMetrics(ReportPart, frozen=True, kw_only=True):
     `workload.share_interval_ms` and pauses of the chain. Only with clients under epochs."""
     confirmed_share: Annotated[float | None, MORE, AtMost(1.0)] = None
     """Share of submitted transactions that were confirmed during the run; only these count in `confirmation_ms`."""
+    median_parts_ms: Annotated[LatencyParts | None, Unit("ms"), LESS] = None
+    """Parts of the median of `confirmation_ms` or, without that, of `consensus.transaction_latency_ms`. Only with
+    clients."""
     censored: Censorship | None = None
     """Clients whose transactions Byzantine replicas leave out of their blocks; only where there are any."""
 

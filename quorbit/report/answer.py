@@ -42,6 +42,12 @@ NOTABLE_PENDING, NOTABLE_FAILED = 0.05, 0.01
 """Smallest fractions of transactions that the answer mentions: still in flight, and dropped or overdue."""
 UNNAMED_CHECKS: Final = frozenset({"something happened", "no double vote", "zero-load bound"})
 """Checks whose names would read as the opposite of a violation, so their violations are printed without the name."""
+_WAITS: Final = {
+    "to_leader": "to the leader",
+    "waiting": "waiting for a block",
+    "consensus": "consensus",
+    "reply": "reply",
+}
 
 
 class Answer(NamedTuple):
@@ -111,6 +117,12 @@ def _describe_run(result: Result) -> Answer:
         _describe_fault_cost(result) if result.faults else "",
         f"{named_replicas(silent).capitalize()} committed nothing." if silent else "",
     )
+
+
+def client_wait_parts(result: Result) -> list[tuple[str, str, float]]:
+    """Return (key, label, ms) for each part of the wait that the headline of a run with clients reports."""
+    parts = result.workload.median_parts_ms
+    return [] if parts is None else [(key, _WAITS[key], ms) for key, ms in parts.to_dict().items() if ms]
 
 
 def describe_propagation(result: Result) -> str:

@@ -1,4 +1,4 @@
-"""Splits a run's mean finality into its causes: propagation delay, transmission, queues, CPU, transport, timeouts.
+"""Splits a run's median finality into its causes: propagation delay, transmission, queues, CPU, transport, timeouts.
 
 Each block's lower bound is taken as its propagation delay. The CPU time is measured by rerunning the first blocks with
 infinitely fast processors. The transport's delay is measured by rerunning those blocks without TCP or QUIC. The
@@ -17,7 +17,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from quorbit.bounds.ignored_faults import bound_ignores
-from quorbit.measure.statistics import MS
+from quorbit.measure.statistics import MS, around_median
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.report.replay import can_recompute_routes, setup_of
@@ -34,7 +34,7 @@ RERUN_BLOCKS: Final = 40
 
 
 class FinalityParts(NamedTuple):
-    """The parts of the mean time from a block's proposal to its commit by the median replica, in ms."""
+    """The parts of the median time from a block's proposal to its commit by the median replica, in ms."""
 
     light: float
     """The lower bound, which the propagation delays set."""
@@ -50,18 +50,20 @@ class FinalityParts(NamedTuple):
 
 
 def split_finality(result: Result) -> FinalityParts | None:
-    """Split a run's mean finality into its causes, such as propagation delay, queueing and CPU time.
+    """Split a run's median finality into its causes, such as propagation delay, queueing and CPU time.
 
     Returns None if no block has a valid lower bound, or if any block was faster than its lower bound.
     """
-    if result.bound.ok is False:
+    if result.bound.ok is False or result.consensus.finality_ms is None:
         return None
     finality_ns, bound_ns = _blocks_with_valid_bounds(result, apart_from_faults=True)
     if not len(finality_ns):
         return None
-    light_ns = float(bound_ns.mean())
-    above_ns = max(0.0, float(finality_ns.mean()) - light_ns)
-    lost_ns = max(0.0, pc.mean(result.blocks["finality_ns"]).as_py() - float(finality_ns.mean()))
+    # The undisturbed blocks give the proportions. Timeouts and faults account for how far they raise the median.
+    near, median_ns = around_median(finality_ns, len(finality_ns)), result.consensus.finality_ms.p50 * MS
+    calm_ns = min(median_ns, float(np.quantile(finality_ns, 0.5, method="inverted_cdf")))
+    light_ns = calm_ns * min(1.0, float(bound_ns[near].sum() / (finality_ns[near].sum() or 1)))
+    above_ns, lost_ns = calm_ns - light_ns, median_ns - calm_ns
     if not can_recompute_routes(result):
         return FinalityParts(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
     scenario = result.scenario

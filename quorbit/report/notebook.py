@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from quorbit.report.answer import answer, other_violations
 from quorbit.report.figures.canvas import Drawing
-from quorbit.report.figures.registry import FIGURES, figures_of
+from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
 from quorbit.report.run_tables import cells
 from quorbit.report.summary import summary_table
 
@@ -26,7 +26,7 @@ def notebook_html(result: Result) -> str:
 
 
 def _picture(result: Result, name: str) -> str:
-    figure = FIGURES[name].draw(result)
+    figure = standalone_figure(result, name)
     assert isinstance(figure, Drawing)
     image, size = figure._repr_png_()
     text = escape(FIGURES[name].summary(result), quote=True)

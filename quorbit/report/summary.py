@@ -9,7 +9,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.report.answer import answer, describe_long_stall, violation_text
+from quorbit.report.answer import answer, client_wait_parts, describe_long_stall, violation_text
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import counted, describe_rate, time_text
 from quorbit.report.run_tables import (
@@ -73,6 +73,8 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
         yield "Transaction latency", _median_and_tail(consensus.transaction_latency_ms) + describe_pending(result)
     if result.workload.confirmation_ms is not None:
         yield "Confirmation", _median_and_tail(result.workload.confirmation_ms)
+    if parts := client_wait_parts(result):
+        yield "Parts of the median", ", ".join(f"{label} {time_text(ms)}" for _, label, ms in parts)
     if result.application is not None:
         yield "Application", describe_application(result.application)
     yield from membership_rows(result)

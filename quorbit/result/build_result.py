@@ -13,6 +13,7 @@ from quorbit.analysis.block_propagation import everywhere_ms
 from quorbit.analysis.handover_counts import lasers_at_start, turns_until
 from quorbit.bounds.compare import BoundComparison, compare
 from quorbit.bounds.ignored_faults import ignored_faults
+from quorbit.checks.caveats import find_run_caveats
 from quorbit.checks.invariants import (
     Confirmations,
     Verdict,
@@ -28,7 +29,13 @@ from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.consensus.replica import Lottery
 from quorbit.measure.application import NO_TRANSACTIONS, refusal_warnings
 from quorbit.measure.censorship import censorship
-from quorbit.measure.confirmation import confirmation_times_ns
+from quorbit.measure.confirmation import (
+    confirmed_transactions,
+    final_transactions,
+    split_median,
+    times_taken_ns,
+    without_waits,
+)
 from quorbit.measure.cpu_load import compute_metrics
 from quorbit.measure.downtime import downtime
 from quorbit.measure.handovers import EpochMetrics
@@ -112,13 +119,12 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         lasers_at_start(setup.world.network),
     )
     messages, recorded = watch.recorder.messages()
-    sent_bytes = account.carried.total_sent_bytes
-    workload = workload_metrics(
-        metrics, mempool, account.reached_ns, network.bytes if sent_bytes is None else sent_bytes
-    )
+    sent_bytes = network.bytes if account.carried.total_sent_bytes is None else account.carried.total_sent_bytes
+    workload = workload_metrics(metrics, mempool, account.reached_ns, sent_bytes)
     censored = {client: scenario.client[client - setup.hosts].at for client in setup.censored}
     workload = replace(workload, censored=censorship(metrics, mempool, censored))
-    workload = _with_confirmations(workload, setup, metrics, mempool)
+    workload = _with_client_times(workload, setup, metrics, mempool)
+    caveats = find_run_caveats(setup, metrics, account.carried)
     return Result(
         quorbit=installed_version(),
         scenario=scenario,
@@ -142,12 +148,14 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         warnings=[
             *setup_warnings(setup),
             *account.warnings,
+            *(caveat.warning for caveat in caveats),
             *_warn_of_idle_faults(setup, account),
             *refusal_warnings(workload.dropped, workload.submitted),
             *([NO_TRANSACTIONS] if scenario.application and not scenario.client and not workload.submitted else []),
             *_warn_of_stall(setup, metrics, workload),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects),
         ],
+        caveats=caveats,
         recorded=watch.recorder.account(len(messages), len(recorded)),
         blocks=blocks_table(metrics, block_bounds, recorded),
         arrivals=arrivals_table(metrics),
@@ -186,23 +194,25 @@ def _epoch_metrics(setup: Setup, watch: Watch, metrics: BlockMetrics) -> EpochMe
     return replace(found, exposure=exposure)
 
 
-def _with_confirmations(workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool) -> WorkloadMetrics:
-    """Return `workload` with an added metric: how long clients waited for confirmations of their transactions.
+def _with_client_times(workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool) -> WorkloadMetrics:
+    """Add to `workload` how long clients waited for confirmations, and the parts of their median wait.
 
-    This is measured only in runs with a store-and-forward network, epochs, or a ground station marked as `customer`.
-    Other runs get `workload` back unchanged.
+    Confirmations are measured only with a store-and-forward network, epochs, or a ground station marked as `customer`.
     """
     scenario, network = setup.scenario, setup.world.network
-    wanted = network.contacts is not None or any(station.customer for station in scenario.ground_station)
-    has_epochs = scenario.consensus.epochs is not None
-    if not ((wanted or has_epochs) and scenario.client and workload.submitted and isinstance(pool, Lanes)):
+    if not (scenario.client and workload.submitted and isinstance(pool, Lanes)):
         return workload
-    taken_ns, waited_ns = confirmation_times_ns(metrics, pool, network, setup.committee, waits=has_epochs)
-    share = len(taken_ns) / workload.submitted
-    workload = replace(workload, confirmation_ms=summary(taken_ns / MS, digits=3), confirmed_share=share)
-    if not has_epochs:
-        return workload
-    return replace(workload, confirmation_without_wait_ms=summary((taken_ns - waited_ns) / MS, digits=3))
+    has_epochs, finished = scenario.consensus.epochs is not None, []
+    if has_epochs or network.contacts is not None or any(station.customer for station in scenario.ground_station):
+        finished = list(confirmed_transactions(metrics, pool, network, setup.committee))
+        taken_ns = times_taken_ns(finished)
+        share = len(taken_ns) / workload.submitted
+        workload = replace(workload, confirmation_ms=summary(taken_ns / MS, digits=3), confirmed_share=share)
+    if has_epochs:
+        taken_ns = times_taken_ns(without_waits(each, metrics, pool, network) for each in finished)
+        workload = replace(workload, confirmation_without_wait_ms=summary(taken_ns / MS, digits=3))
+    finished = finished or list(final_transactions(metrics, pool))
+    return replace(workload, median_parts_ms=split_median(finished, metrics, pool, network))
 
 
 def _engine_metrics(account: EngineReport) -> EngineMetrics:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import msgspec
 
 from quorbit.bounds.compare import BoundComparison
+from quorbit.checks.caveats import RunCaveat
 from quorbit.checks.invariants import Violation
 from quorbit.measure.application import ApplicationMetrics
 from quorbit.measure.cpu_load import ComputeMetrics
@@ -230,6 +231,9 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     """Each fault of the scenario, and what it did."""
     warnings: Sequence[str]
     """Warnings that affect how this result should be read."""
+    caveats: Annotated[Sequence[RunCaveat] | None, NEITHER] = None
+    """The ways in which the run left the range of its model. Each is also among the `warnings`. Runs that were stored
+    by 0.3.0 or earlier do not have it."""
     recorded: Annotated[KeptMessages, NEITHER]
     """The sample of messages that is stored with the result."""
     blocks: Table

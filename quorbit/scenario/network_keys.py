@@ -439,6 +439,9 @@ class Network(_WithDeclared):
     bookings: Annotated[DataFile | None, Label("Booked passes")] = None
     """Table of booked passes, with the columns station, satellite, start and end, as UTC times or seconds from the
     start. Under `store_and_forward`, ground links then exist only during these passes."""
+    bookings_start: Annotated[DateTime | None, Label("Start of the bookings")] = None
+    """Time from which `bookings` count if they are in seconds. When left out, it is `start`. A study sets it to the
+    scenario's own start, so that the passes stay in place when a repetition starts later."""
     storage_mb: Annotated[Megabytes, Label("Relay storage")] = inf
     """Storage in MB at each satellite or station for messages that wait under `store_and_forward`. A message that does
     not fit is dropped. inf means no limit."""

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Final
 
+from quorbit.checks.caveats import CLUSTERED
 from quorbit.report.number_format import number
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import MOST_NAMED, drop_shared_words, join_words
@@ -73,7 +74,7 @@ class _Writer:
     def _doubt(self, name: str) -> str:
         """Return a short reason to distrust the value of the variant `name`, or "" if there is none."""
         biased = (each for each in self.caveats if each.marked and each.kind not in ("unfilled", "failed"))
-        return next((each.summary for each in biased if name in each.variants), "")
+        return next((each.summary for each in biased if name in each.variants and not each.comparable), "")
 
     def _describe_caveat(self, caveat: Caveat) -> str:
         if not caveat.marked:
@@ -83,7 +84,12 @@ class _Writer:
         return self.design.qualify(self.design.describe(caveat.variants), clause)
 
     def _describe_scope(self) -> Iterator[str]:
-        count, over = self.comparison.repetitions, [CAN_VARY.get(each, each) for each in self.comparison.over]
+        # Rotating a clustered committee varies almost nothing.
+        clustered = {name for each in self.caveats if each.kind == CLUSTERED for name in each.variants}
+        words = CAN_VARY | ({"places": "the placement where it is not clustered"} if clustered else {})
+        fixed = ["places"] if clustered == set(self.design.variants) else []
+        count = self.comparison.repetitions
+        over = [words.get(each, each) for each in self.comparison.over if each not in fixed]
         if count > 1:
             yield f"Intervals are 95 %, over {count} repetitions{f' that vary {join_words(over)}' if over else ''}."
         elif self.design.axis.numeric or self.design.others:
@@ -203,9 +209,10 @@ class _Writer:
     # One list of categories
 
     def _rank(self, ranking: Sequence[Contender]) -> list[str]:
-        best, *others = (each for each in ranking if each.name not in self.comparison.caveats.unranked)
-        if not best.estimate.count:
+        ranked = [each for each in ranking if each.name not in self.comparison.caveats.unranked]
+        if not ranked or not ranked[0].estimate.count:
             return [f"No variant can be ranked by {self.noun}."]
+        best, *others = ranked
         but = f", but {self._doubt(best.name)}" if self._doubt(best.name) else ""
         clauses = [self._describe_leader(best, others) + but]
         behind = [each for each in others if each.compared and not each.ties]
@@ -249,6 +256,8 @@ class _Writer:
     def _mention_waiting(self) -> Iterator[str]:
         """Yield a remark if the fastest variant for blocks is clearly not the fastest for transactions."""
         rows = [row for rows in self.comparison.runs.values() for row in rows]
+        if self.comparison.standings[0].name in self.comparison.caveats.unranked:
+            return
         if not self.metric.key.startswith("consensus.finality") or not any(
             WITH_THE_WAIT in row.numbers for row in rows
         ):

@@ -13,6 +13,7 @@ from itertools import chain
 from statistics import mean, median
 from typing import Final
 
+from quorbit.checks.caveats import CLUSTERED, RunCaveat
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import named_replicas
 from quorbit.scenario.labels import Label
@@ -47,8 +48,7 @@ class Caveats:
 
     found: list[Caveat]
     unranked: dict[str, str]
-    """For each variant that is left out of the ranking, the reason, such as "stopped after 1 s". At least one variant
-    is always ranked."""
+    """For each variant that is left out of the ranking, the reason, such as "stopped after 1 s"."""
 
 
 def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
@@ -67,7 +67,10 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
                 unranked[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
-    found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
+    found += [*_collect_run_caveats(runs), *_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
+    if len(runs) > 1:
+        clustered = (name for caveat in found if caveat.kind == CLUSTERED for name in caveat.variants)
+        unranked = dict.fromkeys(clustered, "clustered placement") | unranked
     return Caveats([*found, *_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)], unranked)
 
 
@@ -172,6 +175,16 @@ def _describe_stopped(stopped: Mapping[str, float]) -> Iterator[Caveat]:
 
 
 # Other reasons to doubt a value
+
+
+def _collect_run_caveats(runs: Runs) -> Iterator[Caveat]:
+    """Yield each caveat of the runs themselves once, for all variants in which a run has it."""
+    found: dict[str, tuple[RunCaveat, dict[str, None]]] = {}
+    for name, rows in runs.items():
+        for caveat in chain.from_iterable(row.caveats for row in rows):
+            found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
+    for text, (caveat, names) in found.items():
+        yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=caveat.kind != CLUSTERED)
 
 
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:
@@ -283,7 +296,9 @@ def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
     groups: dict[tuple[str, int], list[tuple[str, str]]] = {}
     for row in rows:
         seen: list[str] = []
-        for text in row.warnings:  # similar warnings of one run are about different things, such as two faults
+        in_footnotes = {caveat.warning for caveat in row.caveats if not caveat.detail}
+        # Similar warnings of one run are about different things, such as two faults.
+        for text in (text for text in row.warnings if text not in in_footnotes):
             groups.setdefault((skeleton := _normalise_warning(text), seen.count(skeleton)), []).append(
                 (row.variant, text)
             )

@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import math
-import textwrap
 from typing import Final
 
 from matplotlib.figure import Figure
 from matplotlib.layout_engine import ConstrainedLayoutEngine
 from matplotlib.lines import Line2D
 
-from quorbit.report.figures.canvas import DIM, FULL_IN, LETTER_IN, Drawing, shorten_labels, styled
+from quorbit.report.figures.canvas import (
+    DIM,
+    FULL_IN,
+    LETTER_IN,
+    Drawing,
+    shorten_labels,
+    styled,
+    wrap_footnotes,
+    write_footnotes,
+)
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.findings import AxisScale, Findings
 from quorbit.study.metric import Metric
@@ -22,7 +30,6 @@ CURVES_IN, DOTS_IN = 2.9, 1.7
 """Minimum width in inches of a panel of curves, and of a panel of categories."""
 LINE_IN: Final = 0.17
 """The height of a line of the legend."""
-NOTE_PT, NOTE_LINE_IN, NOTE_LETTER_IN = 7.0, 0.125, 0.056
 
 
 def is_drawable(findings: Findings) -> bool:
@@ -62,10 +69,7 @@ def chart(
     others = [design.factors[index] for index in design.others]
     title = ", ".join(each.label.text for each in others if each.numeric and each.label.unit not in ("", "%"))
     legend_in = LINE_IN * (math.ceil(len(entries) / per_line) + bool(title)) + 0.05 if entries else 0.0
-    notes = [
-        line for note in findings.footnotes() for line in textwrap.wrap(note, int((width_in - 0.15) / NOTE_LETTER_IN))
-    ]
-    notes_in = NOTE_LINE_IN * len(notes) + 0.05 * bool(notes)
+    notes, notes_in = wrap_footnotes(findings.footnotes(), width_in)
     height_in = legend_in + rows * panel_in + notes_in
     layout = ConstrainedLayoutEngine(rect=(0, notes_in / height_in, 1, rows * panel_in / height_in), w_pad=0.06)
     figure = Drawing(figsize=(width_in, height_in), layout=layout)
@@ -89,7 +93,7 @@ def chart(
             labelspacing=0.3,
         )
     if notes:
-        figure.text(0.06 / width_in, 0.04 / height_in, "\n".join(notes), size=NOTE_PT, color=DIM, va="bottom")
+        write_footnotes(figure, notes)
     return figure
 
 

@@ -31,6 +31,8 @@ class Caveat(msgspec.Struct, frozen=True):
     """The footnote's text. It names the variants only if `marked` is False."""
     marked: bool = True
     """True if the affected values get a footnote symbol in tables and a hollow marker in figures."""
+    comparable: bool = False
+    """True if trends and rankings use the affected values all the same, because they are right within the model."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,6 +13,7 @@ from typing import Final
 
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import Scenario, Walker
+from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.name_lookup import DRAWN
 
 DAY_S: Final = 86_400
@@ -38,13 +39,16 @@ def with_epochs(scenario: Scenario, start: datetime | None) -> Scenario:
     """Return a copy of the scenario with the satellites' initial positions pinned to the time `start`.
 
     If a repetition then starts later, the satellites have moved on. Only Walker shells that do not set their own
-    reference time (`epoch`) are changed.
+    reference time (`epoch`) are changed. Bookings in seconds are pinned too, because they follow the satellites.
     """
     shells = tuple(
         shell.model_copy(update={"epoch": start}) if isinstance(shell, Walker) and shell.epoch is None else shell
         for shell in scenario.shell
     )
-    return scenario.model_copy(update={"shell": shells})
+    network = scenario.network
+    if network.bookings is not None and network.bookings_start is None and not read_bookings(network.bookings).absolute:
+        network = network.model_copy(update={"bookings_start": start})
+    return scenario.model_copy(update={"shell": shells, "network": network})
 
 
 def repetition(scenario: Scenario, number: int, start: datetime | None, over: tuple[str, ...], seed: int) -> Scenario:

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from quorbit.checks.caveats import RunCaveat
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
 from quorbit.node.external.process import ProgramError, StartError
@@ -42,6 +43,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """True if the error was not caused by the scenario, such as a killed process. Resuming the study retries
     the run."""
     warnings: Sequence[str] = ()
+    caveats: Sequence[RunCaveat] = ()
     never_committed: Sequence[int] = ()
     """Replicas that committed nothing while others did."""
     last_final_s: float = 0.0
@@ -171,6 +173,7 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         error="" if result.ok else next(iter(result.safety.violations), "a check failed"),
         outside=result.partial,  # the run was interrupted
         warnings=result.warnings,
+        caveats=result.caveats or (),
         never_committed=result.consensus.never_committed,
         last_final_s=_last_final_s(result),
         overloaded=result.workload.stable is False,

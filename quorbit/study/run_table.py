@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
+import msgspec
 import pyarrow as pa
 
+from quorbit.checks.caveats import RunCaveat
 from quorbit.scenario.overrides import parse_value
 from quorbit.study.design import VARIANT, Design
 from quorbit.study.metric import is_metric
@@ -17,6 +19,7 @@ _FIELDS: Final = (
     *("warnings", "never_committed", "last_final_s", "overloaded", "mined"),
 )
 """The fields of `Row` that become columns of the table of runs. Releases before 0.3.0 wrote only the first seven."""
+_CAVEATS: Final = pa.list_(pa.struct(dict.fromkeys(RunCaveat.__struct_fields__, pa.string())))
 
 
 def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> pa.Table:
@@ -27,6 +30,7 @@ def tabulate_runs(rows: Sequence[Row], jobs: Sequence[Job], design: Design) -> p
     scenarios = {job.key: job.scenario for job in jobs}
     drawn = [scenarios[row.key] for row in rows]
     columns: dict[str, Any] = {name: [getattr(row, name) for row in rows] for name in _FIELDS}
+    columns["caveats"] = pa.array([msgspec.to_builtins(row.caveats) for row in rows], _CAVEATS)
     columns["seed"] = [scenario.seed for scenario in drawn]
     columns["start"] = [scenario.start for scenario in drawn]
     columns["first_leader"] = [scenario.consensus.first_leader for scenario in drawn]
@@ -61,6 +65,7 @@ def rows_in_table(table: pa.Table, design: Design) -> list[Row]:
     return [
         Row(
             **{name: found[name] for name in _FIELDS if name in found},
+            caveats=msgspec.convert(found.get("caveats", []), list[RunCaveat]),
             numbers={name: found[name] for name in metrics if found[name] is not None},
         )
         for found in table.to_pylist()

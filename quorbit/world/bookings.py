@@ -57,7 +57,7 @@ def bookings_of(scenario: Scenario, constellation: Constellation, stations: Sequ
 
 def _match_bookings(scenario: Scenario, file: Path, constellation: Constellation, stations: Sequence[str]) -> Bookings:
     read, start_ns = read_bookings(file), unix_ns(constellation.start)
-    origin_ns = start_ns if read.absolute else 0
+    origin_ns = start_ns - (0 if read.absolute else unix_ns(scenario.network.bookings_start or constellation.start))
     station_of, satellite_of = _station_indices(scenario, stations), _satellite_indices(constellation)
     keys = {name: _key(name) for name in {name for row in read.rows for name in (row.station, row.satellite)}}
     windows, unknown = [], dict[tuple[str, str], list[int]]()
@@ -143,6 +143,8 @@ def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator
     The causes are an unknown name, a satellite that is out of view, or a station without a free antenna.
     """
     file = scenario.network.bookings
+    if scenario.network.bookings_start is not None and (file is None or read_bookings(file).absolute):
+        yield "network.bookings_start is not used: there are no bookings in seconds"
     if file is None or orbits is None:
         return
     constellation, stations = orbits.topology.constellation, orbits.topology.stations

@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 MODELS = "DelaysOnly|DrawnDelays|InternetRegions|QueuedLinks|WaitForContacts"
 KIND_TEST = re.compile(
     r"""\.(?:store_and_forward|by_links|storing)\b(?!"| = true)"""  # not a key's name in a string
-    r"""|network\.model\b(?!")|conditions\.(?:storage|internet|draws)\b"""
+    r"""|network\.model\b(?!"| = ")|conditions\.(?:storage|internet|draws)\b"""
     rf"|isinstance\(.*\b(?:OrbitDelays|MatrixDelays|Among|Timetable|StoreAndForward|HopByHop|{MODELS})\b"
 )
 MAY_TEST = {

@@ -169,12 +169,12 @@ def test_light_is_all_where_nothing_else_takes_time() -> None:
     ],
 )
 def test_what_was_made_slow_is_found(settings: list[str], part: str) -> None:
-    """The parts add up to the mean, and most of what is above the bound is what was made slow."""
+    """The parts add up to the median, and most of what is above the bound is what was made slow."""
     result = simulate(load_scenario("smoke", settings))
     found = split_finality(result)
     assert found is not None
     assert result.consensus.finality_ms is not None
-    assert sum(found) == pytest.approx(result.consensus.finality_ms.mean, rel=0.01)
+    assert sum(found) == pytest.approx(result.consensus.finality_ms.p50)
     assert getattr(found, part) > 0.8 * (sum(found) - found.light) > 1
 
 
@@ -188,8 +188,8 @@ def test_all_is_processors_where_no_message_takes_time() -> None:
 
 
 def test_timeouts_are_told_apart() -> None:
-    crash = {"kind": "crash", "target": "replica/2", "window_s": [0.2]}
-    found = split_finality(run_matrix("hotstuff", constant(7, 10), 3.0, fault=[crash], consensus={"delta_ms": 20}))
+    crash = {"kind": "crash", "target": "replica/2", "window_s": [0]}
+    found = split_finality(run_matrix("hotstuff", constant(5, 10), 3.0, fault=[crash], consensus={"delta_ms": 20}))
     assert found is not None
     assert found.timeouts > 10 > found.processors
 
@@ -197,7 +197,7 @@ def test_timeouts_are_told_apart() -> None:
 @pytest.mark.validate
 def test_what_a_partition_costs_is_not_put_down_to_processors() -> None:
     """With a third cut off Alpenglow takes three message delays for two, and the bound knows nothing of it."""
-    away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.5, 1.5]}
+    away = {"kind": "partition", "target": ["replica/0", "replica/1"], "window_s": [0.3, 2.7]}
     costs = {"signatures": "modelled", "sign_us": 100, "verify_us": 0}
     consensus = {"delta_ms": 20}
     found = split_finality(

@@ -5,12 +5,15 @@ import pytest
 
 from quorbit.network.delay_map import Outage
 from quorbit.network.model import WaitForContacts
-from quorbit.report.answer import answer, describe_long_stall, has_stalled
+from quorbit.report.answer import answer, client_wait_parts, describe_long_stall, has_stalled
+from quorbit.report.run_tables import cells
+from quorbit.report.summary import summary_table
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.study.metric import Metric
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.few_satellites import HOUR_MS, HOUR_NS, five_satellites
+from tests.laboratory import ZERO_LOAD
 from tests.network.test_contacts import SECOND_NS, contact, plan_between
 
 SVALBARD = {"name": "svalbard", "latitude_deg": 78.2, "longitude_deg": 15.4, "elevation_mask_deg": 10}
@@ -44,6 +47,29 @@ def test_a_confirmation_is_the_second_reply_to_reach_the_customer(one_transactio
     assert 24 < result.workload.confirmation_ms.p50 - (sorted(down_ns)[1] / 1e6 - 1e6) < 24 + 8
     assert result.workload.confirmed_share == 1
     assert answer(result).headline.startswith("A client has its confirmation")
+
+
+def test_the_parts_of_a_confirmation_add_up_to_it(one_transaction):
+    workload = one_transaction.workload
+    parts = workload.median_parts_ms
+    assert sum(parts.to_dict().values()) == pytest.approx(workload.confirmation_ms.p50, abs=0.01)
+    before_proposal_ms = workload.to_replica_ms.p50 + workload.in_mempool_ms.p50
+    assert parts.to_leader + parts.waiting == pytest.approx(before_proposal_ms, abs=0.01)
+    assert parts.to_leader >= workload.to_replica_ms.p50 > 0
+    assert parts.reply > 24
+
+
+def test_a_clients_wait_is_split_in_the_summary():
+    """The client sends to a replica that is 10 ms from the leader, and a block comes every 200 ms."""
+    tables = {"duration_s": 4, "committee": [{"on": "laboratory", "count": 4}], **ZERO_LOAD, "workload": {}}
+    tables["network"] = {"model": "fixed", "delay_ms": 10}
+    tables["consensus"] = {"protocol": "pbft", "parameters": {"block_interval_ms": 200}}
+    result = simulate(make_scenario(tables | {"client": [{"at": "lab/2", "transactions_per_s": 50}]}))
+    parts, median_ms = result.workload.median_parts_ms, result.consensus.transaction_latency_ms.p50
+    assert [parts.to_leader, parts.consensus, parts.reply] == pytest.approx([10, 30, 0], rel=0.03)
+    assert parts.waiting == pytest.approx(median_ms - 40, rel=0.02)
+    assert [label for _, label, _ in client_wait_parts(result)] == ["to the leader", "waiting for a block", "consensus"]
+    assert "waiting for a block" in dict(cells(summary_table(result)))["Parts of the median"]
 
 
 def test_a_gap_of_hours_between_commits_is_stated_even_without_a_fault(one_transaction):

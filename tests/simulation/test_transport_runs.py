@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.checks.stall_warnings import NO_TRANSPORT
+from quorbit.checks.caveats import NO_TRANSPORT
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.channel_stack import ChannelConfig, channels
@@ -167,7 +167,7 @@ def test_the_transport_takes_its_share_of_finality_and_the_bound_stays_that_of_l
     parts = split_finality(result)
     assert result.ok
     assert parts.light == pytest.approx(240)
-    assert parts.transport == pytest.approx(result.consensus.finality_ms.mean - 240)
+    assert parts.transport == pytest.approx(result.consensus.finality_ms.p50 - 240)
     assert parts.transport > 600
 
 
@@ -189,9 +189,9 @@ def test_counted_votes_change_no_digest(lanes, monkeypatch):
 
 
 def test_only_large_messages_without_a_transport_are_warned_of():
-    assert NO_TRANSPORT in run(block_bytes=20_000, duration_s=2).warnings
-    assert NO_TRANSPORT not in run(block_bytes=10_000, duration_s=2).warnings
-    assert NO_TRANSPORT not in run(block_bytes=20_000, duration_s=2, kind="tcp").warnings
+    assert NO_TRANSPORT.warning in run(block_bytes=20_000, duration_s=2).warnings
+    assert NO_TRANSPORT not in run(block_bytes=10_000, duration_s=2).caveats
+    assert NO_TRANSPORT not in run(block_bytes=20_000, duration_s=2, kind="tcp").caveats
 
 
 def test_a_livelock_by_cold_connections_names_a_delta_that_ends_it():

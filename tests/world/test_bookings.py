@@ -20,6 +20,7 @@ from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.time_windows import parse_timestamp_ns, unix_ns
+from quorbit.study.repetition import repetition, with_epochs
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s
@@ -60,6 +61,23 @@ def passes():
 
 def rows(passes):
     return "".join(f"{station},{satellite},{begin},{end}\n" for begin, end, station, satellite in passes)
+
+
+def test_a_repetition_does_not_move_bookings_in_seconds(passes, tmp_path):
+    scenario = booked(tmp_path, HEADER + rows(passes))
+    later = repetition(with_epochs(scenario, START), 1, START, ("start",), 1)
+    shift_s = (later.start - START).total_seconds()
+    world = build_world(later)
+    expected = [each for each in passes if each[0] > shift_s]
+    found = [each for each in uplinks(world) if each[0] > 0]
+    assert shift_s > 3600
+    assert [each[2:] for each in found] == [each[2:] for each in expected] != []
+    assert [each[0] + shift_s for each in found] == pytest.approx([each[0] for each in expected], abs=15)
+
+
+def test_a_start_of_bookings_without_any_is_reported(tmp_path):
+    scenario = changed(five_satellites(), {"network.bookings_start": START}, tmp_path)
+    assert "network.bookings_start is not used: there are no bookings in seconds" in build_world(scenario).warnings
 
 
 def test_only_the_booked_part_of_a_pass_is_a_contact(passes, tmp_path):

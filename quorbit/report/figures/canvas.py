@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
 from io import BytesIO
@@ -88,6 +89,7 @@ STYLE: Final = {
 
 LETTER_IN: Final = 0.07
 """Approximate width of one character of a label, in inches."""
+NOTE_PT, NOTE_LINE_IN, NOTE_LETTER_IN = 7.0, 0.125, 0.056
 MAX_LABEL_SHARE: Final = 0.6
 """Largest share of a figure's width that the labels left of its axes may take."""
 DASHES: Final = (0, (4, 2))
@@ -219,6 +221,31 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
             _extend_bottom(figure, axes, below.get_window_extent().height / figure.dpi)
             break
     return below
+
+
+@styled
+def add_footnotes(figure: Figure, notes: Sequence[str]) -> None:
+    """Write `notes` below a figure from `new_figure`, which grows to make room."""
+    lines, more_in = wrap_footnotes(notes, figure.get_figwidth())
+    if lines:
+        axes = figure.axes[0]
+        if (legend := axes.get_legend()) is not None:  # it must move up with the axes
+            legend.set_bbox_to_anchor(
+                legend.get_bbox_to_anchor().transformed(axes.transAxes.inverted()), axes.transAxes
+            )
+        _extend_bottom(figure, axes, more_in)
+        write_footnotes(figure, lines)
+
+
+def wrap_footnotes(notes: Sequence[str], width_in: float) -> tuple[list[str], float]:
+    """Break footnotes into lines for a figure of that width. Returns the lines, and their height in inches."""
+    lines = [line for note in notes for line in textwrap.wrap(note, int((width_in - 0.15) / NOTE_LETTER_IN))]
+    return lines, NOTE_LINE_IN * len(lines) + 0.05 * bool(lines)
+
+
+def write_footnotes(figure: Figure, lines: Sequence[str]) -> None:
+    width_in, height_in = figure.get_size_inches()
+    figure.text(0.06 / width_in, 0.04 / height_in, "\n".join(lines), size=NOTE_PT, color=DIM, va="bottom")
 
 
 def _extend_bottom(figure: Figure, axes: Axes, more_in: float) -> None:

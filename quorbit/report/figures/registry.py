@@ -9,7 +9,7 @@ import numpy as np
 
 from quorbit.bounds.run_setup import SHORT_RUN_NS
 from quorbit.report.figures.block_times import is_mined
-from quorbit.report.figures.canvas import FULL_IN, HALF_IN
+from quorbit.report.figures.canvas import FULL_IN, HALF_IN, add_footnotes
 from quorbit.report.figures.contact_timeline import timeline, timeline_summary
 from quorbit.report.figures.laser_map import has_busy_lasers, lasers, lasers_summary, links, links_summary
 from quorbit.report.figures.latency_curves import finality, finality_summary, propagation, propagation_summary
@@ -116,6 +116,14 @@ def figures_of(result: Result) -> list[str]:
     return [name for name, entry in FIGURES.items() if entry.applies(result)]
 
 
+def standalone_figure(result: Result, name: str, **options: Any) -> Figure:
+    """Draw the figure `name` for use outside the report, with the run's caveats below it."""
+    entry = FIGURES[name]
+    figure = entry.draw(result, **{"width_in": entry.width_in, **options})
+    add_footnotes(figure, [caveat.footnote for caveat in result.caveats or ()])
+    return figure
+
+
 def figure_svg(result: Result, name: str, id_suffix: str = "", **options: Any) -> str:
     """Render the figure `name` of a run as SVG. The output is reproducible, and follows a page's light or dark theme.
 
@@ -148,7 +156,7 @@ class Gallery:
         def draw(**options: Any) -> Figure:
             if not entry.applies(self._result):
                 raise ValueError(f"this run has no figure {name!r}, only {', '.join(figures_of(self._result))}")
-            return entry.draw(self._result, **{"width_in": entry.width_in, **options})
+            return standalone_figure(self._result, name, **options)
 
         draw.__doc__ = entry.caption
         return draw

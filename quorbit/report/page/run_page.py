@@ -12,7 +12,14 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup, escape
 
 from quorbit.escaping import command_line
-from quorbit.report.answer import answer, describe_long_stall, describe_propagation, has_stalled, other_violations
+from quorbit.report.answer import (
+    answer,
+    client_wait_parts,
+    describe_long_stall,
+    describe_propagation,
+    has_stalled,
+    other_violations,
+)
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
@@ -73,6 +80,7 @@ def report_page(result: Result, folder: Path, progress: Callable[[Progress], Non
     figures = [_build_if_possible(partial(_figure, result, name), lacking) for name in names]
     shown = {
         "limits": _build_if_possible(lambda: _finality_parts(result), lacking),
+        "waits": [{"name": name, "called": label, "ms": ms} for name, label, ms in client_wait_parts(result)],
         "story": _build_if_possible(lambda: failure_excerpt(result, progress), lacking),
         "globe": _build_if_possible(lambda: "" if why_no_globe(result.scenario) else globe_page(result), lacking),
         "figures": list(filter(None, figures)),

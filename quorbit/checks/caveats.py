@@ -1,0 +1,241 @@
+"""Finds the caveats of a run: the ways in which it left the range in which its model can be trusted.
+
+They are computed from the block ledger and the link counters, which all engines and protocols fill alike.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from quorbit.consensus.replica import Lottery
+from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.link_overload import most_overloaded_link
+from quorbit.measure.result_structs import ReportPart
+from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, IntArray
+from quorbit.network.transport.connection import Connection, Path
+from quorbit.network.transport.rules import TransportRules
+from quorbit.scenario.features import Feature
+from quorbit.scenario.labels import Label
+from quorbit.scenario.name_lookup import shells_of
+from quorbit.time_units import format_duration
+
+if TYPE_CHECKING:
+    from quorbit.measure.metrics import BlockMetrics
+    from quorbit.network.traffic_statistics import NetworkUsage
+    from quorbit.world.build import World
+    from quorbit.world.run_settings import Setup
+
+CLUSTERED: Final = "clustered"
+COLD_FACTOR: Final = 1.25
+"""Cold connections are reported if a block takes this many times as long over them as over warm ones."""
+NOTABLE_UNDELIVERED: Final = 0.05
+"""Smallest share of the final blocks that is reported if they never reached some replica."""
+LATE_FACTOR, LATE_NS, MOST_LATE = 3, SECOND_NS, 4
+"""Routes are looked up for blocks that took this many times as long as the fastest, and this long, up to this many."""
+_SENT_OTHERWISE: Final = (
+    *(Feature.STORE_AND_FORWARD, Feature.MULTICAST, Feature.FLOODING),
+    *(Feature.SHREDS, Feature.COMPACT_BLOCKS),
+)
+"""Features with which a block does not cross a connection in one piece."""
+
+
+class RunCaveat(ReportPart, frozen=True, kw_only=True):
+    """A way in which a run left the range of its model, so that its numbers may mislead."""
+
+    kind: str
+    """One of overloaded_link, no_transport, cold_connections, clustered, unreachable and undelivered."""
+    summary: str
+    """What happened, in a clause that is the same for all runs."""
+    detail: str
+    """The places and numbers in this run; empty if there are none."""
+    remedy: str
+    """What to change, or how to read the result."""
+
+    @property
+    def warning(self) -> str:
+        """The whole caveat, as it stands among the run's warnings."""
+        return f"{self.summary}{self.detail and f': {self.detail}'}; {self.remedy}"
+
+    @property
+    def footnote(self) -> str:
+        """A sentence for tables and figures, without the details."""
+        return f"{self.summary[:1].upper()}{self.summary[1:]}; {self.remedy}."
+
+
+NO_TRANSPORT: Final = RunCaveat(
+    kind="no_transport",
+    summary="there is no transport, and messages exceed TCP's initial window of 14 kB",
+    detail="",
+    remedy='a real network may be several times slower, so set network.transport.kind = "tcp", and'
+    " network.transport.warm = true for a steady state",
+)
+
+
+def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> list[RunCaveat]:
+    """Return the caveats of a finished run. A run within its model's range has none."""
+    return [
+        *_overloaded_link(setup, metrics, carried),
+        *_missing_transport(setup, metrics),
+        *_cold_connections(setup, metrics),
+        *clustered_placement(setup.world),
+        *_unreached_replicas(setup, metrics, unrouted="no_route" in carried.drops),
+    ]
+
+
+def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Iterator[RunCaveat]:
+    largest_bytes = max((block.payload.size_bytes for block in metrics.ledger.blocks), default=0)
+    # A transport spreads a burst over time, but the counters have it at the moment when it was handed over.
+    bursts = Feature.TRANSPORT not in setup.features
+    found = most_overloaded_link(setup.world.network, carried.loads, metrics.duration_ns, largest_bytes, bursts=bursts)
+    if found is not None:
+        rate = Label("", "Mbit/s").value(float(f"{8e3 / found.ns_per_byte:.4g}"))
+        when = f" within {_format_time(found.span_ns)}" if found.span_ns < metrics.duration_ns else ""
+        key = "network.store_and_forward = true" if setup.scenario.network.laboratory else 'network.model = "links"'
+        yield RunCaveat(
+            kind="overloaded_link",
+            summary="a link carries more than its rate",
+            detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}{when}",
+            remedy=f"messages do not queue at links in this model, so set {key}",
+        )
+
+
+def _missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    """Yield a caveat if, without a transport, messages that are sent for most blocks exceed TCP's initial window."""
+    if any(feature in setup.features for feature in (Feature.TRANSPORT, *_SENT_OTHERWISE)):
+        return
+    ledger, window_bytes = metrics.ledger, TransportRules().initial_window_bytes
+    blocks = len(ledger.blocks if isinstance(setup.facts.shape, Lottery) else metrics.finality_ns[0])
+    regular = [kind for kind, count in ledger.messages.items() if 2 * count >= blocks * (ledger.n - 1) > 0]
+    if any(ledger.bytes[kind] > window_bytes * ledger.messages[kind] for kind in regular):
+        yield NO_TRANSPORT
+
+
+def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    """Yield a caveat if most final blocks were the first on their connections, and were clearly slower for it."""
+    rules, ledger, final = setup.scenario.network.transport.rules, metrics.ledger, metrics.finality_ns[0]
+    if rules is None or rules.warm or not len(final):
+        return
+    sizes = np.array([block.payload.size_bytes for block in ledger.blocks])
+    size_bytes = int(np.quantile(sizes[final], 0.5, method="higher"))
+    # Gossip sends every block over the same connections. A much smaller block does not open their windows.
+    senders = metrics.hosts[np.arange(len(sizes)), [block.proposer for block in ledger.blocks]]
+    senders = senders * (setup.scenario.network.dissemination == "unicast")
+    opening = np.flatnonzero(2 * sizes >= size_bytes * (size_bytes > rules.initial_window_bytes))
+    final = np.intersect1d(opening, final)
+    cold = np.intersect1d(opening[np.unique(senders[opening], return_index=True)[1]], final)
+    if 2 * len(cold) < len(final):
+        return
+    taken_ns = (ledger.held_ns - ledger.proposed_ns[:, None])[cold]
+    delay_ns = setup.world.plan.at(0).mean_delay_ns
+    if not (taken_ns > 0).any() or not (delay_ns > 0).any():
+        return
+    one_way_ns = float(np.median(delay_ns[delay_ns > 0]))
+    cold_ns, warm_ns = (
+        Connection(each).send(0, size_bytes, Path(one_way_ns, 2 * one_way_ns))
+        for each in (rules, replace(rules, warm=True))
+    )
+    # Votes may have opened the connections before, so the run must show the delay too.
+    if cold_ns > COLD_FACTOR * warm_ns and 2 * np.median(taken_ns[taken_ns > 0]) > cold_ns + warm_ns:
+        yield RunCaveat(
+            kind="cold_connections",
+            summary="cold connections decide the result",
+            detail=f"{len(cold):,} of {len(final):,} final blocks were the first on theirs, where a block takes about"
+            f" {_format_time(cold_ns)} instead of {_format_time(warm_ns)}",
+            remedy="set network.transport.warm = true to start them as after long use, or raise duration_s",
+        )
+
+
+def clustered_placement(world: World) -> Iterator[RunCaveat]:
+    """Yield a caveat if `select = "spread"` puts half of the replicas or more into one slot of their planes."""
+    constellation = world.constellation
+    if constellation is None:
+        return
+    replicas = list(zip(world.committee_tables, world.plan.endpoints, strict=False))
+    for table in world.scenario.committee:
+        names = [name for its, name in replicas if its == table]
+        if table.select != "spread" or not shells_of(table) or not 1 < len(names) == table.count >= len(replicas) / 2:
+            continue
+        chosen = [constellation.endpoints.index(name) for name in names]
+        pool = np.concatenate([constellation.satellites_of(shell) for shell in shells_of(table)])
+        slots = constellation.index_in_plane
+        if NO_PLANE not in constellation.plane_of[chosen] and not np.ptp(slots[chosen]) and np.ptp(slots[pool]):
+            yield RunCaveat(
+                kind=CLUSTERED,
+                summary="the placement is clustered",
+                detail=f'select = "spread" puts {len(names):,} replicas into the same slot of their planes, because'
+                " their number divides the number of planes",
+                remedy='they are closer together than is typical, so set committee.select = "stratified"',
+            )
+            return
+
+
+def _unreached_replicas(setup: Setup, metrics: BlockMetrics, *, unrouted: bool) -> Iterator[RunCaveat]:
+    """Yield a caveat if a final block had no route to a replica, or if many never reached one.
+
+    `unrouted` says that the run dropped messages for lack of a route.
+    """
+    ledger, rows, until_ns = metrics.ledger, metrics.chain.rows, metrics.duration_ns
+    if not len(rows):
+        return
+    held_ns, proposed_ns = ledger.held_ns[rows], ledger.proposed_ns[rows]
+    live = metrics.base[rows] & ledger.up_within(until_ns, until_ns)
+    lacking = live & (held_ns == NOT_YET)
+    taken_ns = held_ns.max(axis=1, where=live, initial=0) - proposed_ns
+    # A block at the end of the run may still be on its way.
+    overdue = lacking.any(axis=1) & (until_ns - proposed_ns > max(setup.config.delta_ns, 2 * int(taken_ns.max())))
+    suspects = np.flatnonzero(overdue)[:MOST_LATE]
+    if not len(suspects) and setup.world.network.contacts is None:  # a wait for a contact is no sign of anything
+        late = unrouted | (taken_ns > max(LATE_NS, LATE_FACTOR * int(taken_ns.min())))
+        suspects = np.flatnonzero(late)[np.argsort(-taken_ns[late], kind="stable")[:MOST_LATE]]
+    # An outage is the user's choice, and the result reports its effect.
+    chosen = any(fault.kind == "outage" for fault in setup.scenario.fault)
+    cuts = (_describe_cut(setup, metrics, int(rows[index]), live[index]) for index in ([] if chosen else suspects))
+    left_out = f"{overdue.sum():,} of {len(rows):,} final blocks never reached"
+    if cut := next(filter(None, cuts), ""):
+        yield RunCaveat(
+            kind="unreachable",
+            summary="a replica cannot be reached for a part of the run",
+            detail=f"{cut}, and {left_out} all replicas" if overdue.any() else cut,
+            remedy="medians leave out what never arrived, and quorbit sky shows the links",
+        )
+    elif overdue.sum() >= NOTABLE_UNDELIVERED * len(rows):
+        yield RunCaveat(
+            kind="undelivered",
+            summary="some blocks never reached all replicas",
+            detail=f"{left_out} {_name_hosts(setup, metrics.hosts[rows][overdue][lacking[overdue]])}",
+            remedy="medians leave out what never arrived",
+        )
+
+
+def _describe_cut(setup: Setup, metrics: BlockMetrics, row: int, live: BoolArray) -> str:
+    """Say which of the `live` replicas had no route from the proposer of the block `row`; "" if all had one."""
+    network, hosts, at_ns = setup.world.network, metrics.hosts[row], int(metrics.ledger.proposed_ns[row])
+    proposer = int(hosts[metrics.ledger.blocks[row].proposer])
+
+    def unreached(source: int, sent_ns: int) -> BoolArray:
+        return np.isinf(network.travel_ms(np.array([sent_ns]), np.array([source]))[0])
+
+    cut = hosts[live & unreached(proposer, at_ns)[hosts]]
+    if not len(cut):
+        return ""
+    if network.contacts is None or not unreached(int(cut[0]), at_ns)[proposer]:
+        return f"{setup.world.hosts[proposer]} has no route to {_name_hosts(setup, cut)} at {_format_time(at_ns)}"
+    # Messages can wait, so a route that is gone never returns. Find when it went, to the second.
+    last_s = bisect_left(range(at_ns // SECOND_NS), True, key=lambda s: unreached(int(cut[0]), s * SECOND_NS)[proposer])
+    return f"nothing gets to or from {_name_hosts(setup, cut)} after {format_duration(last_s)}"
+
+
+def _name_hosts(setup: Setup, hosts: IntArray) -> str:
+    """Name the endpoint of the most frequent of `hosts`, and count the other hosts."""
+    (first, _), *others = Counter(hosts.tolist()).most_common()
+    return f"{setup.world.hosts[first]}{f' and {len(others):,} more' if others else ''}"
+
+
+def _format_time(time_ns: float) -> str:
+    return format_duration(float(f"{time_ns / SECOND_NS:.2g}"))

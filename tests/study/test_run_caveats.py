@@ -1,0 +1,71 @@
+"""The caveats of a study's runs mark its values, and a clustered variant is not ranked."""
+
+import pytest
+
+from quorbit import load_study, run_study
+from quorbit.checks.caveats import NO_TRANSPORT, RunCaveat
+from quorbit.study.analysis import analyse
+from quorbit.study.row import Row
+from quorbit.study.variants import design_of, variants_of
+
+FINALITY = "consensus.finality_ms.p50"
+CLUSTERED = RunCaveat(kind="clustered", summary="the placement is clustered", detail="4 in a slot", remedy="stratify")
+
+
+def study_of(vary, values, caveats):
+    variants = variants_of([vary])
+    rows = [
+        Row(
+            key="",
+            variant=one.name,
+            repetition=i,
+            ok=True,
+            numbers={FINALITY: value * noise},
+            caveats=some,
+            warnings=[each.warning for each in some],
+        )
+        for one, value, some in zip(variants, values, caveats, strict=True)
+        for i, noise in enumerate((0.99, 1, 1.01))
+    ]
+    return analyse(rows, FINALITY, ("start", "places"), design_of(variants))
+
+
+def test_a_clustered_variant_is_not_ranked():
+    study = study_of("consensus.protocol=raft,pbft,hotstuff", (95, 200, 400), ([CLUSTERED], [], []))
+    assert study.answer.startswith("PBFT is ahead")
+    assert [point.label for point in study.variants if point.unranked] == ["Raft"]
+    assert "the placement where it is not clustered" in study.verdict
+    assert study.footnotes() == ["† The placement is clustered; stratify."]
+    assert "4 in a slot" in study.describe_warnings()[0]
+
+
+def test_nothing_is_ranked_or_said_to_be_varied_if_all_are_clustered():
+    study = study_of("consensus.protocol=raft,pbft", (95, 200), ([CLUSTERED], [CLUSTERED]))
+    assert "ahead" not in study.verdict
+    assert all(point.unranked for point in study.variants)
+    assert study.verdict.endswith("that vary the start time.")
+
+
+def test_a_trend_leaves_out_clustered_committees():
+    study = study_of("committee.count=7,8,9,10", (215, 135, 120, 215), ([], [CLUSTERED], [CLUSTERED], []))
+    assert "stays at 215 ms" in study.answer
+
+
+def test_values_without_a_transport_are_marked_and_still_compared():
+    study = study_of("consensus.protocol=raft,pbft", (95, 200), ([NO_TRANSPORT], [NO_TRANSPORT]))
+    assert study.answer.startswith("Raft is ahead")
+    assert study.footnotes() == [f"† {NO_TRANSPORT.footnote}"]
+    assert study.describe_warnings() == []
+
+
+@pytest.mark.validate
+def test_caveats_survive_storage_and_reach_tables_and_the_figure(tmp_path):
+    vary = {"committee.select": ["spread", "stratified"]}
+    run_study("smoke", vary=vary, set={"committee.count": 6, "duration_s": 1}, repeat=2, out=tmp_path)
+    study = load_study(tmp_path)
+    table = study.table("propagation.t90_ms.p50").to_pydict()
+    marked = dict(zip(table["committee.select"], table["caveats"], strict=True))
+    assert marked["spread"].startswith("The placement is clustered")
+    assert marked["stratified"] == ""
+    assert "The placement is clustered" in study.markdown()
+    assert "The placement is clustered" in study.plot().texts[-1].get_text()
