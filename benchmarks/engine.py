@@ -38,6 +38,15 @@ _DRAWN = 'model = "normal"\ndelay_mean_ms = 250\ndelay_std_ms = 50'
 _OVER_TCP = _FIXED + '\ntransport = { kind = "tcp", handshake_trips = 0 }'
 """Network settings for TCP without handshakes, so that the run sends the same messages as on the ideal network."""
 _VIEWS = 7
+_WITH_ORPHANS = """
+import contextlib, ctypes, os, subprocess, sys
+assert ctypes.CDLL(None).prctl(36, 1, 0, 0, 0) == 0  # PR_SET_CHILD_SUBREAPER
+subprocess.run(sys.argv[1:], check=True)
+with contextlib.suppress(ChildProcessError):
+    while True:
+        os.wait()
+"""
+"""Runs a command on Linux and waits for the processes that outlive it. Otherwise a study's workers would not count."""
 
 
 def _laboratory(protocol: str, n: int, duration_s: float, verify_us: int = 0, delays: str = _FIXED) -> str:
@@ -70,7 +79,8 @@ def fibre(tree: Tree) -> dict[str, float]:
 
 def short_runs(tree: Tree) -> dict[str, float]:
     with TemporaryDirectory() as folder:
-        _, cpu_s = tree.python("-m", "quorbit", "sweep", str(SHORT_RUNS), "--workers", "1", folder=Path(folder))
+        study = (sys.executable, "-m", "quorbit", "sweep", str(SHORT_RUNS), "--workers", "1")
+        _, cpu_s = tree.python("-c", _WITH_ORPHANS, *study, folder=Path(folder))
     return {"short-runs": cpu_s}
 
 
