@@ -32,6 +32,8 @@ _STDERR_BYTES: Final = 8192
 _STDERR_SHOWN: Final = 600
 _POLL_MS: Final = 250
 _EXIT_WAIT_S: Final = 1.0
+FLUSH_HINT_S = 3.0
+"""Time after which the user is told of a program that has read its first line and not answered."""
 _GUARD: Final = ("/bin/sh", "-c", "read line; kill -s KILL 0")
 """A process that kills its process group once its input closes, which happens however Quorbit ends."""
 
@@ -61,6 +63,7 @@ class ProgramProcess:
         self._seats = 0
         self._record = record
         self._stderr = b""
+        self._hinted: set[str] = set()
         with ExitStack() as cleanup:
             self._process = _spawn(command, cleanup)
             self.stop = weakref.finalize(self, cleanup.pop_all().close)
@@ -111,6 +114,12 @@ class ProgramProcess:
             self._record(answer, True)
         return answer
 
+    def hint(self, doubt: str) -> None:
+        """Tell the user once of a likely mistake, at once, while the run goes on."""
+        if doubt not in self._hinted:
+            self._hinted.add(doubt)
+            print(f"warning: the program {doubt}", file=sys.stderr, flush=True)
+
     def fail(self, fault: str) -> NoReturn:
         """Kill the program and raise a `ProgramError`: "the program", `fault` and the end of its stderr."""
         self._read_stderr()
@@ -121,11 +130,16 @@ class ProgramProcess:
 
     def _write_and_read(self, line: bytes, deadline_s: float | None) -> bytes:
         unsent, answer = self._write(line), b""
+        hint_s = FLUSH_HINT_S if line is HELLO else None
         while True:
             # A line that exceeds the pipe's buffer is rare, so the rest is simply retried after a millisecond.
             ready = self._poller.poll(1 if unsent else _POLL_MS)
             if not ready and self._process.poll():  # the program has failed, but a child keeps its stdout open
                 self._fail_at_exit(answer)
+            if hint_s is not None and not ready and not _unread_bytes(self._input):
+                hint_s -= _POLL_MS / 1e3
+                if hint_s <= 0:  # not an error: a wrapper such as docker reads its input long before the program does
+                    self.hint("has read its first line and not answered yet: it must flush stdout after each line")
             for pipe, _ in ready:
                 if pipe == self._errors:
                     self._read_stderr()
@@ -171,6 +185,13 @@ class ProgramProcess:
         except subprocess.TimeoutExpired:
             self.fail(f"closed its stdin or stdout{after}")
         self.fail(f"exited with code {code}{after}" if code >= 0 else f"was killed by signal {-code}{after}")
+
+
+def _unread_bytes(pipe: int) -> int:
+    import fcntl  # Unix only, like programs
+    import termios
+
+    return int.from_bytes(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 
 def handler_timeout_s() -> float:

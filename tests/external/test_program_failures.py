@@ -130,3 +130,32 @@ def test_a_stuck_program_and_its_child_end_when_quorbit_is_killed(tmp_path):
     while any(map(is_running, pids)):
         assert time.monotonic() < deadline_s
         time.sleep(0.05)
+
+
+def test_milliseconds_in_after_ns_are_named_at_once(tmp_path, capsys):
+    scenario = small_scenario(tmp_path, 'return [{"do": "set_timer", "name": "view", "after_ns": 1000}]')
+    with pytest.raises(ProtocolError, match="the timer 'view' to 1,000 ns over and over: after_ns is in nanoseconds"):
+        simulate(scenario)
+    assert capsys.readouterr().err.count("keeps setting the timer 'view'") == 1
+
+
+@pytest.mark.validate
+def test_a_few_short_timers_are_no_mistake(tmp_path, capsys):
+    timers = 'return [{"do": "set_timer", "name": "t", "after_ns": 1000}] if count < 8 else [send()]'
+    assert simulate(small_scenario(tmp_path, timers)).engine.virtual_s == 3
+    assert "timer" not in capsys.readouterr().err
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("prelude", "told"),
+    [
+        ("def say(value):\n    time.sleep(1 if value is HELLO else 0)\n    print(json.dumps(value), flush=True)", True),
+        ("time.sleep(1)", False),
+    ],
+    ids=["has read", "still compiles"],
+)
+def test_a_silent_program_is_told_to_flush_long_before_its_time_is_up(tmp_path, capsys, monkeypatch, prelude, told):
+    monkeypatch.setattr("quorbit.node.external.process.FLUSH_HINT_S", 0.7)
+    assert simulate(small_scenario(tmp_path, prelude=prelude)).engine.virtual_s == 3
+    assert capsys.readouterr().err.count("it must flush stdout") == told
