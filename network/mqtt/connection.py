@@ -28,6 +28,9 @@ _LONGEST_PAUSE_S = 1.0
 _KEEPALIVE_S = 20
 _SUBSCRIBE_TIMEOUT_S = 3.0
 """Timeout for a subscription to be acknowledged. One supported broker drops some when many clients connect at once."""
+_SAFE_BYTES = 1 << 16
+"""A size of message that any broker takes. The smallest default limit that we know of, AWS IoT's, is twice that."""
+_LARGE_ATTEMPTS = 3
 _REFUSED = {4, 5, 134, 135}
 """CONNACK codes of MQTT 3.1.1 and 5 for bad credentials and for a client that is not authorised."""
 _SILENT = logging.getLogger("quorbit.mqtt")
@@ -101,6 +104,9 @@ class MqttLink:
         self._idle = asyncio.Event()
         self._unanswered = asyncio.Event()
         self._client: aiomqtt.Client | None = None
+        self._accepted_bytes = _SAFE_BYTES
+        """The largest message that the broker has taken."""
+        self._large_attempts = 0
 
     async def subscribe(self, *topics: str) -> None:
         """Subscribe to `topics`. The subscriptions are renewed after every reconnection.
@@ -217,9 +223,28 @@ class MqttLink:
         while True:
             while queue:
                 message = queue[0]
+                if len(message.payload) > self._accepted_bytes:
+                    await self._write_large(client, message)
+                    queue.popleft()
+                    continue
                 # A timeout would cost a task per message. The keepalive detects a broker that has stopped reading.
                 await client.publish(message.topic, message.payload, retain=message.retain, timeout=math.inf)
                 queue.popleft()
             self._idle.set()
             self._work.clear()
             await self._work.wait()
+
+    async def _write_large(self, client: aiomqtt.Client, message: _Outgoing) -> None:
+        """Publish the largest message so far. Raises `BrokerError` if the broker keeps disconnecting because of it."""
+        size_bytes = len(message.payload)
+        if self._large_attempts == _LARGE_ATTEMPTS:
+            raise BrokerError(
+                f"the broker at {self._address.url} closed the connection {_LARGE_ATTEMPTS} times at a message of "
+                f"{size_bytes:,} bytes: raise its limit (Mosquitto's max_packet_size, NATS's max_payload) to 11000000, "
+                "or leave out --broker"
+            )
+        self._large_attempts += 1
+        await client.publish(message.topic, message.payload, retain=message.retain, timeout=math.inf)
+        # MQTT 3.1.1 neither announces a limit nor confirms at QoS 0. An answer to a later request shows acceptance.
+        await client.unsubscribe(f"{message.topic}/unused", timeout=math.inf)
+        self._accepted_bytes, self._large_attempts = size_bytes, 0

@@ -54,8 +54,10 @@ LEAD_S = 1.0
 """Delay between announcing the start time and starting, so that all nodes receive the announcement."""
 REPORT_TIMEOUT_S = 120.0
 """Time that nodes may take to send their reports once the run is over."""
-INTERRUPTED_REPORT_TIMEOUT_S = 30.0
-"""Time that nodes may take to send their reports after Ctrl-C."""
+INTERRUPTED_REPORT_TIMEOUT_S = 5.0
+"""Time that nodes may take to send their reports after Ctrl-C, before these are read from their stores."""
+BY_HAND_REPORT_TIMEOUT_S = 30.0
+"""The same if the user has started nodes, whose stores the launcher cannot read."""
 EXIT_TIMEOUT_S = 5.0
 """Time that processes may take to exit; the cleanup process ends those that are left."""
 PROGRESS_INTERVAL_S = 0.5
@@ -261,7 +263,10 @@ class _Run:
         channel, cluster = self._channel, self._cluster
         async with asyncio.TaskGroup() as group:
             background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]
-            await self._until_connected()
+            if not await self._until_connected():
+                for task in background:
+                    task.cancel()
+                return None
             if cluster is not None:
                 await cluster.prepare(self._access.launcher)
             for sentence in by_hand_sentences(self._by_hand):
@@ -312,12 +317,17 @@ class _Run:
         killed_ns = self._supervisors[replica].crashes_ns if replica in self._supervisors else []
         return [*(at_ns for at_ns in planned_ns if at_ns == 0), *killed_ns]
 
-    async def _until_connected(self) -> None:
+    async def _until_connected(self) -> bool:
+        """Wait for the broker, and subscribe. Returns False if the user interrupts."""
         link, log = self._channel.link, self._cleanup.log
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                await link.connected.wait()
+                while not link.connected.is_set():
+                    if self._interruption.requested:
+                        return False
+                    await asyncio.sleep(0.02)
                 await self._channel.subscribe()
+                return True
         except TimeoutError:
             end = f"; its log ends:\n{tail(log)}" if log.exists() else ""
             sentence = f"the broker does not answer within {CONNECT_TIMEOUT_S:g} s: {link.trouble}{end}"
@@ -351,9 +361,8 @@ class _Run:
         end_ns = None if self.served is None else self.served.end(start_unix_ns)
         channel.stop(end_ns)
         with suppress(LaunchError):
-            await self._until_all(
-                self._reported_or_lost, "send their traces", INTERRUPTED_REPORT_TIMEOUT_S, interruptible=False
-            )
+            timeout_s = BY_HAND_REPORT_TIMEOUT_S if self._by_hand else INTERRUPTED_REPORT_TIMEOUT_S
+            await self._until_all(self._reported_or_lost, "send their traces", timeout_s, interruptible=False)
         await self._read_missing_reports()
         return end_ns is not None
 

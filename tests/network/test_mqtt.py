@@ -346,3 +346,21 @@ async def test_to_subscribe_while_the_broker_goes_away_costs_no_second_connectio
     assert len(connections) == 2
     ((lost_ns, found_ns),) = link.outages
     assert killed_ns <= lost_ns <= found_ns
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("broker", NATIVE)
+async def test_a_brokers_limit_on_packets_is_named_and_smaller_messages_pass(broker, tmp_path):
+    account, port, heard = BrokerAccount.fresh("all", ("#",), ("#",)), free_port(), Heard()
+    with CleanupProcess.start(tmp_path / "private") as cleanup:
+        cleanup.keep_running(broker.prepare(cleanup.folder, port, [account], max_packet_bytes=2_000_000))
+        await_broker(port, account, cleanup.log)
+        link = MqttLink(Served(broker, cleanup, port, account).address, heard)
+        async with running(link, to=["large"]):
+            link.publish("large", bytes(1_900_000))
+            link.publish("large", b"after")
+            assert [len(payload) for _, payload in await heard.count(2)] == [1_900_000, 5]
+        link = MqttLink(Served(broker, cleanup, port, account).address, heard)
+        link.publish("large", bytes(2_100_000))
+        with pytest.raises(BrokerError, match=r"2,100,000 bytes: raise its limit \(Mosquitto's max_packet_size"):
+            await asyncio.wait_for(link.run(), PATIENCE_S)

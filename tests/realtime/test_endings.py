@@ -82,6 +82,18 @@ def test_ctrl_c_keeps_what_was_measured_and_leaves_nothing_behind(tmp_path: Path
 
 
 @pytest.mark.validate
+def test_ctrl_c_keeps_what_was_measured_although_the_broker_hangs(tmp_path: Path) -> None:
+    launcher = launch(write_scenario(tmp_path, starlink("hotstuff", 4, 3000)), tmp_path)
+    folder = private_folder(launcher.pid)
+    until(lambda: running(launcher.pid) and has_blocks(folder), "some blocks")
+    os.kill(broker_pid(launcher.pid), signal.SIGSTOP)
+    launcher.send_signal(signal.SIGINT)
+    _, err = launcher.communicate(timeout=DEADLINE_S)
+    assert launcher.returncode == 130, err
+    assert json.loads((tmp_path / "out" / "result.json").read_text())["consensus"]["proposed_blocks"] > 0
+
+
+@pytest.mark.validate
 def test_ctrl_c_before_the_start_ends_it_at_once(tmp_path: Path) -> None:
     launcher = launch(write_scenario(tmp_path, starlink("hotstuff", 4, 300)), tmp_path, "--by-hand", "3")
     folder = private_folder(launcher.pid)
