@@ -25,18 +25,19 @@ def dask_row(duration_s: float = 60.0) -> str:
     from quorbit.launch.cluster import Cluster
 
     tables = {"consensus": {"protocol": "hotstuff", "delta_ms": 250}, "committee": [{"on": "s1", "count": 16}]}
-    scenario = make_scenario({**tables, "duration_s": duration_s, "shell": [SHELL]})
+    scenario = make_scenario({**tables, "duration_s": duration_s, "shell": [SHELL], "mqtt": {"clock": "wall"}})
     with (
         LocalCluster(n_workers=2, threads_per_worker=1, dashboard_address=None) as local,
         Cluster(local.scheduler_address, scenario) as cluster,
     ):
         result = simulate_on_nodes(scenario, build_world(scenario), Options(cluster=cluster, processes=2))
     assert result.ok, result.safety.violations
-    engine, same = result.engine, result.consensus.finality_ms == simulate(scenario).consensus.finality_ms
+    engine, virtual_ms = result.engine, simulate(scenario).consensus.finality_ms.p50
     clocks = ", ".join(f"{each.clock_offset_ms:+.1f} ± {each.clock_uncertainty_ms:.1f}" for each in engine.workers)
     return (
         f"{NAME}, {duration_s:g} s: {'invalid' if result.invalid else 'valid'}, p99 {engine.lateness_ms.p99:.2f} ms, "
-        f"finality {'as in' if same else 'differs from'} virtual time, clock offsets {clocks} ms"
+        f"median finality {result.consensus.finality_ms.p50:.1f} ms against {virtual_ms:.1f} in virtual time, "
+        f"clock offsets {clocks} ms"
     )
 
 

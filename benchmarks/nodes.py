@@ -84,9 +84,9 @@ def _memory_mb() -> float:
 
 
 def run_once(seconds: float, *settings: str, **options: Any) -> tuple[str, Usage]:
-    """Run the example scenario with `settings` on real nodes, and return a description of the outcome and its usage."""
+    """Run the example scenario with `settings` on real nodes by the wall clock. Return the outcome and the usage."""
     usage = Usage(time.process_time())
-    scenario = load_scenario(SCENARIO, [f"duration_s={seconds}", *settings])
+    scenario = load_scenario(SCENARIO, [f"duration_s={seconds}", "mqtt.clock=wall", *settings])
     world = build_world(scenario)
     real = simulate_on_nodes(scenario, world, Options(tell=lambda sentence: None, progress=usage, **options))
     assert real.ok, real.to_dict()["safety"]["violations"]
@@ -95,7 +95,7 @@ def run_once(seconds: float, *settings: str, **options: Any) -> tuple[str, Usage
     if real.invalid is not None:
         return f"**invalid** {outcome}", usage
     ours, theirs = (each.to_dict()["consensus"]["finality_ms"]["p50"] for each in (real, simulate(scenario, sky=world)))
-    return f"valid {outcome}, median finality {ours - theirs:+.3f} ms from virtual time", usage
+    return f"valid {outcome}, median finality {ours:.1f} ms against {theirs:.1f} in virtual time", usage
 
 
 Row = tuple[str, str, str]

@@ -10,6 +10,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.consensus.types import ReplicaId
+from quorbit.network.arrays import NEVER_NS
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.process.node_clients import ClientConfig
@@ -53,6 +54,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The delays from all endpoints back to this node; empty unless TCP or QUIC is modelled."""
     simulates_crashes: bool = False
     """True if the replica's host carries out `windows_down`, because the launcher will not kill a shared process."""
+    wall_clock: bool = False
+    """True if the time that the replica really takes counts."""
+    lateness_budget_ns: int = NEVER_NS
     gossip: GossipConfig | None = None
     """None if a broadcast sends a copy directly to each replica."""
     clients: ClientConfig | None = None

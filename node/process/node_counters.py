@@ -28,6 +28,10 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     """For each fault's number: the messages that a network fault affected, or the deviations of a Byzantine replica."""
     work: Work = msgspec.field(default_factory=Work)
     """Work of the modelled CPU."""
+    slow_handlers: int = 0
+    """Handlers that exceeded their modelled CPU time by more than the lateness budget."""
+    slow_handlers_ns: int = 0
+    """The sum of those excesses, in emulated time."""
     resent: int = 0
     """Messages sent again because a receiver had missed them."""
     transport: TransportAccount = msgspec.field(default_factory=TransportAccount)
@@ -84,6 +88,8 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
     for counters in several:
         result.verifications += counters.verifications
         result.work += counters.work
+        result.slow_handlers += counters.slow_handlers
+        result.slow_handlers_ns += counters.slow_handlers_ns
         result.resent += counters.resent
         result.transport.add(counters.transport)
         result.gossip = GossipAccount(*map(add, astuple(result.gossip), astuple(counters.gossip)))

@@ -33,6 +33,7 @@ from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import FrameSigner
 from quorbit.node.process.sqlite_store import SqliteStore
+from quorbit.node.process.timed_host import TimedHost
 from quorbit.node.process.trace_log import ArrivalLog, BlockLog, TraceLog, record_decoder
 from quorbit.node.random_streams import python_random
 from quorbit.node.trace_observers import Observer, Trace
@@ -129,7 +130,7 @@ class ReplicaRunner:
         self._lateness_us: list[int] = []
         """Lateness of the deliveries since the last commit."""
         self._clock: RealTimeClock | None = None
-        self._host: Host | None = None
+        self._host: TimedHost | None = None
         self._intake: NodeIntake | None = None
         self._trace = Trace(self._observers())
         self.executor = config.run.executor(me, store, self._trace)
@@ -155,7 +156,7 @@ class ReplicaRunner:
         payloads = shared.mempool.payloads(self.me)
         storage = self._paged or IN_MEMORY
         snapshot = None if self.executor is None else self.executor.snapshot
-        self._host = Host(
+        self._host = TimedHost(
             self.me,
             config.spawner(shared.protocol, self.me, payloads, self._misbehaviours, storage=storage, snapshot=snapshot),
             clock=clock,
@@ -166,6 +167,9 @@ class ReplicaRunner:
             contract=shared.contract,
             windows_down=self.config.simulated_windows(boot_ns),
             executor=self.executor,
+            wall=self.config.wall_clock,
+            slack_ns=self.config.lateness_budget_ns,
+            counters=self._counters,
         )
         self.stream.boot_ns = clock.end_ns + 1 if boot_ns is None else boot_ns
         self._connect(self._host, clock, trace)
@@ -269,8 +273,7 @@ class ReplicaRunner:
         assert self._clock is not None, "start() comes first"
         assert self._host is not None, "start() comes first"
         if self._host.up:
-            # A replica is not expected to answer while its modelled CPU works.
-            late_ns = self._clock.passed_ns - max(due_ns, self._host.processor.busy_until_ns)
+            late_ns = self._clock.passed_ns - max(due_ns, self._host.free_ns)
             self._lateness_us.append(max(0, late_ns // 1000))
             self.lateness.add(self._lateness_us[-1])
         handler, parcel = delivery

@@ -57,6 +57,10 @@ _Listen = Annotated[
 _TimeScale = Annotated[
     str | None, typer.Option(metavar="X|auto", help="With --bus mqtt: wall-clock seconds per emulated second.")
 ]
+_Clock = Annotated[
+    str | None,
+    typer.Option(metavar="model|wall", help="With --bus mqtt: wall counts the time that the code really takes."),
+]
 _Processes = Annotated[
     int | None, typer.Option(metavar="N", min=1, help="With --bus mqtt: number of processes that run the replicas.")
 ]
@@ -89,6 +93,7 @@ def run(
         ),
     ] = None,
     time_scale: _TimeScale = None,
+    clock: _Clock = None,
     processes: _Processes = None,
     scheduler: _Scheduler = None,
     listen: _Listen = None,
@@ -112,12 +117,12 @@ def run(
     """Run a scenario, print a summary, store the result."""
     # Check all input before the run starts.
     nodes = _NodeOptions(processes, by_hand or [], password_file, scheduler, listen)
-    _check_bus(bus, broker, save_lines, time_scale=time_scale, **nodes._asdict())
+    _check_bus(bus, broker, save_lines, time_scale=time_scale, clock=clock, **nodes._asdict())
     if is_script(scenario):
         return run_script(scenario, out, as_json, save_lines, seed=seed, set=sets, bus=bus == "mqtt", live=live)
     from quorbit.scenario import load_scenario
 
-    mqtt = {"mqtt.broker": broker, "mqtt.time_scale": _parse_time_scale(time_scale)}
+    mqtt = {"mqtt.broker": broker, "mqtt.time_scale": _parse_time_scale(time_scale), "mqtt.clock": clock}
     settings = [f"{key}={json.dumps(value)}" for key, value in mqtt.items() if value is not None]
     loaded = load_scenario(scenario, (*settings_of(seed, sets), *settings))
     folder = out or run_folder(scenario.stem, loaded, bus)

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
+import msgspec
+
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch.client_traffic import client_configs
+from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.node_gossip import GossipConfig
@@ -30,6 +33,8 @@ def node_configs(
     - `period_ns`: if given, only the network delays of this (begin, end) period are included.
     """
     network, rules, gossip = setup.world.network, setup.messaging, None
+    mqtt = setup.scenario.mqtt
+    budget_ns = round(min(mqtt.lateness_budget_ms * 1e6, AFTER_ANY_RUN_NS))
     if isinstance(rules.spreading, GossipRules):
         peers = [list(some) for some in rules.peers()]
         gossip = GossipConfig(replace(rules.spreading, peers_file=None), peers, rules.validation_ns)
@@ -37,7 +42,7 @@ def node_configs(
         timetable = network.timetable(i, period_ns)
         if setup.config.conditions.transport is not None:
             timetable = timetable.with_returns(network.delays, i)
-        yield node_config_for(
+        config = node_config_for(
             ReplicaId(i),
             setup.config,
             timetable,
@@ -49,3 +54,4 @@ def node_configs(
             gossip=gossip,
             clients=clients,
         )
+        yield msgspec.structs.replace(config, wall_clock=mqtt.clock == "wall", lateness_budget_ns=budget_ns)

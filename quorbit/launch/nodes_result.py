@@ -48,6 +48,7 @@ from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 from quorbit.result.build_result import EngineReport, build_result
 from quorbit.scenario.features import Feature
+from quorbit.time_units import three_digits
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.fault_windows import merge_intervals
 from quorbit.world.run_settings import Setup
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
     from quorbit.result.model import Result
     from quorbit.scenario import Mqtt
 
+MIN_SLOW_HANDLERS = 3
 _encode = msgspec.msgpack.Encoder().encode
 
 
@@ -172,6 +174,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             warnings=[
                 *_late_starts(traces, gathered.windows_down),
                 *_simulated_crashes(gathered.grouping),
+                *_slow_handlers(mqtt, account, len(watch.ledger.blocks)),
                 *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
             ],
             records=list(_kept_records(traces)),
@@ -239,6 +242,16 @@ def _simulated_crashes(grouping: Grouping) -> Iterator[str]:
         yield (
             f"the crashes of {len(grouping.simulated)} replicas were simulated inside their processes, as in virtual "
             f"time, and not by SIGKILL: --processes {sum(map(len, grouping.groups))} gives each a process to kill"
+        )
+
+
+def _slow_handlers(mqtt: Mqtt, account: NodeCounters, blocks: int) -> Iterator[str]:
+    """Yield a warning if the model's clock hid slow handlers, and too often for hiccups of the machine."""
+    if mqtt.clock == "model" and account.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
+        excess = three_digits(account.slow_handlers_ns / account.slow_handlers / 1e6)
+        yield (
+            f"{account.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
+            "[compute] allows, and the reported times leave that out: measure it with --clock wall"
         )
 
 
@@ -312,6 +325,7 @@ def _engine_report(
     refused = Counter(account.refused) + Counter(gathered.refused)
     return {
         "broker": gathered.broker,
+        "clock": mqtt.clock,
         "time_scale": mqtt.fixed_scale,
         "lateness_ms": lateness_ms,
         "invalid": invalid,

@@ -436,6 +436,8 @@ def add_nodes(table: Table, engine: EngineMetrics) -> None:
     late = engine.lateness_ms
     if late is None:
         return
+    wall = "wall: times include what the code really took on this machine"
+    table.add_row("Clock", wall if engine.clock == "wall" else "model: times are modelled; --clock wall measures them")
     table.add_row(
         "Lateness",
         f"p50 {format_precise_time(late.p50)}, p99 {format_precise_time(late.p99)}, "

@@ -100,6 +100,9 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     for committees of 100 replicas or more."""
     broker: str | None = None
     """Name of the broker that was started, or URL of the broker that was used. Only over MQTT."""
+    clock: str | None = None
+    """Clock by which real nodes reported their times: model or wall. Only over MQTT; 0.3.0 and earlier had only the
+    model's."""
     time_scale: Annotated[float | None, NEITHER] = None
     """Number of wall seconds for each emulated second. Only over MQTT."""
     lateness_ms: Annotated[LatenessPercentiles | None, Unit("ms")] = None

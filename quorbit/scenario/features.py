@@ -286,7 +286,7 @@ ALL_ENGINES: Final = (
     | _keys("workload", "transactions_per_s transaction_bytes block_max_bytes block_bytes")
     | _keys("compute", "signatures preset verification")
     | _keys("expect", "progress progress_after_s safety reversals_at_most")
-    | _keys("mqtt", "broker time_scale lateness_budget_ms")
+    | _keys("mqtt", "broker clock time_scale lateness_budget_ms")
     | _keys("program", "command at name environment ready install")
     | _keys("program.event", "name pattern key time_s up_to")
 )

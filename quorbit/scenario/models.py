@@ -312,6 +312,9 @@ class Mqtt(Table):
     time_scale: Annotated[TimeScale, Label("Time scale")] = 1.0
     """Wall-clock seconds per emulated second. More than 1 keeps runs with many replicas valid on small machines.
     "auto" chooses the smallest scale, from 1 up, at which this machine is expected to keep up."""
+    clock: Annotated[Literal["model", "wall"], Choice(), Label("Clock")] = "model"
+    """Clock by which real nodes report times. model: each action counts at its modelled time, however long its code
+    takes. wall: a message leaves when its handler has really finished, and no sooner than `[compute]` says."""
     lateness_budget_ms: Annotated[Milliseconds, Label("Lateness limit")] = 5.0
     """Limit in emulated ms on the 99th percentile of how late messages are delivered. A run that exceeds it is invalid.
     It also applies to the packets of `quorbit emulate`."""

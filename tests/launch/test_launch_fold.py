@@ -218,6 +218,7 @@ def test_the_engine_says_what_the_nodes_counted(honest: Run) -> None:
     assert engine.pop("peak_rss_mb") == 0.0
     assert engine.pop("deliveries_per_s") == deliveries
     assert engine == {
+        "clock": "model",
         "bus": "mqtt",
         "name": "nodes",
         "virtual_s": DURATION_S,
