@@ -170,7 +170,7 @@ def clustered_placement(world: World) -> Iterator[RunCaveat]:
                 summary="the placement is clustered",
                 detail=f'select = "spread" puts {len(names):,} replicas into the same slot of their planes, because'
                 " their number divides the number of planes",
-                remedy='they are closer together than is typical, so set committee.select = "stratified"',
+                remedy='the replicas are closer together than is typical, so set committee.select = "stratified"',
             )
             return
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from quorbit.checks.caveats import NO_TRANSPORT
 from quorbit.example_menu import STUDIES
 from quorbit.study.findings import Findings
 from quorbit.study.plan import Plan, plan_study
@@ -26,9 +27,9 @@ class _DemoPlan(Plan):
     def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
         """Analyse the demo's runs, and replace the generic summary with a sentence written for the demo.
 
-        The warning "this run has no transport" is removed, because the demo includes an ideal network on purpose.
+        The caveat of a missing transport is removed, because the demo includes an ideal network on purpose.
         """
-        findings = super().analyse(rows, command)
+        findings = super().analyse([_without_transport_caveat(row) for row in rows], command)
         committees, transports = self.design.factors
         finality_ms = {
             (committees.levels[committee].text, transports.levels[transport].text): mean
@@ -38,8 +39,14 @@ class _DemoPlan(Plan):
         if len(finality_ms) < len(self.design.variants):
             return findings
         sentences = [describe_finality(finality_ms), findings.sentences[-1]]  # the last explains the intervals
-        warnings = [each for each in findings.warnings if not each.text.startswith("this run has no transport")]
-        return msgspec.structs.replace(findings, sentences=sentences, verdict=" ".join(sentences), warnings=warnings)
+        return msgspec.structs.replace(findings, sentences=sentences, verdict=" ".join(sentences))
+
+
+def _without_transport_caveat(row: Row) -> Row:
+    warnings = [each for each in row.warnings if each != NO_TRANSPORT.warning]
+    return msgspec.structs.replace(
+        row, warnings=warnings, caveats=[each for each in row.caveats if each != NO_TRANSPORT]
+    )
 
 
 def plan_demo() -> Plan:
