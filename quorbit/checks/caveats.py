@@ -159,7 +159,8 @@ def clustered_placement(world: World) -> Iterator[RunCaveat]:
     replicas = list(zip(world.committee_tables, world.plan.endpoints, strict=False))
     for table in world.scenario.committee:
         names = [name for its, name in replicas if its == table]
-        if table.select != "spread" or not shells_of(table) or not 1 < len(names) == table.count >= len(replicas) / 2:
+        is_most = len(names) == table.count and len(names) >= max(2, len(replicas) / 2)
+        if table.select != "spread" or not shells_of(table) or not is_most:
             continue
         chosen = [constellation.endpoints.index(name) for name in names]
         pool = np.concatenate([constellation.satellites_of(shell) for shell in shells_of(table)])
@@ -219,7 +220,8 @@ def _describe_cut(setup: Setup, metrics: BlockMetrics, row: int, live: BoolArray
     proposer = int(hosts[metrics.ledger.blocks[row].proposer])
 
     def unreached(source: int, sent_ns: int) -> BoolArray:
-        return np.isinf(network.travel_ms(np.array([sent_ns]), np.array([source]))[0])
+        never: BoolArray = np.isinf(network.travel_ms(np.array([sent_ns]), np.array([source]))[0])
+        return never
 
     cut = hosts[live & unreached(proposer, at_ns)[hosts]]
     if not len(cut):

@@ -53,7 +53,7 @@ def most_overloaded_link(
             for row in rows[loads.window[rows] == window].tolist():
                 link = loads.links[loads.link[row]]
                 if excess[row] * rates.get(link, 0.0) > span_ns:
-                    yield Overload(carried.item(row) * rates[link] / span_ns, *link, rates[link], span_ns)
+                    yield Overload(carried.item(row) * rates[link] / span_ns, link[0], link[1], rates[link], span_ns)
 
     slowest = source.mesh(middle_ns(int(loads.window[loads.bytes.argmax()]))).ns_per_byte.max(initial=0.0)
     found = max(overloads(totals, until_ns), default=None)

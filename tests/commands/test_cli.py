@@ -375,7 +375,7 @@ def test_a_run_prints_a_table_and_leaves_its_artefacts(capsys, tiny, tmp_path, m
     assert "hotstuff" in out
     (folder,) = (tmp_path / "runs").glob("tiny-seed5-*")
     warning, last = err.splitlines()
-    assert warning.startswith("warning: this run has no transport")
+    assert warning.startswith("warning: there is no transport")
     assert last == f"artefacts in runs/{folder.name}"
     written = sorted(path.name for path in folder.iterdir())
     assert written == [
