@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NoReturn, TypeVar
 
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
-from quorbit.network.mqtt.connection import BrokerError
+from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
 from quorbit.node.contract import ProtocolError, format_protocol_error
 from quorbit.node.process.hosted_replica import NodeError, ReplicaAssignment
 from quorbit.node.process.lifecycle import Node, NodeAssignment
@@ -141,6 +141,7 @@ def _key(file: Path) -> SigningKey:
 async def _run_node(assignment: NodeAssignment) -> int:
     node = Node(assignment)
     loop = asyncio.get_running_loop()
+    loop.set_exception_handler(ignore_closed_sockets)
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, node.shut_down)
     await node.run()

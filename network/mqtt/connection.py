@@ -14,7 +14,7 @@ import socket
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
 import aiomqtt
 from aiomqtt.exceptions import MqttConnectError
@@ -26,6 +26,7 @@ Receive = Callable[[str, bytes], None]
 _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _KEEPALIVE_S = 20
+_DISCONNECT_TIMEOUT_S = 2.0
 _SUBSCRIBE_TIMEOUT_S = 3.0
 """Timeout for a subscription to be acknowledged. One supported broker drops some when many clients connect at once."""
 _SAFE_BYTES = 1 << 16
@@ -40,6 +41,12 @@ _SILENT.propagate = False
 
 class BrokerError(Exception):
     """The broker is unreachable, untrusted or refuses the connection. The message is one sentence for the user."""
+
+
+def ignore_closed_sockets(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """An event loop's exception handler. aiomqtt may watch a socket just after the broker has closed it."""
+    if "add_writer" not in context["message"]:
+        loop.default_exception_handler(context)
 
 
 class _Outgoing(NamedTuple):
@@ -144,6 +151,7 @@ class MqttLink:
             incoming = _Handover(self._receive)
             try:
                 async with self._new_client(incoming) as client:
+                    client.timeout = _DISCONNECT_TIMEOUT_S  # every other request names its own
                     await self._subscribe(client, self._topics)
                     if lost_at_ns:
                         self.outages.append((lost_at_ns, time.time_ns()))
@@ -153,6 +161,8 @@ class MqttLink:
                     self.on_connect()
                     await self._serve(client, incoming)
             except aiomqtt.MqttError as error:
+                if (task := asyncio.current_task()) is not None and task.cancelling():
+                    raise asyncio.CancelledError from None  # a failed disconnect has replaced the cancellation
                 if self.connected.is_set():
                     lost_at_ns, failed_since = time.time_ns(), time.monotonic()
                 self._client = None

@@ -31,7 +31,7 @@ from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale
 from quorbit.network.mqtt.broker_address import BrokerAddress
-from quorbit.network.mqtt.connection import BrokerError
+from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
 from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import run_name
@@ -261,6 +261,7 @@ class _Run:
     async def gather(self) -> Gathered | None:
         """Start the nodes, and return their reports at the end; None if the user interrupts before the run begins."""
         channel, cluster = self._channel, self._cluster
+        asyncio.get_running_loop().set_exception_handler(ignore_closed_sockets)
         async with asyncio.TaskGroup() as group:
             background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]
             if not await self._until_connected():

@@ -88,9 +88,9 @@ def test_the_clock_needs_real_nodes(capsys):
 
 
 @pytest.mark.validate
-def test_a_slow_protocol_is_slower_on_real_processes(tmp_path, monkeypatch):
+def test_a_slow_protocol_is_slower_on_real_processes(tmp_path):
     """A busy machine only adds time, so there is no upper limit."""
-    slow = scenario(f"{__name__}:Slow", duration_s=5, **{"mqtt.lateness_budget_ms": 5000})
+    slow = scenario("tests.launch.test_wall_clock:Slow", duration_s=5, **{"mqtt.lateness_budget_ms": 5000})
     (tmp_path / "slow.toml").write_text(slow.toml())
     assert main(["run", str(tmp_path / "slow.toml"), "--bus", "mqtt", "--clock", "wall", "--out", str(tmp_path)]) == 0
     assert Result.read(tmp_path).consensus.finality_ms.p50 >= 700 + 3 * 60
