@@ -60,7 +60,7 @@ def test_a_link_that_carries_more_than_its_rate_is_named(model, rate_gbps, warns
 
 def test_a_burst_above_the_rate_is_reported_although_the_mean_load_is_low():
     tables = {"network": {"isl_rate_gbps": 1e-4}, "workload": {"block_bytes": 10_000}}
-    consensus = {"delta_ms": 2000, "parameters": {"block_interval_ms": 20_000}}
+    consensus = {"delta_ms": 2000, "parameters": {"block_interval_ms": 6000}}
     result = simulate(in_orbit(11, duration_s=10, consensus=consensus, **tables))
     assert 8 * max(result.links["bytes"].to_pylist()) < 10 * 1e5
     assert kinds(result) == ["overloaded_link"]
