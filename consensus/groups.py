@@ -117,6 +117,7 @@ class Group:
             tally=Tally,
             ballots=brought_one_by_one,
             elect=None,
+            connected=lambda peer: seat.connected(self.members[peer]),
         )
         self.replica = seat.member(protocol, own, self.members)
 

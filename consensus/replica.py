@@ -59,6 +59,10 @@ def honest_member(protocol: type[Replica], seat: Seat, members: Sequence[Replica
     return protocol(seat)
 
 
+def always_connected(peer: ReplicaId) -> bool:
+    return True
+
+
 @dataclass(frozen=True, slots=True)
 class Seat:
     """Everything that a replica gets when it is created, such as its number, its committee and its timeout."""
@@ -96,6 +100,10 @@ class Seat:
     it adds the wrappers, so that the replica misbehaves in its groups too."""
     storage: Storage = IN_MEMORY
     """Creates the collections that grow with the chain. Under `quorbit serve`, their old entries are kept on disk."""
+    connected: Callable[[ReplicaId], bool] = always_connected
+    """`connected(peer)` is False while the host has no connection to `peer`: from Δ after its crash until Δ after its
+    restart. A protocol parameter `disconnect_ms` replaces the first Δ. Outages and Byzantine peers close no connection.
+    Use it to avoid waiting, never for safety."""
 
 
 # The message patterns below describe each protocol at zero load.

@@ -44,6 +44,9 @@ PROTOCOLS = {
     "orbitbft": "quorbit.consensus.protocols.orbitbft:OrbitBft",
     "longest_chain": "quorbit.consensus.protocols.longest_chain:LongestChain",
 }
+"""The built-in protocols that have rules of their own."""
+BUILT_IN = PROTOCOLS | {"mahi_mahi": "quorbit.consensus.protocols.mysticeti:MahiMahi"}
+"""All built-in names: `PROTOCOLS`, and variants that only set the parameters of one of them."""
 ENTRY_POINT_GROUP = "quorbit.protocols"
 _KEPT_PATHS: dict[str, str] = {}
 """`"package.module:Class"` for each name of an entry point whose protocol was loaded from a run's folder."""
@@ -51,7 +54,7 @@ _KEPT_PATHS: dict[str, str] = {}
 
 def protocol_names(folder: Path | None = None) -> list[str]:
     """List every protocol name that a scenario may use, built-in ones first, and that of a copy in `folder`."""
-    return [*PROTOCOLS, *sorted({entry.name for entry in (*_entries(), *_kept_entries(folder))} - PROTOCOLS.keys())]
+    return [*BUILT_IN, *sorted({entry.name for entry in (*_entries(), *_kept_entries(folder))} - BUILT_IN.keys())]
 
 
 def hidden_entries() -> list[str]:
@@ -59,7 +62,7 @@ def hidden_entries() -> list[str]:
     return [
         f"the entry point {_described(entry)} is hidden by Quorbit's own {entry.name}; say {entry.value!r} instead"
         for entry in _entries()
-        if entry.name in PROTOCOLS
+        if entry.name in BUILT_IN
     ]
 
 
@@ -138,12 +141,12 @@ def needs_import(name: str, folder: Path | None) -> bool:
         path = _path(name, folder)
     except LookupError:
         return True
-    return path not in PROTOCOLS.values() and path.partition(":")[0] not in sys.modules
+    return path not in BUILT_IN.values() and path.partition(":")[0] not in sys.modules
 
 
 def is_kept_in(name: str, folder: Path) -> bool:
     """Return True if `folder` holds a copy of the protocol `name` that was stored with a run."""
-    if name in PROTOCOLS or not is_kept(folder):
+    if name in BUILT_IN or not is_kept(folder):
         return False
     if isinstance(name, CommandName):
         return True
@@ -217,7 +220,7 @@ def entry_point_of(name: str) -> str | None:
 
     Returns None if `name` is a built-in protocol, an external program, or already such a path.
     """
-    return None if ":" in name or name in PROTOCOLS or isinstance(name, CommandName) else _path(name)
+    return None if ":" in name or name in BUILT_IN or isinstance(name, CommandName) else _path(name)
 
 
 def _entries() -> list[EntryPoint]:
@@ -235,8 +238,8 @@ def _kept_entries(folder: Path | None) -> list[EntryPoint]:
 
 def _path(name: str, folder: Path | None = None) -> str:
     """Resolve a protocol's name to `"package.module:Class"`. An unknown name is returned unchanged."""
-    if name in PROTOCOLS or ":" in name:
-        return PROTOCOLS.get(name, name)
+    if name in BUILT_IN or ":" in name:
+        return BUILT_IN.get(name, name)
     if kept := [entry.value for entry in _kept_entries(folder) if entry.name == name]:
         return kept[0]
     if name in _KEPT_PATHS:

@@ -27,15 +27,26 @@ from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import Message
 from quorbit.consensus.recent_voters import Elect, among_recent_voters
-from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, Replica, Seat, StateMachine, honest_member
+from quorbit.consensus.replica import (
+    Dag,
+    Payloads,
+    ProtocolFacts,
+    Replica,
+    Seat,
+    StateMachine,
+    always_connected,
+    honest_member,
+)
 from quorbit.consensus.storage import IN_MEMORY, Storage
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, Leaders, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
+from quorbit.network.clock import Clock
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.cpu import Cpu
+from quorbit.node.downtimes import PeerConnections
 from quorbit.node.external.command import Command, CommandName
 from quorbit.node.protocol_registry import protocol_of
 from quorbit.node.random_streams import numpy_random, python_random
@@ -86,6 +97,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The voters of each epoch and the followers; None if all hosts always vote."""
     sync: SyncRules | None = None
     """How hosts follow the chain and take over from the previous committee; None if all hosts always vote."""
+    downtimes: tuple[tuple[tuple[int, int | None], ...], ...] = ()
+    """Each host's (crash, restart) times; empty if none crashes. No replica is given them."""
 
     @property
     def hosts(self) -> int:
@@ -132,7 +145,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         if self.full_blocks:
             return FullBlocks(self.transaction_bytes, self.block_max_bytes, per_replica=isinstance(facts.shape, Dag))
         if isinstance(facts.shape, Dag):
-            return PartitionedMempool(self._gaps(), self.transaction_bytes, self.committee.n)
+            return PartitionedMempool(self._gaps(), self.transaction_bytes, self.committee.n, self.downtimes)
         return Mempool(self._gaps(), self.transaction_bytes)
 
     def _gaps(self) -> Gaps | None:
@@ -163,6 +176,14 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     def wire_messages(self, protocol: type[Replica]) -> tuple[type[Message], ...]:
         return wire_messages(protocol.messages, self.membership)
 
+    def _connected(self, parameters: object, clock: Clock | None) -> Callable[[ReplicaId], bool]:
+        """Return `Seat.connected`. A loss is noticed after the parameter `disconnect_ms`, or else after Δ."""
+        if clock is None or not self.downtimes:
+            return always_connected
+        delay_ms = getattr(parameters, "disconnect_ms", None)
+        delay_ns = self.delta_ns if delay_ms is None else round(min(delay_ms * 1e6, NEVER_NS))
+        return PeerConnections(self.downtimes, clock, delay_ns, self.delta_ns).connected
+
     def spawner(
         self,
         protocol: type[Replica],
@@ -173,6 +194,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         ballots: MakeBallots = brought_one_by_one,
         storage: Storage = IN_MEMORY,
         snapshot: Callable[[int, int], bytes | None] | None = None,
+        clock: Clock | None = None,
     ) -> Callable[[], StateMachine]:
         """Return a function that creates the replica `me`. The host calls it at every start and restart.
 
@@ -180,12 +202,13 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         counted in `misbehaviours`. `payloads` supplies the transactions for its blocks.
         """
         # `tally` and `ballots` create the replica's vote collectors, and `storage` its collections of old
-        # blocks. `snapshot` encodes the application's state for the voters of a later epoch.
+        # blocks. `snapshot` encodes the application's state for the voters of a later epoch. Without the host's
+        # `clock`, no connection is ever lost.
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
         # Each adversary wraps the previous one, so the call stack grows with their number.
         sys.setrecursionlimit(max(sys.getrecursionlimit(), _BASE_RECURSION_LIMIT + _FRAMES_PER_ADVERSARY * len(mine)))
-        elect = self.elect
+        elect, connected = self.elect, self._connected(parameters, clock)
         make = wrap_in_adversaries(protocol, protocol, mine, misbehaviours)
         member = byzantine_member_factory(mine, misbehaviours) if mine else honest_member
         scheduled, rounds, leaders = self.scheduled, self.rounds(protocol), self.leaders(protocol)
@@ -213,6 +236,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
                 ballots=ballots,
                 member=member,
                 storage=storage,
+                connected=connected,
             )
             return make(seat)
 

@@ -56,7 +56,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Published experiments": {
         **dict.fromkeys(("papers/block_size_ring", "papers/cardano_transfer"), 5),
-        **dict.fromkeys(("papers/cardano_cold", "papers/jolteon_batches"), 10),
+        **dict.fromkeys(("papers/cardano_cold", "papers/jolteon_batches", "papers/mysticeti_two_down"), 10),
         "papers/cometbft_idle": 60,
         **dict.fromkeys(("papers/jolteon_aws", "papers/mysticeti_aws", "papers/orbitbft_planes"), 10),
         **dict.fromkeys(("papers/jolteon_10", "papers/jolteon_one_dead", "papers/jolteon_three_dead"), 10),

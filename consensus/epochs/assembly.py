@@ -48,7 +48,8 @@ def build_participant(
     def make_replica(epoch: int, anchor: Block) -> StateMachine:
         seats = membership.seats[epoch]
         make: Callable[[Seat], StateMachine] = protocol
-        seat = replace(host, me=seats[host.me])
+        voters = membership.committees[epoch]
+        seat = replace(host, me=seats[host.me], connected=lambda peer: host.connected(voters[peer]))
         if membership.length_ns is not None:
             seat = replace(seat, payloads=stamped(host.payloads, epoch, anchor))
             if inside:  # a behaviour may change the payloads or the clock, and the stamps must follow

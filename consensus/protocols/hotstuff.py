@@ -7,7 +7,8 @@ Section 5, algorithms 4 and 5, as rules over `consensus/chained.py` (`generic` p
 - Commit: a block with two certified descendants in the two views right after its own (three-chain). Heads of
   chains must have consecutive views; comparing heights is not enough (the Fast-HotStuff attack).
 
-Deviations: those of `consensus/chained.py`, and its pacemaker, which the paper leaves open.
+Deviations: those of `consensus/chained.py`, and its pacemaker, which the paper leaves open. The authors' libhotstuff
+keeps a leader until it fails (`PMRoundRobinProposer`), so a crashed replica costs it no timeout in each rotation.
 
 With round-robin leaders a commit takes four live leaders in a row, three who propose and one who collects the last
 votes (Giridharan et al., BeeGees, PODC 2023): four replicas of which one has crashed stay safe but commit nothing.

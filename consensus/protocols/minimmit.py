@@ -15,6 +15,8 @@ notarized, and the others, n-3f ≥ 2f+1 of them, are the proof that its voters 
 Deviations: those of `consensus/notarizing.py`, and:
 - A replica that skips ahead with a longer chain votes for its newest block by line 20, whichever view it was in itself.
 - Notarizations and nullifications of past views are not relayed: a proposal carries those that it needs.
+- Every leader gets the full timeout. The authors' specification lists, as an extension, nullifying at once if the
+  leader has been offline in recent views.
 - Of two proposals the first gets the vote; in the paper neither does, if both are there in time.
 - The timer fires a nanosecond after 2Δ: line 9 comes before line 13, so what arrives just at 2Δ is in time.
 - The network may lose messages: when the timer fires again, or after a vote, the replica resends its votes of this

@@ -12,7 +12,8 @@ certificates are not separate messages: they are read off the graph. The rules a
   otherwise skip. Undecided slots hold up all that come after them.
 - Order: what a committed slot's vertex reaches and is not yet ordered, by round and then by author.
 - Next round (paper, algorithm 3): with a quorum of the round before, and the vertices of its leaders, and for these
-  rounds' predecessors a quorum of votes or of non-votes; or once 2Δ have passed.
+  rounds' predecessors a quorum of votes or of non-votes; or once 2Δ have passed. As in the authors'
+  `ready_new_block`, a replica does not wait for a leader to which its host has no connection.
 - Late replicas: a replica with a quorum of a round advances to the next, and so may jump over rounds. It then makes at
   once the vertices of all missed rounds, except rounds whose slots are decided. Without this (`free_jumps`) there
   are endless runs without any commit: Qiu, Xiao and Shao, IEEE S&P 2026, who restrict jumps too (algorithm 4). In their
@@ -29,11 +30,12 @@ certificates are not separate messages: they are read off the graph. The rules a
 Deviations: no fast path for owned objects. There is no garbage collection of the graph, unlike in the authors' code.
 Leaders rotate round robin in asynchronous variants too, as in the authors' committer, whereas the papers use an
 unpredictable common coin. All messages that arrive in one instant are handled before the next vertex is made. A quorum
-is this project's, which is smaller than the authors' ⌊2n/3⌋+1 for some n.
+is this project's, which is smaller than the authors' ⌊2n/3⌋+1 for some n. The authors' program waits only for leaders'
+vertices, and not for the votes on earlier ones.
 
 Faults: n > 3f; `blue_bottle` n > 5f, `nemo_nemo` n > 2f crashes and none Byzantine. Constant delay δ: a round each δ;
-a leader's vertex is final after 3δ, all others after 4δ; n-1 messages per vertex. A crashed leader's slot is skipped 2Δ
-+ δ after its turn.
+a leader's vertex is final after 3δ, all others after 4δ; n-1 messages per vertex. A silent leader's slot is skipped 2Δ
++ δ after its turn, and that of a disconnected one after δ.
 """
 
 from __future__ import annotations
@@ -202,12 +204,9 @@ class Ordered(msgspec.Struct, frozen=True):
     count: int
 
 
-class DagParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """The keys that a scenario may set for protocols on a DAG."""
+class RoundParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The keys that a scenario may set for all protocols on a DAG."""
 
-    family: Relative = "mysticeti"
-    """The variant whose commit rule is used. blue_bottle needs n > 5f; nemo_nemo tolerates crashes of fewer than half
-    of the replicas, but nothing Byzantine; the others need n > 3f."""
     leaders: int = 1
     """Number of leader slots in a leader round."""
     free_jumps: bool = False
@@ -220,6 +219,34 @@ class DagParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
             raise ValueError("`leaders` must be at least 1")
         if self.round_interval_ms < 0:
             raise ValueError("`round_interval_ms` must not be negative")
+
+
+class DagParameters(RoundParameters, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The keys that a scenario may set for Mysticeti and its variants."""
+
+    family: Relative = "mysticeti"
+    """The variant whose commit rule is used. blue_bottle needs n > 5f; nemo_nemo tolerates crashes of fewer than half
+    of the replicas, but nothing Byzantine; the others need n > 3f."""
+    disconnect_ms: float | None = None
+    """Time from a replica's crash until the others notice the lost connection, and no longer wait for it as a leader;
+    when left out, Δ, as for a process whose sockets are closed. A satellite that loses power closes none: then give the
+    keep-alive timeout."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.disconnect_ms is None:
+            return
+        if self.disconnect_ms < 0:
+            raise ValueError("`disconnect_ms` must not be negative")
+        if not FAMILIES[self.family](Committee.of(1)).awaits_leaders:
+            raise ValueError(f"`disconnect_ms` has no effect, because {self.family} waits for no leader; remove it")
+
+
+class MahiMahiParameters(RoundParameters, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """The keys that a scenario may set for Mahi-Mahi."""
+
+    family: Literal["mahi_mahi_4", "mahi_mahi_5"] = "mahi_mahi_4"
+    """The variant: it decides a leader's block in a wave of four rounds, or of five."""
 
 
 @dataclass(slots=True)
@@ -433,7 +460,7 @@ class Mysticeti(Replica):
         name="mysticeti",
         paper="Babel et al., NDSS 2025, arXiv 2310.14821",
         fault_bound="n > 3f",
-        responsive="yes, except after a crashed leader",
+        responsive="yes, except after a silent leader",
         commit_delays="3δ, 4δ for others",
         period="n blocks every δ",
         messages_per_block="n-1",
@@ -442,7 +469,7 @@ class Mysticeti(Replica):
         by_stake=True,
         timeout_deltas=2.0,
     )
-    Parameters = DagParameters
+    Parameters: ClassVar[type[msgspec.Struct]] = DagParameters
     messages: ClassVar[tuple[type[Message], ...]] = (Vertex, FetchVertices, FetchRounds, Vertices)
 
     @classmethod
@@ -644,16 +671,17 @@ class Mysticeti(Replica):
         """Return True if this replica may propose in the current round without waiting for the timeout.
 
         For round r, it needs the leaders' vertices of round r-1, and a quorum for or against each leader of round r-2.
+        Leaders to which the host has no connection do not count.
         """
         family, before = self.graph.family, self._round - 1
         if not family.awaits_leaders or before == 0:
             return True
-        held = self.graph.at(before)
-        if any(leader not in held for leader in self.graph.leaders(before)):
+        held, connected = self.graph.at(before), self._seat.connected
+        if any(leader not in held and connected(leader) for leader in self.graph.leaders(before)):
             return False
         if family.wave == 2:
             return True
-        found = (self.graph.votes(before - 1, leader) for leader in self.graph.leaders(before - 1))
+        found = (self.graph.votes(before - 1, leader) for leader in self.graph.leaders(before - 1) if connected(leader))
         return all(votes >= family.advance or against >= family.skip for votes, against in found)
 
     def _make_for(self, number: View) -> None:
@@ -858,3 +886,22 @@ class Mysticeti(Replica):
         first = islice(found, ROUNDS_PER_ANSWER * self.committee.n)
         if taken := self._quota.take(sender, self.now_ns, first, _vertex_bytes, request.max_bytes):
             self.emit(Send(sender, Vertices(taken, of_rounds=True)))
+
+
+class MahiMahi(Mysticeti):
+    """One replica of Mahi-Mahi, which waits for no leader. Its timer only resends a vertex that may have been lost.
+
+    Leaders rotate round robin, so they are predictable: an adversary that controls the network can delay each of them,
+    which the paper's common coin prevents.
+    """
+
+    facts = replace(
+        Mysticeti.facts,
+        name="mahi_mahi",
+        paper="Jovanovic et al., 2024, arXiv 2410.08670",
+        responsive="yes",
+        commit_delays="4δ, 5δ for others",
+        view_change="none, and no waiting",
+        shape=Dag(),
+    )
+    Parameters = MahiMahiParameters

@@ -12,6 +12,8 @@ The next proposal follows a notarization at once and does not wait for the final
 
 Deviations: those of `consensus/notarizing.py`, and:
 - Leaders rotate round robin instead of being drawn from a hash.
+- Every leader gets the full timeout, as in the paper. Commonware's Simplex nullifies at once if the leader has been
+  inactive in recent views (`skip_timeout`), so crashes cost it less.
 - A replica that skips ahead with a longer chain votes to finalize that chain's newest block, because its timer never
   fired.
 - A finalize vote names the block, and there is none for ⊥, which could never become final.

@@ -3,13 +3,13 @@
 import json
 
 from quorbit.commands.protocol_facts import describe, describe_parameters
-from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 
 
 def parameters_markdown() -> str:
     """Return the Markdown table of the built-in protocols' parameters for `docs/protocols.md`."""
     having: dict[tuple[str, str, str], list[str]] = {}
-    for protocol in PROTOCOLS:
+    for protocol in BUILT_IN:
         said = describe_parameters(load_protocol(protocol).Parameters)
         for name, value in describe(protocol)["parameters"].items():
             default = "" if value is None else f"`{json.dumps(value)}`"

@@ -158,7 +158,9 @@ class ReplicaRunner:
         snapshot = None if self.executor is None else self.executor.snapshot
         self._host = TimedHost(
             self.me,
-            config.spawner(shared.protocol, self.me, payloads, self._misbehaviours, storage=storage, snapshot=snapshot),
+            config.spawner(
+                shared.protocol, self.me, payloads, self._misbehaviours, storage=storage, snapshot=snapshot, clock=clock
+            ),
             clock=clock,
             notary=shared.notary,
             store=self._store,

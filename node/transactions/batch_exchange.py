@@ -30,6 +30,7 @@ from typing import Final, NamedTuple
 from quorbit.consensus.messages import Block, Payload
 from quorbit.consensus.types import Committee
 from quorbit.network.clock import Clock
+from quorbit.node.downtimes import Downtimes, hosts_up
 from quorbit.node.host import Host
 from quorbit.node.trace_observers import Trace
 from quorbit.node.transactions.batches import DIGEST_BYTES, BatchedLanes
@@ -401,22 +402,14 @@ class Dealer:
     source: Mempool
     rate_per_s: float
     transaction_bytes: int
-    windows_down: Sequence[Sequence[tuple[int, int | None]]]
+    windows_down: Downtimes
     end_ns: int
 
     def deal(self, dealt: int, now_ns: int) -> None:
         """Deal the next few thousand transactions, after the first `dealt`, and schedule the next call."""
         # Stop at the next crash or restart, because the set of running replicas changes then.
-        until_ns = now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns))
-        up = []
-        for replica, windows in enumerate(self.windows_down):
-            past = bisect_right(windows, now_ns, key=lambda window: window[0])
-            restart_ns = windows[past - 1][1] if past else now_ns
-            if restart_ns is not None and restart_ns <= now_ns:
-                up.append(replica)
-                until_ns = min(until_ns, windows[past][0]) if past < len(windows) else until_ns
-            elif restart_ns is not None:
-                until_ns = min(until_ns, restart_ns)
+        up, change_ns = hosts_up(self.windows_down, now_ns)
+        until_ns = min(change_ns, now_ns + 1 + int(min(_DEALT_AT_ONCE * 1e9 / self.rate_per_s, self.end_ns - now_ns)))
         arrived = self.source.arrived(until_ns - 1)
         arrivals_ns = self.source.arrivals_ns(Payload(dealt, arrived - dealt, 0))
         self.exchange.add_transactions(arrivals_ns, self.transaction_bytes, up or range(len(self.windows_down)))

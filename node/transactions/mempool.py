@@ -8,7 +8,7 @@ bookkeeping. For runs with clients, `node.client_mempools` keeps a separate sequ
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -21,6 +21,7 @@ from quorbit.consensus.messages import AnyPayload, Block, LanePayload, Payload
 from quorbit.consensus.replica import Payloads
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
+from quorbit.node.downtimes import Downtimes, hosts_up
 
 Gaps = Callable[[int], IntArray | list[int]]
 """`gaps(count)` draws the next `count` times between arrivals, in ns."""
@@ -125,12 +126,25 @@ class Mempool:
 class PartitionedMempool(Mempool):
     """A mempool for protocols in which all `n` replicas propose at once.
 
-    Transactions are assigned to the replicas in turn. Each replica proposes only its own, in order of arrival.
+    Transactions are assigned in turn to the replicas that are up, or to all if none is. Each replica proposes only its
+    own, in order of arrival.
     """
 
-    def __init__(self, gaps: Gaps | None, transaction_bytes: int, n: int) -> None:
+    def __init__(self, gaps: Gaps | None, transaction_bytes: int, n: int, downtimes: Downtimes = ()) -> None:
         super().__init__(gaps, transaction_bytes)
-        self._n = n
+        self._downtimes = downtimes[:n]
+        self._lanes_ns = {lane: array("q") for lane in range(n)}
+        """The submission times of each replica's transactions."""
+
+    def _append(self, gaps_ns: IntArray) -> None:
+        arrivals_ns, dealt = self._arrivals_ns, len(self._arrivals_ns)
+        super()._append(gaps_ns)
+        while dealt < len(arrivals_ns) and arrivals_ns[dealt] < NEVER_NS:
+            up, until_ns = hosts_up(self._downtimes, arrivals_ns[dealt])
+            lanes, end = up or [*self._lanes_ns], bisect_left(arrivals_ns, until_ns, dealt)
+            for turn, lane in enumerate(lanes):
+                self._lanes_ns[lane] += arrivals_ns[dealt + (turn - dealt) % len(lanes) : end : len(lanes)]
+            dealt = end
 
     def payloads(self, me: ReplicaId) -> Payloads:
         """Return the function that builds block payloads from the transactions assigned to replica `me`."""
@@ -138,8 +152,8 @@ class PartitionedMempool(Mempool):
 
     def arrivals_ns(self, payload: AnyPayload) -> list[int]:
         """Return the submission time of each transaction in `payload`."""
-        spans = [(lane + first * self._n, lane + (first + count) * self._n) for lane, first, count in payload.lanes]
-        return [at_ns for first, end in spans for at_ns in self._arrivals_ns[first : end : self._n]]
+        spans = (self._lanes_ns.get(lane, ())[first : first + count] for lane, first, count in payload.lanes)
+        return [at_ns for span in spans for at_ns in span]
 
     entries_ns = arrivals_ns
 
@@ -159,7 +173,8 @@ class PartitionedMempool(Mempool):
 
     def _assigned_count(self, lane: int, now_ns: int) -> int:
         """Return the number of transactions assigned to replica `lane` by `now_ns`."""
-        return len(range(lane, self.arrived(now_ns), self._n))
+        self.arrived(now_ns)
+        return bisect_right(self._lanes_ns.get(lane, ()), now_ns)
 
     def _build_own_payload(self, me: ReplicaId, now_ns: int, max_bytes: int, parent: Block) -> LanePayload:
         first = parent.payload.end

@@ -238,7 +238,9 @@ def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
     np.minimum.at(made_ns, ([each.view for each in blocks], [each.proposer for each in blocks]), ledger.proposed_ns)
     slots = protocol_parameters(setup.scenario, setup.protocol).leaders
     lead = setup.config.leaders(setup.protocol)
-    return DagRounds(made_ns, leaders_of(len(made_ns), setup.committee, slots, lead), setup.facts.shape.decided_after)
+    leaders = leaders_of(len(made_ns), setup.committee, slots, lead)
+    crashing = tuple(replica for replica, windows in enumerate(setup.down) if windows)
+    return DagRounds(made_ns, leaders, setup.facts.shape.decided_after, crashing)
 
 
 def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None) -> Proposals:

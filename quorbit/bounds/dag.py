@@ -30,11 +30,13 @@ class DagRounds:
     - `made_ns[round, replica]`: when the replica made its block of that round; the sentinel `FAR` if it never did.
     - `leaders[round]`: the round's leaders, whose blocks all replicas wait for.
     - `decided_after`: the number of rounds from a leader's block to the blocks that make it final.
+    - `crashing`: the replicas that are down at some time. The others may lack a connection to them, and not wait.
     """
 
     made_ns: IntArray
     leaders: IntArray
     decided_after: int
+    crashing: tuple[int, ...] = ()
 
     @classmethod
     def from_start(cls, arrive: Arrive, committee: Committee, count: int, slots: int, decided_after: int) -> DagRounds:
@@ -79,7 +81,8 @@ class DagRounds:
         """
         leaders = self.leaders[numbers]
         led_ns = np.take_along_axis(made_ns, leaders, axis=1)
-        awaited_ns = arrive(led_ns[:, :, None], leaders[:, :, None], np.arange(committee.n)).max(axis=1)
+        awaited_ns = arrive(led_ns[:, :, None], leaders[:, :, None], np.arange(committee.n))
+        awaited_ns = np.where(np.isin(leaders, self.crashing)[:, :, None], 0, awaited_ns).max(axis=1)
         next_ns: IntArray = np.maximum(phase(arrive, made_ns, committee), awaited_ns)
         return next_ns
 

@@ -19,7 +19,7 @@ from quorbit.consensus.replica import Chained, Dag, Lottery, ProtocolFacts, Repl
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
-from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.name_lookup import LABORATORY
@@ -271,7 +271,7 @@ def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
             return draw_sleeper(protocol, seed, number)
         if number % FLAPPING == 1:
             return draw_flapping(protocol, seed, number)
-        if number % HANDOVERS == 7 and protocol in PROTOCOLS:
+        if number % HANDOVERS == 7 and protocol in BUILT_IN:
             return draw_handovers(protocol, seed, number)
     return draw(protocol, seed, number)
 
@@ -558,7 +558,7 @@ def draw_parameters(rng: random.Random, protocol: type[Replica], delta_ms: float
 @cache
 def _known_parameters() -> frozenset[tuple[str, str]]:
     """Return (name, repr of the default value) for every parameter of the built-in protocols."""
-    fields = (field for name in PROTOCOLS for field in msgspec.structs.fields(load_protocol(name).Parameters))
+    fields = (field for name in BUILT_IN for field in msgspec.structs.fields(load_protocol(name).Parameters))
     return frozenset((field.name, repr(field.default)) for field in fields)
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from quorbit.node.external.command import Command, CommandName, matching_files, named_files
-from quorbit.node.protocol_registry import PROTOCOLS, protocol_names
+from quorbit.node.protocol_registry import BUILT_IN, protocol_names
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -112,7 +112,7 @@ def _drop_replaced(keys: dict[str, Any], overridden: Collection[KeyPath]) -> Non
             keys.pop(key, None)
     elif _PROTOCOL in overridden and "command" in keys:
         name = keys["protocol"]
-        if isinstance(name, str) and (name in PROTOCOLS or ":" in name or name in protocol_names()):
+        if isinstance(name, str) and (name in BUILT_IN or ":" in name or name in protocol_names()):
             for key in ("command", *_DETAILS):
                 keys.pop(key, None)
 
@@ -171,7 +171,7 @@ def _check_files(command: Command) -> Iterator[Mistake]:
 
 
 def _check_name(name: CommandName, keys: dict[str, Any]) -> Iterator[Mistake]:
-    if name in PROTOCOLS:
+    if name in BUILT_IN:
         text = f'the program calls itself "{name}", as a built-in protocol does; change the name in its facts'
         yield Mistake(_COMMAND, text, keys["command"])
     elif keys.get("protocol", name) != name:

@@ -16,7 +16,7 @@ from pydantic import AfterValidator, Field, PrivateAttr, Strict, WithJsonSchema
 
 from quorbit.network.key_declarations import described, keys_of, optional, rules_from
 from quorbit.network.space.conditions import CONDITIONS, Condition
-from quorbit.node.protocol_registry import PROTOCOLS
+from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.application import ApplicationTable
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.compute import Compute
@@ -65,10 +65,11 @@ Window = Annotated[
 ]
 
 
-_PROTOCOL_NAMES: Final = {name: name.replace("_", " ").capitalize() for name in PROTOCOLS} | {
+_PROTOCOL_NAMES: Final = {name: name.replace("_", " ").capitalize() for name in BUILT_IN} | {
     "pbft": "PBFT",
     "hotstuff": "HotStuff",
     "hotstuff2": "HotStuff-2",
+    "mahi_mahi": "Mahi-Mahi",
     "monadbft": "MonadBFT",
     "orbitbft": "OrbitBFT",
 }

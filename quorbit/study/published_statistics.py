@@ -10,6 +10,7 @@ import msgspec
 import numpy as np
 
 from quorbit.consensus.replica import Dag
+from quorbit.node.downtimes import hosts_up
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.trace_observers import Observer
 from quorbit.virtual.simulation import simulate
@@ -73,7 +74,8 @@ class Probe(msgspec.Struct, frozen=True):
         The statistic is NaN if any measured block was never committed.
         """
         # Omitting uncommitted blocks would bias the statistic. Statistics named `pair_*` cover all (transaction,
-        # replica) pairs. They need a scenario without clients or batches, in which every replica commits.
+        # replica) pairs. They need a scenario without clients or batches, in which every replica commits that is
+        # up at the end.
         setup = Setup(world, load_protocol(scenario.consensus.protocol))
         commits = _Commits(isinstance(setup.facts.shape, Dag))
         result = simulate(scenario, sky=world, observers=[commits])
@@ -85,7 +87,7 @@ class Probe(msgspec.Struct, frozen=True):
             for block, at_ns in commits.proposed_ns.items()
             if block.payload.count and self.window_s[0] <= at_ns / 1e9 < self.window_s[1]
         ]
-        needed = 1 if self.statistic == "first_commit" else setup.committee.n
+        needed = 1 if self.statistic == "first_commit" else len(hosts_up(setup.down, setup.config.duration_ns)[0])
         if not blocks or any(len(commits_ns) < needed for _, _, commits_ns in blocks):
             return math.nan
         if self.statistic == "first_commit":

@@ -79,8 +79,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     clock = VirtualClock()
     trace = Trace([*watch.observers(), *(() if lanes is None else (lanes,)), *observers])
     stack = channels(config.conditions, world.whole_plan, config.rng)
-    restarts = any(end_ns is not None for windows in setup.down for _, end_ns in windows)
-    store_class = MemoryStore if restarts else NoStore
+    store_class = MemoryStore if any(end_ns is not None for each in setup.down for _, end_ns in each) else NoStore
     ballots = _ballots(setup, observers, clock)
     executors = [config.executor(ReplicaId(i), MemoryArchive(), trace) for i in range(n)]
     hosts = [
@@ -94,6 +93,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
                 Tally if ballots is None else ballots.tally(i),
                 brought_one_by_one if ballots is None else ballots.ballots(i),
                 snapshot=None if executor is None else executor.snapshot,
+                clock=clock,
             ),
             clock=clock,
             notary=notary,

@@ -26,7 +26,7 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
-from quorbit.node.protocol_registry import PROTOCOLS
+from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.epochs import EPOCHS
 from quorbit.scenario.checks.protocol import PARAMETERS, load_scenario_protocol
@@ -205,7 +205,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False, membership: Membership 
     parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
     yield from _message_needs(scenario, parameters, places.replicas, hosts.following)
     yield from _connection_needs(scenario, protocol.facts, places.replicas)
-    if scenario.consensus.protocol in PROTOCOLS:  # the costs of other protocols are unknown
+    if scenario.consensus.protocol in BUILT_IN:  # the costs of other protocols are unknown
         yield from _timer_needs(scenario, protocol.facts, parameters, places.replicas)
         yield from _window_needs(scenario, parameters)
 

@@ -22,6 +22,7 @@ from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.run_config import RunConfig
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.name_lookup import ORBIT, place_of
@@ -115,6 +116,7 @@ class Setup:
 def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
     scenario = world.scenario
     timeout_ms, folder = scenario.consensus.timeout_ms, scenario.consensus.protocol_folder
+    crashes = any(FAULTS[fault.kind].stops_nodes for fault in scenario.fault)
     return RunConfig(
         protocol=str(scenario.consensus.protocol),
         command=command_of(scenario.consensus.protocol),
@@ -138,6 +140,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         membership=world.membership,
         sync=None if world.membership is None else _sync_rules_of(scenario, protocol),
         application=application_config_of(scenario),
+        downtimes=tuple(_downtimes(world)) if crashes else (),
     )
 
 

@@ -22,7 +22,7 @@ from quorbit.commands.terminal import exit_code, print_line, report_user_errors
 from quorbit.consensus.protocols.mysticeti import FAMILIES
 from quorbit.launch.launcher import NodesProgress
 from quorbit.launch.launcher_channel import NodeStatus
-from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import BftParameters
 from quorbit.scenario.files.data_files import read_delays
 
@@ -182,6 +182,7 @@ def test_protocols_are_a_table_that_fits_a_terminal(capsys):
         "raft",
         "orbitbft",
         "longest_chain",
+        "mahi_mahi",
     ]
 
 
@@ -193,7 +194,7 @@ def test_one_protocol_with_all_its_facts(capsys):
 
 
 def test_each_parameter_of_ours_is_explained_and_fits_a_terminal(capsys):
-    for name in PROTOCOLS:
+    for name in BUILT_IN:
         assert main(["protocols", name]) == 0
         assert max(map(len, capsys.readouterr().out.splitlines())) <= 80
         assert all(describe_parameters(load_protocol(name).Parameters).values())

@@ -268,14 +268,24 @@ def test_mysticeti_proposes_n_blocks_every_delay_and_a_leaders_is_final_first(n:
 
 
 @pytest.mark.parametrize("n", [4, 7])
-def test_a_dead_leader_costs_mysticeti_two_deltas(n: int) -> None:
-    """The others wait so long for its block before they go on to the next round, and nowhere else."""
+@pytest.mark.parametrize(
+    ("protocol", "parameters", "wait_ms"),
+    [
+        ("mysticeti", {"disconnect_ms": 1000}, 2 * 2 * DELTA_MS),
+        ("mysticeti", {"disconnect_ms": 31}, 2 * 2 * DELTA_MS),
+        ("mysticeti", {"disconnect_ms": 30}, 0),
+        ("mysticeti", {}, 0),
+        ("mahi_mahi", {}, 0),
+    ],
+)
+def test_a_dead_leader_costs_mysticeti_two_deltas_until_its_connection_is_lost(n, protocol, parameters, wait_ms):
+    """At 30 ms the others decide whether to wait for its block before they go on to the next round."""
     dead = {"kind": "crash", "target": "replica/3", "window_s": [0.0]}
-    result = run_matrix("mysticeti", constant(n, DELTA_MS), 0.1, consensus={"delta_ms": 2 * DELTA_MS}, fault=[dead])
+    consensus = {"delta_ms": 2 * DELTA_MS, "parameters": parameters}
+    result = run_matrix(protocol, constant(n, DELTA_MS), 0.1, consensus=consensus, fault=[dead])
     assert result.ok
     views, proposed_ns = (result.blocks[name].to_pylist() for name in ("view", "proposed_ns"))
     begun_ms = {view: at_ns / MS for view, at_ns in zip(views, proposed_ns, strict=True)}
-    wait_ms = 2 * 2 * DELTA_MS
     assert [begun_ms[view] for view in (3, 4, 5)] == [20, 30 + wait_ms, 40 + wait_ms]
 
 

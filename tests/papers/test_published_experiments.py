@@ -54,6 +54,7 @@ def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None
         "jolteon_three_dead": jolteon.THREE_DEAD_MS[10_000],
         "mysticeti_49": 367,
         "mysticeti_mean": 347,
+        "mysticeti_two_down": 304,
         "orbitbft_decision": orbitbft.HIERARCHICAL_MS,
         "solana_live": 426,
         "tendermint_qa": 60_000 / 10,  # ms between some 10 blocks a minute

@@ -14,7 +14,7 @@ import pytest
 
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.node.protocol_registry import PROTOCOLS, hidden_entries, load_protocol, protocol_names
+from quorbit.node.protocol_registry import BUILT_IN, hidden_entries, load_protocol, protocol_names
 
 ROOT = Path(__file__).parents[2]
 SCENARIO = """
@@ -147,7 +147,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_an_entry_point_is_a_name_like_ours(site: Path, tmp_path: Path) -> None:
-    assert protocol_names() == [*PROTOCOLS, "tide"]
+    assert protocol_names() == [*BUILT_IN, "tide"]
     assert simulate(load_scenario(write(tmp_path, "tide"))).ok
 
 
@@ -164,7 +164,7 @@ def test_an_entry_point_is_known_to_every_command(site: Path, tmp_path: Path) ->
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    assert [each["name"] for each in json.loads(quorbit("protocols", "--json"))] == [*PROTOCOLS, "tide"]
+    assert [each["name"] for each in json.loads(quorbit("protocols", "--json"))] == [*BUILT_IN, "tide"]
     assert json.loads(quorbit("run", str(file), "--json"))["scenario"]["consensus"]["protocol"] == "tide"
 
 
@@ -217,7 +217,7 @@ def test_a_broken_entry_point_is_one_sentence_and_hides_nothing(
     install(site, "broken", entry)
     assert main(["protocols", "--json"]) == 2
     out, err = capsys.readouterr()
-    assert [each["name"] for each in json.loads(out)] == [*PROTOCOLS, "tide"]
+    assert [each["name"] for each in json.loads(out)] == [*BUILT_IN, "tide"]
     assert err.startswith(f"protocol 'ebb' {why}")
     assert err.count("\n") == 1
     assert main(["run", str(write(tmp_path, "ebb"))]) == 2

@@ -8,7 +8,8 @@ import numpy as np
 import pytest
 
 from quorbit import load_scenario, simulate
-from tests.laboratory import MS, run_matrix
+from quorbit.scenario import ScenarioError
+from tests.laboratory import MS, constant, run_matrix
 
 
 @pytest.mark.quick_cases(1)
@@ -60,3 +61,41 @@ def test_who_shows_everybody_another_history_holds_nobody_up_for_long() -> None:
     result = run_matrix("mysticeti", delay_ns, 8.0, consensus={"delta_ms": 100.0}, fault=lies)
     assert result.ok
     assert result.consensus.committed_blocks > 100
+
+
+def test_mahi_mahi_is_the_family_of_that_name_and_takes_the_delays_that_it_states():
+    named = run_matrix("mahi_mahi", constant(4, 10), 0.15)
+    family = run_matrix("mysticeti", constant(4, 10), 0.15, consensus={"parameters": {"family": "mahi_mahi_4"}})
+    assert named.ok
+    assert named.blocks.equals(family.blocks)
+    assert set(named.blocks["finality_ns"].drop_null().to_pylist()) == {40 * MS, 50 * MS}
+
+
+@pytest.mark.parametrize(
+    "parameters", ["{disconnect_ms=-1}", '{disconnect_ms=5, family="mahi_mahi_5"}'], ids=["negative", "unused"]
+)
+def test_a_wrong_time_to_notice_a_lost_connection_is_refused(parameters):
+    with pytest.raises(ScenarioError, match="disconnect_ms"):
+        load_scenario("smoke", ["consensus.protocol=mysticeti", f"consensus.parameters={parameters}"])
+
+
+@pytest.mark.parametrize(
+    ("fault", "waits"),
+    [({"kind": "crash"}, False), ({"kind": "byzantine", "behaviour": "silent"}, True), ({"kind": "partition"}, True)],
+)
+def test_only_a_crash_closes_connections(fault, waits):
+    fault = fault | {"target": ["replica/3"], "window_s": [0]}
+    result = run_matrix("mysticeti", constant(4, 10), 0.2, consensus={"delta_ms": 20}, fault=[fault])
+    assert result.ok
+    assert bool(result.consensus.view_changes) == waits
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("protocol", ["mysticeti", "mahi_mahi", "autobahn", "simplex"])
+def test_a_dead_replica_takes_no_share_of_the_transactions_with_it(protocol):
+    dead = {"kind": "crash", "target": "replica/3", "window_s": [0]}
+    result = run_matrix(
+        protocol, constant(4, 10), 2.0, consensus={"delta_ms": 20}, workload={"transactions_per_s": 500}, fault=[dead]
+    )
+    assert result.ok
+    assert result.workload.final_share > 0.85, "it would be below 0.75"

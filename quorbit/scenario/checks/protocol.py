@@ -17,7 +17,7 @@ import msgspec
 
 from quorbit.consensus.replica import Lottery, ProtocolFacts, Replica
 from quorbit.node.external.command import CommandName
-from quorbit.node.protocol_registry import PROTOCOLS, load_protocol, protocol_names, protocol_of
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol, protocol_names, protocol_of
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.mistakes import Mistake, ScenarioError
 from quorbit.scenario.models import Scenario
@@ -101,7 +101,7 @@ def _name_mistake(name: str, folder: Path | None) -> str | None:
     if isinstance(name, CommandName):
         return None
     # Try built-in protocols first: reading all entry points takes longer than all other checks.
-    if name in PROTOCOLS or re.fullmatch(r"[\w.]+:\w+", name) or name in (menu := tuple(protocol_names(folder))):
+    if name in BUILT_IN or re.fullmatch(r"[\w.]+:\w+", name) or name in (menu := tuple(protocol_names(folder))):
         return None
     names = ", ".join(f'"{known}"' for known in menu)
     return f'must be one of {names}, or "package.module:Class"{did_you_mean(name, menu)}'
@@ -177,9 +177,7 @@ def check_quorum(places: Places) -> Iterator[Mistake]:
     elif quorum > places.replicas and not places.weighted:
         text = f"must be at most {places.replicas}, the size of the committee"
         yield Mistake(("consensus", "quorum"), text, quorum)
-    elif (
-        quorum == 1 < places.replicas and not places.weighted and name in PROTOCOLS and "window" in parameters_of(name)
-    ):
+    elif quorum == 1 < places.replicas and not places.weighted and name in BUILT_IN and "window" in parameters_of(name):
         parameters = places.draft.consensus.parameters
         if not parameters.get("block_interval_ms") and parameters.get("propose_empty", True):
             text = f"lets the leader of {name} commit alone without end; set consensus.parameters.block_interval_ms"
@@ -194,7 +192,7 @@ def check_leaders(places: Places) -> Iterator[Mistake]:
         return
     path = ("consensus", "leaders")
     if not facts.recent_voters:
-        able = ", ".join(name for name in PROTOCOLS if load_protocol(name).facts.recent_voters)
+        able = ", ".join(name for name in BUILT_IN if load_protocol(name).facts.recent_voters)
         yield Mistake(path, f"does not apply to {consensus.protocol}; it is for {able}", consensus.leaders)
 
 

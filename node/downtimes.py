@@ -1,0 +1,51 @@
+"""What follows from the times at which hosts are down: which hosts are up, and which connections are lost."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass
+from operator import itemgetter
+
+from quorbit.network.arrays import NEVER_NS
+from quorbit.network.clock import Clock
+
+Downtimes = Sequence[Sequence[tuple[int, int | None]]]
+"""For each host, its sorted (crash, restart) times in ns. The restart is None if the host stays down."""
+
+
+def hosts_up(downtimes: Downtimes, now_ns: int) -> tuple[list[int], int]:
+    """Return the hosts that are up at `now_ns`, and the time of the next crash or restart, or else `NEVER_NS`."""
+    up, until_ns = [], NEVER_NS
+    for host, windows in enumerate(downtimes):
+        past = bisect_right(windows, now_ns, key=itemgetter(0))
+        restart_ns = windows[past - 1][1] if past else now_ns
+        if restart_ns is not None and restart_ns <= now_ns:
+            up.append(host)
+            until_ns = min(until_ns, windows[past][0]) if past < len(windows) else until_ns
+        elif restart_ns is not None:
+            until_ns = min(until_ns, restart_ns)
+    return up, until_ns
+
+
+@dataclass(frozen=True, slots=True)
+class PeerConnections:
+    """The state of a host's connections, as its operating system would report it.
+
+    A connection is lost `lost_after_ns` after the peer's crash, and is back `back_after_ns` after its restart. An
+    outage, a partition or a silent peer closes no connection, as under TCP without keep-alive.
+    """
+
+    downtimes: Downtimes
+    clock: Clock
+    lost_after_ns: int
+    back_after_ns: int
+
+    def connected(self, peer: int) -> bool:
+        """Return False if the loss of the connection to `peer` has been noticed, and no new one is open yet."""
+        windows, now_ns = self.downtimes[peer], self.clock.now_ns
+        noticed = bisect_right(windows, now_ns - self.lost_after_ns, key=itemgetter(0))
+        if not noticed:
+            return True
+        restart_ns = windows[noticed - 1][1]
+        return restart_ns is not None and restart_ns + self.back_after_ns <= now_ns
