@@ -53,8 +53,9 @@ def change(file: Path, difference: str) -> None:
 def shown(done: subprocess.CompletedProcess[str], which: str) -> str:
     """Some lines of what a command printed, without those that hang on the machine."""
     if which == "warning":
-        (warning,) = (line for line in done.stderr.splitlines() if line.startswith("warning: "))
-        return textwrap.fill(warning, COLUMNS) + "\n"
+        warnings = [line for line in done.stderr.splitlines() if line.startswith("warning: ")]
+        assert warnings
+        return "".join(textwrap.fill(warning, COLUMNS) + "\n" for warning in warnings)
     lines = [line.rstrip() for line in done.stdout.splitlines() if not line.startswith((" Engine ", " Digest "))]
     first, _, last = which.partition("-")
     return "\n".join(lines[int(first) - 1 : int(last or first)] if which else lines).strip("\n") + "\n"
