@@ -2,7 +2,8 @@
 
 A first run with full blocks estimates the capacity and the necessary run length. The search then doubles the load until
 the chain falls behind, and narrows the result by bisection. To find the bottleneck, it doubles each resource in turn
-and sees which one raises the throughput of full blocks the most.
+and sees which one raises the throughput of full blocks the most. With clients, the search starts from their own load,
+and twice the failing load fills the blocks.
 """
 
 from __future__ import annotations
@@ -56,7 +57,14 @@ class Knee:
 
 
 def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:
-    """Return a copy that runs for `duration_s` at `rate` transactions per second; None fills every block."""
+    """Return a copy that runs for `duration_s` at `rate` transactions per second; None fills every block.
+
+    Clients share the rate in their own proportions. They cannot fill every block, so None keeps their rates.
+    """
+    if scenario.client:
+        factor = rate / _offered_rate(scenario) if rate else 1.0
+        clients = tuple(_scale(each, {"transactions_per_s": factor}) for each in scenario.client)
+        return scenario.model_copy(update={"client": clients, "duration_s": duration_s})
     workload = scenario.workload
     full_bytes = workload.block_max_bytes - workload.block_max_bytes % workload.transaction_bytes
     load = {"transactions_per_s": rate, "block_bytes": None}
@@ -65,15 +73,20 @@ def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scen
     return scenario.model_copy(update={"workload": workload.model_copy(update=load), "duration_s": duration_s})
 
 
+def _offered_rate(scenario: Scenario) -> float:
+    return scenario.workload.transactions_per_s or sum(each.transactions_per_s or 0.0 for each in scenario.client)
+
+
 def search_knee(scenario: Scenario) -> Search[Knee]:
     """Search for the highest load that a scenario sustains, and for the resource that limits that load.
 
     This generator runs nothing itself. It yields a scenario, and the caller runs that scenario and sends back the run's
-    summary (`Row`). The generator finally returns a `Knee`. `scenario` must have no clients.
+    summary (`Row`). The generator finally returns a `Knee`.
     """
     duration_s, full = yield from _run_until_steady(scenario)
     sustained, failed, best = 0.0, math.inf, 0.0
-    rate = 1.1 * full or scenario.workload.transactions_per_s or 1000.0
+    rate = 1.1 * full or _offered_rate(scenario) or 1000.0
+    growth = 4 if scenario.client else 2  # the clients' own load says nothing about the capacity
     for _ in range(MOST_STEPS):
         rate = float(f"{rate:.3g}")
         row = yield with_load(scenario, rate, duration_s)
@@ -86,15 +99,21 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
         if failed <= BRACKET * sustained or (not best and failed * duration_s < LEAST_BLOCKS):
             break
         if sustained:
-            rate = 2 * sustained if math.isinf(failed) else math.sqrt(sustained * failed)
+            rate = growth * sustained if math.isinf(failed) else math.sqrt(sustained * failed)
         else:
             rate = max(0.9 * achieved, failed / 4)
     bracketed = failed <= BRACKET * sustained
+    excess = None
+    if scenario.client:
+        if math.isinf(failed):
+            return Knee(best, duration_s, bracketed=False)
+        excess = 2 * failed  # fills every block
+        full = _throughput((yield with_load(scenario, excess, duration_s)))
     if best > BRACKET * full:  # smaller blocks do better than full ones
         return Knee(best, duration_s, TIMEOUTS if _has_timeouts(row) or not full else "", bracketed=bracketed)
     gains = {"": LEAST_GAIN}
     for resource, doubled in _double_each_resource(scenario) if full else ():
-        gains[resource] = _throughput((yield with_load(doubled, None, duration_s))) / full
+        gains[resource] = _throughput((yield with_load(doubled, excess, duration_s))) / full
     resource = max(gains, key=gains.__getitem__)
     return Knee(best, duration_s, resource, gains[resource] if resource else 1.0, bracketed)
 

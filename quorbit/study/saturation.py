@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from quorbit.escaping import command_line
 from quorbit.scenario import Scenario
 from quorbit.scenario.labels import PERCENT, Label
 from quorbit.scenario.mistakes import Mistake
@@ -38,18 +39,23 @@ is added."""
 def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> None:
     """Check that a study can be run with `--saturate`, which searches for the maximum throughput.
 
-    The search controls the load, so the study must not vary the load or have clients. `x`, the requested x-axis, must
-    be the throughput or "". Raises ScenarioError or ValueError otherwise.
+    The search controls the load, so the study must not vary the load or read it from a file. `x`, the requested x-axis,
+    must be the throughput or "". Raises ScenarioError or ValueError otherwise.
     """
     if x not in ("", THROUGHPUT):
         raise ValueError(f"x = {x}: a saturation study has the throughput on its x axis; leave x out")
-    if any(RATE in values or "workload.block_bytes" in values for values in design.values.values()):
+    varied = {key for values in design.values.values() for key in values}
+    if any(key.endswith((".transactions_per_s", ".block_bytes")) for key in varied):
         raise ValueError("--saturate chooses the load itself; vary workload.block_max_bytes, or another key")
     for scenario in scenarios:
         workload = scenario.workload
-        if scenario.client:
-            text = f"--saturate raises {RATE}, which clients replace; remove them with --set 'client=[]'"
-            raise scenario.error([Mistake(("client",), text)])
+        if traced := {index: each for index, each in enumerate(scenario.client) if each.trace is not None}:
+            rates = (f'client.{i}={{at="{one.at}",to="{one.to}",transactions_per_s=100}}' for i, one in traced.items())
+            text = f"--saturate cannot scale a file of transactions; give a rate with {command_line('--set', *rates)}"
+            raise scenario.error([Mistake(("client", min(traced), "trace"), text)])
+        if scenario.application is not None and not scenario.client:
+            text = "takes its transactions from clients, so --saturate needs a [[client]] table, whose rate it raises"
+            raise scenario.error([Mistake(("application",), text)])
         if workload.block_max_bytes < workload.transaction_bytes:
             text = f"must be at least transaction_bytes = {workload.transaction_bytes} for --saturate"
             raise scenario.error([Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)])
@@ -114,8 +120,9 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
     below = {_name_load(name, share) for name in knees for share in LOADS if share < 1}
     if draining := list(dict.fromkeys(row.variant for row in rows if row.variant in below and is_draining(row))):
         notes.append(Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING))
-    if rough := [each.label or each.name for each in capacities if not knees[each.name].bracketed]:
-        text = f"The search did not close in on the knee of {join_words(rough)}, so its value is uncertain."
+    if rough := [each.label for each in capacities if each.transactions_per_s and not knees[each.name].bracketed]:
+        whose = f" of {join_words(rough)}" if any(rough) else ""
+        text = f"The search did not close in on the knee{whose}, so its value is uncertain."
         notes.append(Caveat("unbracketed", [], "", text, marked=False))
 
     def noted(measure: Measure) -> Measure:

@@ -27,6 +27,7 @@ FIBRE = [
     "workload.transaction_bytes=10000",
     "workload.block_max_bytes=300000",
 ]
+CLIENTS = "client=[{at='lab/0',transactions_per_s=30},{at='lab/1',transactions_per_s=10}]"
 OCEAN = [*FIBRE, "network.terrestrial=rtt.csv"]
 RTT = "from,london,paris,rome,madrid\nlondon,0,20,20,20\nparis,20,0,20,20\nrome,20,20,0,20\nmadrid,20,20,20,0\n"
 
@@ -44,6 +45,8 @@ def _files(tmp_path, monkeypatch):
     [
         # 100 transactions in three delays of 10 ms.
         ([], 100 / 0.03, "the block size"),
+        # Two clients, whose rates are raised together: 10 transactions in three delays.
+        ([CLIENTS, "workload.block_max_bytes=10000"], 10 / 0.03, "the block size"),
         # 5 ms to execute each transaction.
         (["compute.execute_us=5000"], 1 / 0.005, "the processor"),
         # 30 transactions in three delays, and 0.24 s for 300 kB at 10 Mbit/s.
@@ -80,7 +83,8 @@ def test_each_variant_gets_a_curve_from_the_command_line(capsys):
     [
         ("lab.toml --vary workload.transactions_per_s=1,2", "chooses the load itself"),
         ("lab.toml --set workload.block_max_bytes=0", "must be at least transaction_bytes"),
-        ("clients_hotstuff", "which clients replace"),
+        ("ledger --set client=[]", "needs a [[client]] table"),
+        ("ledger --vary client.0.transactions_per_s=1,2", "chooses the load itself"),
     ],
 )
 def test_a_load_that_cannot_be_raised_is_refused(words, why, capsys):
