@@ -197,7 +197,7 @@ def _repetition_counts(study: "Study") -> Iterator[int]:
 def _choose_executor(options: StudyRunOptions) -> "Execute":
     """Return the function that runs jobs: on local processes, or on a Dask cluster if `--scheduler` is given.
 
-    Raises BadParameter if Dask is not installed or the scheduler does not answer.
+    Raises BadParameter if Dask is not installed or the cluster cannot be used. So does the function, if it is lost.
     """
     if options.scheduler is None:
         from quorbit.study.workers import on_all_cores
@@ -207,8 +207,13 @@ def _choose_executor(options: StudyRunOptions) -> "Execute":
         from quorbit.launch.dask_client import connect
         from quorbit.study.cluster import on_cluster
 
-        connect(options.scheduler).close()
-    return partial(on_cluster, address=options.scheduler)
+        connect(address := options.scheduler).close()
+
+    def execute(groups: "Sequence[Sequence[Job]]", file: Path) -> Iterator[None]:
+        with report_scheduler_errors():
+            yield from on_cluster(groups, file, address)
+
+    return execute
 
 
 def _parallel_runs(options: StudyRunOptions, study: "Study") -> int:

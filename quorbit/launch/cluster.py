@@ -7,7 +7,6 @@ loop, which has its own thread: a launcher that is busy still renews its leases.
 from __future__ import annotations
 
 import asyncio
-import importlib.metadata
 import os
 import secrets
 import signal
@@ -57,18 +56,14 @@ class Cluster:
     def __init__(self, address: str, scenario: Scenario) -> None:
         """Connect to the scheduler at `address`.
 
-        Raises ValueError if no scheduler answers, if it has no workers, or if a worker lacks this version of Quorbit.
+        Raises ValueError if no scheduler answers, if it has no workers, or if a worker has other code.
         """
         environment = {name: os.environ[name] for name in (TRACEBACK, TIMEOUT_VARIABLE) if name in os.environ}
         bundle = RunBundle(Portable.of(scenario), environment)
-        version = importlib.metadata.version("quorbit")
         self._client = client = connect(address)
         try:
             threads: dict[str, int] = client.nthreads()
-            if not threads:
-                raise ValueError(f"{address}: the scheduler has no workers; start some with: dask worker {address}")
             self._workers = [_Worker(client, name, count, bundle) for name, count in sorted(threads.items())]
-            self._on_each(self._workers, lambda worker: worker.check_version(version)).result()
         except BaseException:
             client.close()
             raise
@@ -180,20 +175,6 @@ class _Worker:
             except Exception as error:  # Dask passes on any error of the worker, the scheduler or a connection
                 self.loss = self.loss or f"worker {self.address} was lost ({_describe(error)})"
         raise WorkerLostError(self.loss)
-
-    async def check_version(self, ours: str) -> None:
-        """Raise ValueError if the worker does not answer, or if its version of Quorbit differs from `ours`."""
-        # Only a function of the standard library is certain to exist on the worker.
-        request = self._client.run(importlib.metadata.version, "quorbit", workers=[self.address])
-        try:
-            theirs = (await asyncio.wait_for(request, LEASE_S))[self.address]
-        except importlib.metadata.PackageNotFoundError:
-            theirs = None
-        except OSError as error:
-            raise ValueError(f"worker {self.address} cannot be used ({_describe(error)}): restart it") from None
-        if theirs != ours:
-            found = "no Quorbit" if theirs is None else f"Quorbit {theirs}"
-            raise ValueError(f"worker {self.address} has {found}, but this machine has {ours}: install that there")
 
     async def open(self, broker: BrokerAddress) -> None:
         """Prepare the Dask worker for a run: send it the scenario, and measure its clock offset.

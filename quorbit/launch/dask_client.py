@@ -2,17 +2,64 @@
 
 from __future__ import annotations
 
-from typing import Final
+import importlib.metadata
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
 from distributed import Client
 
+from quorbit.launch.source_digest import source_digest
+
 CONNECT_TIMEOUT_S: Final = 10
 """Timeout in seconds for connecting to the scheduler."""
+ANSWER_TIMEOUT_S: Final = 60
+"""Time in seconds in which a worker must say what code it has."""
 
 
 def connect(address: str) -> Client:
-    """Return a client of the Dask scheduler at `address`. Raises ValueError if no scheduler answers there."""
+    """Return a client of the Dask scheduler at `address`.
+
+    Raises ValueError if no scheduler answers there, if it has no workers, or if a worker has other code.
+    """
     try:
-        return Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
+        client = Client(address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
     except (OSError, ValueError) as error:
         raise ValueError(f"{address}: no Dask scheduler answers there") from error
+    try:
+        if not (workers := sorted(client.nthreads())):
+            raise no_workers(address)
+        _check_workers(client, workers)
+    except BaseException:
+        client.close()
+        raise
+    return client
+
+
+def no_workers(address: str) -> ValueError:
+    return ValueError(f"{address}: the scheduler has no workers; start some with: dask worker {address}")
+
+
+def check_same_code(worker: str, theirs: Mapping[str, str], ours: Mapping[str, str]) -> None:
+    """Raise ValueError unless a worker's versions and hashes are those of this machine."""
+    for name, value in ours.items():
+        if theirs.get(name) != value:
+            found = f"{name} {theirs[name]}" if name in theirs else f"other or no {name}"
+            raise ValueError(f"{worker} has {found}, but this machine has {value}: install that there, and restart it")
+
+
+def _check_workers(client: Client, workers: list[str]) -> None:
+    def ask(function: Callable[..., object], *arguments: str) -> dict[str, Any]:
+        try:
+            answers: dict[str, Any] = client.run(
+                function, *arguments, workers=workers, on_error="return", callback_timeout=ANSWER_TIMEOUT_S
+            )
+        except OSError as error:
+            raise ValueError(f"a worker of {client.scheduler.address} does not answer: restart it") from error
+        return answers
+
+    # Only a function of the standard library is certain to exist on a worker.
+    ours = {"Quorbit": importlib.metadata.version("quorbit")}
+    for worker, found in ask(importlib.metadata.version, "quorbit").items():
+        check_same_code(f"worker {worker}", {"Quorbit": found} if isinstance(found, str) else {}, ours)
+    for worker, found in ask(source_digest).items():
+        check_same_code(f"worker {worker}", found if isinstance(found, dict) else {}, source_digest())

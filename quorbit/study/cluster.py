@@ -7,17 +7,26 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import CancelledError
 from pathlib import Path
+from typing import Final
 
 import msgspec
 from distributed import Client, Future, KilledWorker, as_completed
+from distributed.comm.core import CommClosedError
 
 from quorbit.atomic_files import scratch_folder
+from quorbit.launch.dask_client import check_same_code, connect, no_workers
+from quorbit.launch.source_digest import source_digest
 from quorbit.node.external.process import stop_programs
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.study.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
+
+WORKERS_RETURN_S: Final = 30.0
+"""Time in seconds without a result after which a cluster must have a worker. Dask restarts a dead one sooner."""
 
 
 class PortableJob(msgspec.Struct, frozen=True):
@@ -28,43 +37,72 @@ class PortableJob(msgspec.Struct, frozen=True):
     repetition: int
     scenario: str
     files: Mapping[str, bytes]
+    source: Mapping[str, str]
+    """The `source_digest` of the machine that made `key`."""
 
 
 def on_cluster(groups: Sequence[Sequence[Job]], file: Path, address: str) -> Iterator[None]:
     """Run groups of jobs on a Dask cluster, append each job's result to `file`, and yield after each group.
 
     `address` is the scheduler's address, such as tcp://host:8786. A job that repeatedly crashes its worker is recorded
-    as an error.
+    as an error. Raises ValueError if the cluster cannot be used, or is lost.
     """
+    if groups:
+        with connect(address) as client:
+            for rows in _run_groups(client, groups, address):
+                append_rows(file, rows)
+                yield
+
+
+def _run_groups(client: Client, groups: Sequence[Sequence[Job]], address: str) -> Iterator[list[Row]]:
     # If a worker dies, Dask reruns its groups. If a group kills several workers, its jobs are retried one by one.
-    with Client(address) as client:
-        groups_of: dict[object, Sequence[Job]] = {}
+    groups_of: dict[object, Sequence[Job]] = {}
+    waiting = as_completed(loop=client.loop)
 
-        def begin(some: Sequence[Sequence[Job]]) -> list[Future[list[Row]]]:
-            parcels = [[pack(job) for job in group] for group in some]
-            futures: list[Future[list[Row]]] = client.map(run_portable_jobs, parcels, pure=False, key="quorbit")
-            groups_of.update(zip((future.key for future in futures), some, strict=True))
-            return futures
+    def begin(some: Sequence[Sequence[Job]]) -> None:
+        parcels = [[pack(job) for job in group] for group in some]
+        futures: list[Future[list[Row]]] = client.map(run_portable_jobs, parcels, pure=False, key="quorbit")
+        groups_of.update(zip((future.key for future in futures), some, strict=True))
+        waiting.update(futures)
 
-        waiting = as_completed(begin(groups))
-        for future in waiting:
+    begin(groups)
+    try:
+        while groups_of:
+            future = _next_done(client, waiting, address)
             group = groups_of.pop(future.key)
             if not isinstance(future.exception(), KilledWorker):
-                append_rows(file, future.result())
+                yield future.result()
             elif len(group) > 1:
-                waiting.update(begin([[job] for job in group]))
+                begin([[job] for job in group])
             else:
-                append_rows(file, [error_row(group[0], PROCESS_DIED, outside=True)])
-            yield
+                yield [error_row(group[0], PROCESS_DIED, outside=True)]
+    except Exception as error:
+        if client.status == "running" and not isinstance(error, CancelledError | CommClosedError):
+            raise
+        raise ValueError(f"{address}: the scheduler was lost; restart it, and the same command resumes") from error
+
+
+def _next_done(client: Client, waiting: as_completed, address: str) -> Future[list[Row]]:
+    """Wait for the next group to end. Raises ValueError if the cluster has lost all its workers for good."""
+    began_s = time.monotonic()
+    while not waiting.has_ready():
+        time.sleep(0.02)
+        if time.monotonic() - began_s > WORKERS_RETURN_S:
+            if not client.nthreads():
+                raise no_workers(address)
+            began_s = time.monotonic()
+    future: Future[list[Row]] = next(waiting)
+    return future
 
 
 def pack(job: Job) -> PortableJob:
     """Bundle a job with the files that its scenario refers to."""
-    return PortableJob(job.key, job.variant, job.repetition, *Portable.of(job.scenario))
+    return PortableJob(job.key, job.variant, job.repetition, *Portable.of(job.scenario), source_digest())
 
 
 def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
+    check_same_code("a worker that joined later", source_digest(), parcels[0].source)
     with scratch_folder() as folder:
         try:
             jobs, refused = [], []

@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
+import subprocess
 import sys
+import threading
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+import msgspec
 import pytest
 from distributed import Client, LocalCluster
 
+import quorbit
 from quorbit import load_scenario
+from quorbit.cli import main
 from quorbit.study.cluster import on_cluster, pack, run_portable_jobs
 from quorbit.study.row import PROCESS_DIED, run_jobs
 from quorbit.study.sweep import Rows, Sweep, run_missing_jobs
@@ -97,3 +104,53 @@ def test_a_run_that_ends_its_workers_is_a_row_with_an_error(cluster: LocalCluste
         "good": (True, ""),
         "fatal": (False, PROCESS_DIED),
     }
+
+
+@contextmanager
+def dask_process(*words, **environment):
+    command = [sys.executable, "-m", "dask", *words, "--host=127.0.0.1", "--no-dashboard"]
+    with subprocess.Popen(command, env=os.environ | environment, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.mark.validate
+def test_no_workers_other_source_and_a_lost_scheduler_get_a_sentence_each(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    other = tmp_path / "other" / "quorbit"
+    shutil.copytree(Path(quorbit.__file__).parent, other)
+    with (other / "consensus/protocols/hotstuff.py").open("a") as file:
+        file.write("# edited\n")
+    with dask_process(
+        "scheduler", "--port=0", "--scheduler-file=s.json", "--dashboard-address=127.0.0.1:0"
+    ) as scheduler:
+        with Client(scheduler_file="s.json", set_as_default=False) as client:
+            address = client.scheduler.address
+            command = ["sweep", "smoke", "--repeat=2", f"--scheduler={address}"]
+            assert main(command) == 2
+            assert "the scheduler has no workers" in capsys.readouterr().err
+            with dask_process("worker", address, "--no-nanny", "--nthreads=1", PYTHONPATH=str(other.parent)):
+                client.wait_for_workers(1)
+                assert main(command) == 2
+                assert "has Quorbit source" in capsys.readouterr().err
+                assert not Path("studies/smoke/runs.jsonl").exists()
+        with Client(address, timeout=5, set_as_default=False) as client:
+            monkeypatch.setattr("quorbit.study.cluster.connect", lambda _: client)
+            monkeypatch.setattr("quorbit.study.cluster.WORKERS_RETURN_S", 0.1)
+            jobs = Sweep.of({"one": load_scenario("smoke")}).jobs(1)
+            with pytest.raises(ValueError, match="the scheduler has no workers"):
+                list(on_cluster([jobs], tmp_path / "runs.jsonl", address))
+        with Client(address, timeout=5, set_as_default=False) as client:
+            monkeypatch.setattr("quorbit.study.cluster.WORKERS_RETURN_S", 600)
+            threading.Timer(0.5, scheduler.kill).start()
+            with pytest.raises(ValueError, match="the scheduler was lost; restart it"):
+                list(on_cluster([jobs], tmp_path / "runs.jsonl", address))
+
+
+def test_a_worker_that_joins_later_with_other_libraries_makes_no_row():
+    (job,) = Sweep.of({"one": load_scenario("smoke")}).jobs(1)
+    parcel = msgspec.structs.replace(pack(job), source={**pack(job).source, "numpy": "0.1"})
+    with pytest.raises(ValueError, match=r"joined later has numpy .*, but this machine has 0\.1"):
+        run_portable_jobs([parcel])
