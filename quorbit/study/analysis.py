@@ -88,7 +88,8 @@ def note_programs(scenarios: Iterable[Scenario]) -> list[Caveat]:
 
 
 def _measure(comparison: Comparison, notes: Sequence[Caveat]) -> Measure:
-    sentences = [*(note.text for note in notes), *write_answer(comparison)]
+    answer, doubts = write_answer(comparison)
+    sentences = [*(note.text for note in notes), *answer]
     return Measure(
         metric=comparison.metric.key,
         label=_heading(comparison.metric),
@@ -97,7 +98,7 @@ def _measure(comparison: Comparison, notes: Sequence[Caveat]) -> Measure:
         over=list(comparison.over),
         repetitions=comparison.repetitions,
         variants=comparison.points(),
-        caveats=[*notes, *comparison.caveats.found],
+        caveats=[*notes, *comparison.caveats.found, *doubts],
     )
 
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from functools import cached_property
+from statistics import median
 from typing import Final
 
 from quorbit.checks.caveats import CLUSTERED
 from quorbit.report.number_format import number
 from quorbit.study.comparison import Comparison
-from quorbit.study.design import MOST_NAMED, drop_shared_words, join_words
+from quorbit.study.design import MOST_NAMED, PROTOCOL, drop_shared_words, join_words
 from quorbit.study.findings import WARNED, Caveat
-from quorbit.study.ranking import NEGLIGIBLE, Contender
+from quorbit.study.ranking import NEGLIGIBLE, Contender, Verdict, split_clusters
 from quorbit.study.repetition import CAN_VARY
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
 from quorbit.time_units import three_digits
@@ -24,32 +25,63 @@ WITH_THE_WAIT: Final = "consensus.transaction_latency_ms.mean"
 LONGER: Final = 1.1
 """Threshold for a remark on a ranking by finality. The remark is added if the winner's transaction latency is more than
 this many times the lowest of any variant."""
+CLUSTERS_MATTER: Final = 0.1
+"""Clusters among the repetitions get a warning until the mean's interval is within this share of it."""
 
 
-def write_answer(comparison: Comparison) -> list[str]:
-    """Summarise a comparison of variants in sentences. The first sentence states the main result."""
-    return _Writer(comparison).write()
+def write_answer(comparison: Comparison) -> tuple[list[str], list[Caveat]]:
+    """Summarise a comparison of variants in sentences, of which the first states the main result.
+
+    Also returns a caveat wherever the repetitions are too few for these sentences.
+    """
+    writer = Writer(comparison)
+    return writer.write(), [*writer.find_clusters(), *writer.find_wide_intervals()]
 
 
-class _Writer:
+class Writer:
+    """The wording of one comparison's numbers, names and verdicts."""
+
     def __init__(self, comparison: Comparison) -> None:
         self.comparison, self.design, self.metric = comparison, comparison.design, comparison.metric
         self.estimates, self.noun = comparison.estimates, comparison.metric.label.noun
         self.caveats = comparison.caveats.found
+        self.unsettled: list[Contender] = []
+        """The comparisons that the sentences so far had to leave open."""
 
     def write(self) -> list[str]:
         design = self.design
         notes = [self._describe_caveat(each) for each in self.caveats if each.kind not in WARNED]
         if not any(estimate.count for estimate in self.estimates.values()):
             return [f"No run has a value of {self.noun}.", *notes]
+        compared = [list(self._compare_across(index)) for index in design.categories] if design.others else []
         if design.axis.numeric:
-            categories = [index for index in design.others if not design.factors[index].numeric]
-            found = [*self._describe_trends(), *(each for index in categories for each in self._compare_across(index))]
-        elif design.others:
-            found = list(self._compare_across(design.main)) or self._rank(self.comparison.standings)
-        else:
-            found = [*self._rank(self.comparison.standings), *self._mention_waiting()]
-        return [*found, *notes, *self._describe_scope()]
+            protocols_first = len(design.factors) == 2 and design.factors[design.others[0]].key == PROTOCOL
+            compared.insert(int(protocols_first), list(self._describe_trends()))
+        found = [sentence for some in compared for sentence in some]
+        if not found:
+            found = [*self._rank(self.comparison.standings), *(() if design.others else self._mention_waiting())]
+        return [*found, *notes, *self.describe_scope()]
+
+    # Too few repetitions
+
+    def find_clusters(self) -> Iterator[Caveat]:
+        """Yield a caveat if repetitions fall into two groups, whose shares are too uncertain for a precise mean."""
+        wide = [name for name, each in self.estimates.items() if each.half > CLUSTERS_MATTER * each.mean]
+        found = {name: split for name in wide if (split := split_clusters(self.comparison.values[name]))}
+        if found and not self.metric.is_share:
+            name, split = next(iter(found.items()))
+            groups = [f"{len(each)} near {three_digits(median(each) / self.unit.size)}" for each in split]
+            example = f" ({self._name(name)})" if len(found) > 1 else ""
+            clause = f"{self.noun} falls into two clusters of repetitions, {' and '.join(groups)}{self.unit.suffix}"
+            advice = f"so the mean depends on how often each was drawn; --until {100 * CLUSTERS_MATTER:g}% settles it"
+            text = self.design.qualify(self.design.describe(found), f"{clause}{example}, {advice}")
+            yield Caveat("clusters", list(found), clause, text, marked=False)
+
+    def find_wide_intervals(self) -> Iterator[Caveat]:
+        if self.unsettled:
+            clause = f"{self.comparison.repetitions} repetitions leave differences in {self.noun} open"
+            text = f"{clause}; {self.comparison.advise_until(self.unsettled)} should settle them."
+            yield Caveat("wide", list(dict.fromkeys(each.name for each in self.unsettled)), clause, text, marked=False)
 
     # Numbers and names
 
@@ -57,7 +89,7 @@ class _Writer:
     def unit(self) -> DisplayUnit:
         return DisplayUnit.of(self.metric.label.unit, [each.mean for each in self.estimates.values() if each.count])
 
-    def _value(self, name: str, *, interval: bool = True) -> str:
+    def value(self, name: str, *, interval: bool = True) -> str:
         """Format the mean of the variant `name` with its unit and, optionally, its confidence interval."""
         found, unit = self.estimates[name], self.unit
         mean, low, high = (value / unit.size for value in (found.mean, found.low, found.high))
@@ -65,7 +97,7 @@ class _Writer:
         decimals = count_decimals([mean], [half if interval else 10 * half])
         if not interval and abs(mean) < 1:  # at least two digits
             return f"{mean:.2g}{unit.suffix}"
-        spread = format_interval(mean, low, high, decimals) if interval else ""
+        spread = format_interval(mean, low, high, decimals, unit.most) if interval else ""
         return f"{mean:,.{decimals}f} {spread}".rstrip() + unit.suffix
 
     def _name(self, variant: str, factors: Sequence[int] | None = None) -> str:
@@ -83,7 +115,7 @@ class _Writer:
         clause = f"{caveat.summary} (not ranked)" if is_ranking else caveat.summary
         return self.design.qualify(self.design.describe(caveat.variants), clause)
 
-    def _describe_scope(self) -> Iterator[str]:
+    def describe_scope(self) -> Iterator[str]:
         # Rotating a clustered committee varies almost nothing.
         clustered = {name for each in self.caveats if each.kind == CLUSTERED for name in each.variants}
         words = CAN_VARY | ({"places": "the placement where it is not clustered"} if clustered else {})
@@ -124,7 +156,7 @@ class _Writer:
         """Describe the trend along the variants `curve` as a short phrase ("rises") and a longer one with values."""
         design, first, last = self.design, curve[0], curve[-1]
         if first == last:
-            return "has one value", f"is {self._value(first)} at {design.level(first).phrase}"
+            return "has one value", f"is {self.value(first)} at {design.level(first).phrase}"
         means = {name: self.estimates[name].mean for name in curve}
         apart = self.comparison.find_differences(curve)
 
@@ -134,7 +166,7 @@ class _Writer:
             return frozenset((one, other)) in apart
 
         def value(name: str) -> str:
-            return self._value(name, interval=False)
+            return self.value(name, interval=False)
 
         ends = drop_shared_words([design.level(first).text, design.level(last).text])
         span = f"as the {design.axis.label.noun} grows from {' to '.join(ends)}"
@@ -149,109 +181,121 @@ class _Writer:
         if math.isclose(means[lowest], means[highest], rel_tol=NEGLIGIBLE):
             return "stays level", f"stays at {value(first)} {span}"
         between = f"lies between {value(lowest)} and {value(highest)} {span}"
-        return "has no significant trend", f"{between}, without a significant trend"
+        margin = self._margin([each for each in self.comparison.rank([first, last])[1:] if each.compared], "the ends")
+        return "has no significant trend", f"{between}, without a significant trend{margin}"
 
-    # Categories at each level of the other factors
+    # Categories
+
+    def _rank(self, ranking: Sequence[Contender]) -> list[str]:
+        ranked = [each for each in ranking if each.name not in self.comparison.caveats.unranked]
+        if not ranked or not ranked[0].estimate.count:
+            return [f"No variant can be ranked by {self.noun}."]
+        return [self.design.qualify("", clause) for clause in self._describe_rankings([ranked], None)]
 
     def _compare_across(self, factor: int) -> Iterator[str]:
         """Yield sentences that say which value of one varied setting, such as the protocol, performs best.
 
         `factor` is the index of that setting. Only variants that agree in all other settings are compared, and doubtful
-        results are left out.
+        results are left out. Places with the same verdict share a sentence.
         """
         design = self.design
-        groups = [
-            [one for one in group if self.estimates[one].count and not self._doubt(one)]
-            for group in design.groups(factor)
-        ]
-        rankings = [self.comparison.rank(group) for group in groups if len(group) > 1]
-        leads: dict[str, list[list[Contender]]] = {}
-        for ranking in rankings:
-            decided = self.comparison.repetitions < 2 or all(each.compared and not each.ties for each in ranking[1:])
-            leads.setdefault(self._name(ranking[0].name, [factor]) if decided else "", []).append(ranking)
-        for leader, some in sorted(leads.items(), key=lambda entry: not entry[0]):
-            places = {
-                name for group in design.groups(factor) for each in some if each[0].name in group for name in group
-            }
+        alike: dict[tuple[str, frozenset[str]], tuple[list[str], list[list[Contender]]]] = {}
+        for group in design.groups(factor):
+            if len(sound := [one for one in group if self.estimates[one].count and not self._doubt(one)]) > 1:
+                ranking = self.comparison.rank(sound)
+                kind, leaders = Verdict.of(ranking, self.comparison.repetitions)
+                places, rankings = alike.setdefault((kind, frozenset(self._names(leaders, [factor]))), ([], []))
+                places += group
+                rankings.append(ranking)
+        ordered = [alike[key] for key in sorted(alike, key=lambda key: key[0] != "ahead")]
+        for places, rankings in ordered[:MOST_SENTENCES]:
             where = design.describe(places).replace(" variants", " combinations")
-            if not leader:
-                tied = {self._name(each.name, [factor]): 0 for ranking in some for each in ranking if each.ties}
-                who = join_words(list(tied)) if 1 < len(tied) <= MOST_SENTENCES else "the best variants"
-                yield design.qualify(where, f"{who} do not differ significantly in {self.noun}")
-                continue
-            lead = f"{leader} {self._lead_words()}{'' if where else ' at every point'}"
-            yield design.qualify(where, "; ".join([lead, *self._describe_runners_up(some, factor)]))
+            everywhere = " at every point" if len(rankings) > 1 and not where else ""
+            yield design.qualify(where, "; ".join(self._describe_rankings(rankings, [factor], everywhere)))
+        if rest := sum(len(rankings) for _, rankings in ordered[MOST_SENTENCES:]):
+            yield f"At {rest} more of the points, the order by {design.factors[factor].label.noun} is yet another."
+
+    def _describe_rankings(
+        self, rankings: Sequence[Sequence[Contender]], factors: Sequence[int] | None, where: str = ""
+    ) -> Iterator[str]:
+        """Yield the clauses for rankings that have one verdict: the first place, and then the others.
+
+        Variants are named by their values of `factors`. A single ranking gets its values, and several get ranges.
+        """
+        verdicts = [Verdict.of(ranking, self.comparison.repetitions) for ranking in rankings]
+        yield self._describe_leader(verdicts, factors, where)
+        untested = verdicts[0].kind == "untested"
+        rivals = [each for _, *others in rankings for each in others if each.estimate.count and not each.ties]
+        behind: dict[str, list[Contender]] = {}
+        for each in rivals:
+            if each.compared or (untested and factors):
+                behind.setdefault(self._name(each.name, factors), []).append(each)
+        ratios = [each.ratio for some in behind.values() for each in some if not math.isnan(each.ratio)]
+        if ratios and len(behind) > (MOST_SENTENCES if len(rankings) == 1 else 2):
+            ends = f", from {next(iter(behind))} to {next(reversed(behind))}" if len(rankings) == 1 else ""
+            yield self.format_ratios("the others", ratios, plural=True) + ends
+        else:
+            yield from (self._describe_behind(name, some) for name, some in list(behind.items())[:MOST_SENTENCES])
+        for name in (each.name for each in rivals if not (each.compared or untested)):
+            yield f"{self._name(name)} has {self.value(name)}, in too few repetitions to compare"
+
+    def _describe_leader(self, verdicts: Sequence[Verdict], factors: Sequence[int] | None, where: str) -> str:
+        (kind, leaders), single = verdicts[0], len(verdicts) == 1
+        best, names = leaders[0].name, self._names(leaders, factors)
+        name, value = names[0], self.value(best)
+        who = join_words(names) if len(names) <= MOST_SENTENCES else f"{name} and {len(names) - 1} others"
+        but = f", but {self._doubt(best)}" if self._doubt(best) else ""
+        tied = [each for verdict in verdicts for each in verdict.leaders[1:]]
+        match kind:
+            case "alone":
+                return f"{'' if len(self.design.variants) == 1 else f'{name}: '}{self.noun} is {value}{but}"
+            case "untested" if factors is None:
+                return f"{name} {self._lead_words()}, {value}, but one repetition cannot tell which is ahead{but}"
+            case "untested" | "ahead":
+                return f"{name} {self._lead_words()}{f', with {value}' if single else where}{but}"
+            case "tie":
+                return f"{who} tie in {self.noun}{f' at {value}' if single else where}{self._margin(tied, 'they')}{but}"
+        widest = max(tied, key=lambda each: each.margin).name
+        values = f": {name} has {value}, and {self._name(widest, factors)} {self.value(widest)}" if single else where
+        few = f"{self.comparison.repetitions} repetitions are too few to tell {who} apart in {self.noun}"
+        return f"{few}{values}{self._margin(tied, 'they')}{but}"
+
+    def _margin(self, tied: Sequence[Contender], who: str) -> str:
+        """Return a clause that says by how much variants without a significant difference may still differ."""
+        if not tied:
+            return ""
+        self.unsettled += [each for each in tied if each.unsure]
+        if any(math.isnan(each.margin) for each in tied):  # the best value is 0
+            most = max(each.estimate.high for each in tied) / self.unit.size
+            return f"; {who} may still differ by {three_digits(most)}{self.unit.suffix}" if most > 0 else ""
+        most = max(each.margin for each in tied)
+        size = f"{number(100 * most, 1.0)} %" if most < 1 else f"a factor of {three_digits(1 + most)}"
+        return f"; {who} may still differ by {size}" if most >= NEGLIGIBLE else f"; {who} differ by less than 1 %"
+
+    def _names(self, contenders: Sequence[Contender], factors: Sequence[int] | None) -> list[str]:
+        return [self._name(each.name, factors) for each in contenders]
 
     def _lead_words(self) -> str:
         if self.metric.has_direction and self.comparison.repetitions > 1:
             return f"is ahead in {self.noun}"
         return f"has the {'highest' if self.metric.more_is_better else 'lowest'} {self.noun}"
 
-    def _describe_runners_up(self, rankings: Sequence[Sequence[Contender]], factor: int) -> Iterator[str]:
-        ratios: dict[str, list[float]] = {}
-        for best, *others in rankings:
-            for each in others:
-                if best.estimate.mean:
-                    ratios.setdefault(self._name(each.name, [factor]), []).append(
-                        each.estimate.mean / best.estimate.mean
-                    )
-        if len(ratios) > 2:
-            yield self._format_ratios("the others", [ratio for some in ratios.values() for ratio in some], plural=True)
-        else:
-            yield from (self._format_ratios(name, some) for name, some in ratios.items())
-
-    def _format_ratios(self, who: str, ratios: Sequence[float], *, plural: bool = False) -> str:
+    def format_ratios(self, who: str, ratios: Sequence[float], *, plural: bool = False) -> str:
         times = " to ".join(dict.fromkeys(map(three_digits, (min(ratios), max(ratios)))))
         if self.metric.label.unit in ("ms", "s"):
             return f"{who} {'take' if plural else 'takes'} {times} times as long"
         return f"{who} {'have' if plural else 'has'} {times} times as much"
 
-    # One list of categories
-
-    def _rank(self, ranking: Sequence[Contender]) -> list[str]:
-        ranked = [each for each in ranking if each.name not in self.comparison.caveats.unranked]
-        if not ranked or not ranked[0].estimate.count:
-            return [f"No variant can be ranked by {self.noun}."]
-        best, *others = ranked
-        but = f", but {self._doubt(best.name)}" if self._doubt(best.name) else ""
-        clauses = [self._describe_leader(best, others) + but]
-        behind = [each for each in others if each.compared and not each.ties]
-        if len(behind) <= MOST_SENTENCES or math.isnan(behind[0].ratio):
-            clauses += map(self._describe_behind, behind[:MOST_SENTENCES])
-        else:
-            ends = f"from {self._name(behind[0].name)} to {self._name(behind[-1].name)}"
-            clauses.append(f"{self._format_ratios('the others', [each.ratio for each in behind], plural=True)}, {ends}")
-        if self.comparison.repetitions > 1:
-            few = [each.name for each in others if each.estimate.count and not each.compared]
-            clauses += [f"{self._name(one)} has {self._value(one)}, in too few repetitions to compare" for one in few]
-        return [self.design.qualify("", clause) for clause in clauses]
-
-    def _describe_leader(self, best: Contender, others: Sequence[Contender]) -> str:
-        name, value, repetitions = self._name(best.name), self._value(best.name), self.comparison.repetitions
-        ties = [name, *(self._name(each.name) for each in others if each.ties)]
-        who = join_words(ties) if len(ties) <= MOST_SENTENCES else f"{name} and {len(ties) - 1} others"
-        if not others:
-            return f"{self.noun} is {value}" if len(self.design.variants) == 1 else f"{name}: {self.noun} is {value}"
-        if repetitions < 2:
-            return f"{name} {self._lead_words()}, {value}, but one repetition cannot tell which is ahead"
-        if unsure := [each.name for each in others if each.unsure]:
-            values = f"{name} has {value}, and {self._name(unsure[-1])} {self._value(unsure[-1])}"
-            return f"{repetitions} repetitions are too few to tell {who} apart in {self.noun}: {values}"
-        if len(ties) == 1:
-            return f"{name} {self._lead_words()}, with {value}"
-        ends = [end for each in others if each.ties for end in (each.low, each.high) if math.isfinite(end)]
-        most = max((abs(end - 1) for end in ends), default=0.0)
-        still = f"; they may still differ by {number(100 * most, 1.0)} %" if most >= NEGLIGIBLE else ""
-        return f"{who} tie in {self.noun} at {value}{still}"
-
-    def _describe_behind(self, contender: Contender) -> str:
-        name = self._name(contender.name)
-        if math.isnan(contender.ratio):  # the best value is 0
-            return f"{name} has {self._value(contender.name)}"
+    def _describe_behind(self, name: str, places: Sequence[Contender]) -> str:
+        first, ratios = places[0], [each.ratio for each in places if not math.isnan(each.ratio)]
+        if not ratios:  # the best value is 0
+            ends = sorted(places, key=lambda each: each.estimate.mean)
+            return f"{name} has {' to '.join(dict.fromkeys(self.value(ends[at].name) for at in (0, -1)))}"
         # A variant with a better mean can rank lower, because the best one is chosen among those that fail least.
-        better = self.metric.has_direction and (contender.ratio > 1) == self.metric.more_is_better
-        interval = f"({three_digits(contender.low)} to {three_digits(contender.high)})"
-        return f"{self._format_ratios(name, [contender.ratio])} {interval}{', but fails more often' if better else ''}"
+        better = self.metric.has_direction and any((ratio > 1) == self.metric.more_is_better for ratio in ratios)
+        single = len(places) == 1 and first.compared
+        interval = f" ({three_digits(first.low)} to {three_digits(first.high)})" if single else ""
+        return f"{self.format_ratios(name, ratios)}{interval}{', but fails more often' * (better and first.compared)}"
 
     def _mention_waiting(self) -> Iterator[str]:
         """Yield a remark if the fastest variant for blocks is clearly not the fastest for transactions."""
@@ -262,8 +306,8 @@ class _Writer:
             WITH_THE_WAIT in row.numbers for row in rows
         ):
             return
-        waits = _Writer(Comparison.of(rows, WITH_THE_WAIT, self.comparison.over, self.design))
+        waits = Writer(Comparison.of(rows, WITH_THE_WAIT, self.comparison.over, self.design))
         winner, soonest = self.comparison.standings[0].name, waits.comparison.standings[0].name
         if any(each.name == winner and each.ratio > LONGER for each in waits.comparison.standings):
-            times = [f"after {waits._value(name)} with {self._name(name)}" for name in (soonest, winner)]
+            times = [f"after {waits.value(name)} with {self._name(name)}" for name in (soonest, winner)]
             yield f"But transactions also wait for a block: on average they are final {', and '.join(times)}."

@@ -29,6 +29,9 @@ Runs = Mapping[str, Sequence[Row]]
 STOPPED_TAIL_SHARE: Final = 0.25
 """The fraction of a run, at its end, that must pass without a final block for the run to count as stopped. Another
 variant must also have kept finalising blocks."""
+STILL_UNDER_WAY: Final = 3
+"""A run has not stopped if its final stall is shorter than this many times its slowest block. Under overload, each
+block is larger than the one before, and takes longer."""
 COMPLETE: Final = 0.9
 """A measured latency gets a footnote if less than this share of the blocks or transactions finished. Only those that
 had enough time to finish are counted."""
@@ -102,6 +105,7 @@ def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress 
     total = sum(row.numbers[among.key] for row in rows)
     due = sum(_count_due(row.numbers, key, among) for row in rows)
     overloaded = among.things == "transactions" and 2 * sum(row.overloaded for row in rows) > len(rows)
+    overloaded |= all(_is_busy(row) and 1 - _last_final_share(row) >= STOPPED_TAIL_SHARE for row in rows)
     return _Progress(sum(row.numbers[key] for row in rows) / total, due / total, overloaded)
 
 
@@ -159,7 +163,19 @@ def _has_stopped(row: Row, furthest: float) -> bool:
     """
     # Another variant must have finalised a block in the second half of this run's final stall.
     silence = 1 - _last_final_share(row)
+    if _is_busy(row) or silence * row.numbers["engine.virtual_s"] < STILL_UNDER_WAY * _slowest_block_s(row):
+        return False
     return silence >= STOPPED_TAIL_SHARE and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
+
+
+def _is_busy(row: Row) -> bool:
+    """Return True if the median processor worked for longer than the time until the last final block."""
+    return bool(row.last_final_s) and row.numbers.get("compute.utilisation.p50", 0.0) > _last_final_share(row)
+
+
+def _slowest_block_s(row: Row) -> float:
+    """Return the longest finality of a run, or 0 if views changed: then timeouts may have delayed that block."""
+    return 0.0 if row.numbers.get("consensus.view_changes") else row.numbers.get("consensus.finality_ms.max", 0.0) / 1e3
 
 
 def _last_final_share(row: Row) -> float:

@@ -16,11 +16,20 @@ from quorbit.study.caveats import Caveats, Runs, find_caveats
 from quorbit.study.design import Design
 from quorbit.study.findings import Point
 from quorbit.study.metric import PREDICTED, Metric
-from quorbit.study.ranking import NEGLIGIBLE, Contender, Estimate, find_differences, pool_rate, rank_variants
+from quorbit.study.ranking import (
+    NEGLIGIBLE,
+    UNSURE_FACTOR,
+    Contender,
+    Estimate,
+    find_differences,
+    pool_rate,
+    rank_variants,
+)
 from quorbit.study.row import Row
 
 LEAST_IN_GRID: Final = 6
 """The number of variants from which a study of several varied keys adds `row` and `column` to its JSON and CSV."""
+_UNTIL_STEPS: Final = (20, 15, 10, 7, 5, 3, 2, 1, 0.5, 0.2, 0.1)
 
 
 def default_metric(*, mined: bool) -> str:
@@ -101,6 +110,21 @@ class Comparison:
     def within(self, share: float) -> bool:
         """Return True if every variant's interval is within `share` of its mean, such as 0.02 for ±2 %."""
         return all(found.half <= share * abs(found.mean) for found in self.estimates.values() if found.count)
+
+    def advise_until(self, unsettled: Iterable[Contender]) -> str:
+        """Return the option, such as "--until 2%", under which the ratios of these variants become clear.
+
+        A ratio is clear if its interval leaves out 1, or lies within the margin of a tie. It narrows as the intervals
+        of the means do, which are what `--until` limits.
+        """
+        shares = []
+        widest = max(found.half / found.mean for found in self.estimates.values() if found.count > 1 and found.mean)
+        for each in unsettled:
+            off, half = abs(each.ratio - 1), (each.high - each.low) / 2
+            enough = max(off / max(each.ratio, 1), UNSURE_FACTOR - 1 - off)
+            own = each.estimate.half / each.estimate.mean if each.estimate.half and each.estimate.mean else widest
+            shares.append(0.7 * own * min(1.0, enough / half))
+        return f"--until {next((step for step in _UNTIL_STEPS if step <= 100 * min(shares)), _UNTIL_STEPS[-1]):g}%"
 
     def points(self) -> list[Point]:
         """Return each variant's result as a `Point` record for `study.json`, best variant first."""

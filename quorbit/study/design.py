@@ -19,6 +19,7 @@ MOST_NAMED: Final = 4
 """The largest number of variants, or of values of a varied key, that a sentence lists by name."""
 VARIANT: Final = "Variant"
 """Column heading for named variants that do not share a varied key."""
+PROTOCOL: Final = "consensus.protocol"
 
 
 class Level(msgspec.Struct, frozen=True):
@@ -83,6 +84,13 @@ class Design(msgspec.Struct, frozen=True):
     def others(self) -> list[int]:
         """The indices of all factors (varied settings) except the one that forms the x-axis."""
         return [index for index in range(len(self.factors)) if index != self.main]
+
+    @property
+    def categories(self) -> list[int]:
+        """The indices of the factors whose values are ranked. Protocols come first, and then the main factor."""
+        found = [at for at in (self.main, *self.others) if not self.factors[at].numeric]
+        varied = [at for at in found if len(self.factors[at].levels) > 1]
+        return sorted(varied, key=lambda at: self.factors[at].key != PROTOCOL)
 
     def with_main(self, key: str = "") -> Design:
         """Return a copy of this study design that puts the varied setting `key` on the x-axis.

@@ -15,7 +15,7 @@ from quorbit.study.metric import Metric
 from quorbit.study.units import DisplayUnit
 
 AxisScale = Literal["auto", "linear", "log"]
-WARNED: Final = ("no_effect", "unfilled")
+WARNED: Final = ("no_effect", "unfilled", "clusters", "wide")
 """The kinds of caveats that are listed among a study's warnings instead of in its concluding sentences."""
 _MARKS: Final = "†‡§¶"
 

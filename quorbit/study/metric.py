@@ -59,8 +59,9 @@ class Metric:
     def most(self, numbers: Numbers) -> float | None:
         """Return the largest possible value, given a run's metrics by key, or None if no maximum is known."""
         limit = self._definition.limit
-        if limit is None:
-            return None
+        if limit is None:  # nothing takes longer than the run
+            timed = self.among and self.label.unit == "ms" and "engine.virtual_s" in numbers
+            return 1e3 * numbers["engine.virtual_s"] if timed else None
         if isinstance(limit.limit, float):
             return limit.limit
         most, in_unit = numbers.get(limit.limit), numbers.get(limit.unit) if limit.unit else 1.0

@@ -14,7 +14,7 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import combinations
-from typing import Final
+from typing import Final, Literal, NamedTuple
 
 import numpy as np
 from scipy.special import stdtr, stdtrit
@@ -26,8 +26,10 @@ SIGNIFICANCE_LEVEL: Final = 0.05
 """Significance level: the probability of reporting any false difference among all pairs of a study."""
 NEGLIGIBLE: Final = 0.01
 """Relative differences below this value count as a tie, even if they are significant."""
-UNSURE_FACTOR: Final = 2.0
+UNSURE_FACTOR: Final = 1.1
 """A tie is reported as "unsure" if the interval still allows the variants to differ by more than this factor."""
+CLUSTER_GAP: Final = 1.3
+"""The least factor between two neighbouring repetitions at which they may belong to separate clusters."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +69,30 @@ class Contender:
     @property
     def unsure(self) -> bool:
         """True if this variant ties with the best one, but with a confidence interval too wide to trust the tie."""
-        return self.ties and (self.low < 1 / UNSURE_FACTOR or self.high > UNSURE_FACTOR)
+        return self.ties and self.margin > UNSURE_FACTOR - 1
+
+    @property
+    def margin(self) -> float:
+        """The largest relative difference from the best variant that the interval allows; NaN without a ratio."""
+        return max(abs(self.low - 1), abs(self.high - 1))
+
+
+class Verdict(NamedTuple):
+    """What a ranking says about its first place. Every sentence that compares variants follows from this."""
+
+    kind: Literal["alone", "untested", "ahead", "tie", "unsure"]
+    """It is "alone" if there is no rival, and "untested" if there is only one repetition."""
+    leaders: list[Contender]
+    """The best variant, and those that do not differ from it significantly."""
+
+    @classmethod
+    def of(cls, ranking: Sequence[Contender], repetitions: int) -> Verdict:
+        """Judge a ranking that has only variants that can be ranked, best first."""
+        best, *others = ranking
+        if not others or repetitions < 2:
+            return cls("untested" if others else "alone", [best])
+        ties = [each for each in others if each.ties]
+        return cls("unsure" if any(each.unsure for each in ties) else "tie" if ties else "ahead", [best, *ties])
 
 
 def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
@@ -139,6 +164,20 @@ def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozen
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
     return _significant_pairs({name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric)
+
+
+def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[float]] | None:
+    """Return the lower and the upper values if a wide gap separates them, otherwise None.
+
+    The gap must be `CLUSTER_GAP`, and twice as wide as either group. Small counts have no clusters.
+    """
+    known = sorted(value for value in values if value is not None)
+    if len(known) < 5 or known[0] <= 0 or all(value == round(value) and value < 20 for value in known):
+        return None
+    logs = np.log(known)
+    at = int(np.diff(logs).argmax()) + 1
+    least = max(math.log(CLUSTER_GAP), 2 * (logs[at - 1] - logs[0]), 2 * (logs[-1] - logs[at]))
+    return (known[:at], known[at:]) if logs[at] - logs[at - 1] >= least else None
 
 
 def _significant_pairs(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[frozenset[str]]:

@@ -19,6 +19,7 @@ from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.stored_format import StoredFormat, installed_version
 from quorbit.study.published_statistics import Probe
+from quorbit.study.run_key import user_code
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.resource_estimate import NoMemoryError
@@ -84,6 +85,8 @@ class Job(msgspec.Struct, frozen=True):
     probe: Probe | None = None
     """An extra statistic to compute for the run and add to `Row.numbers` under its name. `key` must depend on this
     field."""
+    code: Mapping[str, str] = {}
+    """The `user_code` that `key` stands for. A worker process imports the files anew, and they may have changed."""
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:
@@ -156,6 +159,9 @@ def _world(scenario: Scenario, before: World | None) -> World:
 
 
 def _run(job: Job, world: World) -> Row:
+    loaded = user_code(job.scenario) if job.code else {}
+    if edited := [module for module, digest in job.code.items() if loaded.get(module, digest) != digest]:
+        return error_row(job, f"{edited[0]} was edited after it was loaded; reload it, or start again", outside=True)
     if job.probe is None:
         return row_of(simulate(job.scenario, sky=world), job.key, job.variant, job.repetition)
     result, value = job.probe.run(job.scenario, world)

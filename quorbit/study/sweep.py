@@ -18,7 +18,7 @@ from quorbit.scenario import Scenario
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY
 from quorbit.study.repetition import OVER, repetition, with_epochs
 from quorbit.study.row import Job, Row, read_row
-from quorbit.study.run_key import run_key
+from quorbit.study.run_key import run_key, user_code
 from quorbit.world.build import start_of
 
 Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
@@ -64,7 +64,7 @@ class Sweep:
             drawn = repetition(scenario, number, start_of(scenario), self.over, seed)
             if self.finish is not None:
                 drawn = self.finish[name](drawn)
-            found.append(Job(run_key(drawn), name, number, drawn))
+            found.append(Job(run_key(drawn), name, number, drawn, code=user_code(drawn)))
         return found
 
 

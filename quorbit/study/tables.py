@@ -136,7 +136,7 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
             cells[variant] = Cell("–", marks=marks)
         else:
             shown = limit_decimals(decimals, low, high)
-            cells[variant] = Cell(f"{mean:,.{shown}f}", format_interval(mean, low, high, shown), marks)
+            cells[variant] = Cell(f"{mean:,.{shown}f}", format_interval(mean, low, high, shown, unit.most), marks)
     return heading, cells
 
 
@@ -170,9 +170,7 @@ def _format_ratio(point: Point, measure: Measure) -> Cell:
         return Cell("not ranked")
     if point is measure.variants[0]:
         return Cell("–" if point.mean is None else "1.00")
-    unsure = (point.low is not None and point.low < 1 / UNSURE_FACTOR) or (
-        point.high is not None and point.high > UNSURE_FACTOR
-    )
+    unsure = any(end is not None and abs(end - 1) > UNSURE_FACTOR - 1 for end in (point.low, point.high))
     remark = ("(unsure)" if unsure else "(tie)") if point.ties else ""
     return Cell("–" if point.ratio is None else f"{point.ratio:,.2f}", remark)
 

@@ -41,6 +41,11 @@ class DisplayUnit(NamedTuple):
         """The unit as it is printed after a number, such as " ms"; "" if there is no unit."""
         return f" {self.name}" if self.name else ""
 
+    @property
+    def most(self) -> float:
+        """The largest value that a share can have in this unit."""
+        return 100.0 if self.name == PERCENT else math.inf
+
     def heading(self, text: str) -> str:
         """Append the unit to the name of a column or an axis."""
         return f"{text} ({self.name})" if self.name else text
@@ -81,14 +86,17 @@ def limit_decimals(decimals: int, low: float | None, high: float | None) -> int:
     return min(decimals, max(0, 2 - math.floor(math.log10((high - low) / 2))))
 
 
-def format_interval(mean: float, low: float | None, high: float | None, decimals: int) -> str:
-    """Format a confidence interval as `± 3.7`, or as `(96 to 333)` if it is asymmetric. Returns "" if there is none."""
+def format_interval(mean: float, low: float | None, high: float | None, decimals: int, most: float = math.inf) -> str:
+    """Format a confidence interval as `± 3.7`, or as `(96 to 333)` if it is asymmetric. Returns "" if there is none.
+
+    `±` is not used if it would suggest values below 0, or above the `most` that is possible.
+    """
     if low is None or high is None or not math.isfinite(high - low):
         return ""
     half = (high - low) / 2
     if half < 0.5 * 10**-decimals:
         return ""
-    crosses_zero = low >= 0 > mean - half  # "1.7 ± 1.9" would suggest negative values
-    if crosses_zero or abs(low + high - 2 * mean) > max(half / 2, 10**-decimals):
+    impossible = low >= 0 > mean - half or high <= most < mean + half
+    if impossible or abs(low + high - 2 * mean) > max(half / 2, 10**-decimals):
         return f"({low:,.{decimals}f} to {high:,.{decimals}f})"
     return f"± {half:,.{decimals}f}"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import run_study
+from quorbit import load_scenario, run_study
 
 LAB = """
 duration_s = 0.3
@@ -53,3 +53,12 @@ def test_a_protocol_without_a_file_is_never_taken_from_stored_runs():
     for code, expected_ms in ((PBFT, 30), (HOTSTUFF, 70)):
         exec(code, vars(cell))
         assert finality_ms() == expected_ms
+
+
+@pytest.mark.validate
+def test_a_worker_that_imports_an_edited_file_stores_nothing_under_the_old_key():
+    Path("edited.py").write_text(PBFT)
+    load_scenario("lab.toml", set={"consensus.protocol": "edited:Mine"})
+    Path("edited.py").write_text(HOTSTUFF)
+    assert "edited was edited after it was loaded" in run(workers=2)["error"]
+    assert finality_ms() == 30

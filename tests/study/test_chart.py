@@ -59,8 +59,15 @@ def test_a_numeric_key_has_a_trend_and_rows_in_its_order(values, trend):
 
 
 def test_a_curve_with_a_trend_is_the_headline():
-    study = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 100, 100, 210, 330, 500))
-    assert study.answer.startswith("HotStuff: median finality rises from 210 ms to 500 ms")
+    study = study_of(["network.transport.kind=quic,tcp", "committee.count=4,16,64"], (100, 100, 100, 210, 330, 500))
+    assert study.answer.startswith("TCP: median finality rises from 210 ms to 500 ms")
+
+
+@pytest.mark.parametrize("other", ["committee.count=4,16", "shell.0.isl=plus_grid,none"])
+def test_protocols_are_compared_first_and_then_the_other_key(other):
+    study = study_of([other, "consensus.protocol=pbft,hotstuff"], (100, 200, 300, 600))
+    assert study.answer == "PBFT is ahead in median finality at every point; HotStuff takes 2 times as long."
+    assert "rises from 100 ms to 300 ms" in study.verdict or "no ISLs takes 3 times as long" in study.verdict
 
 
 @pytest.mark.parametrize(("bound", "colours"), [(lambda value: 90, 0), (lambda value: 0.9 * value, 2)])
@@ -78,7 +85,8 @@ def test_categories_are_compared_at_each_point():
         "PBFT is ahead in median finality at every point; HotStuff takes 2.1 to 2.5 times as long." in study.sentences
     )
     crossing = study_of(["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"], (100, 150, 900, 200, 300, 450))
-    assert "64 replicas: HotStuff is ahead in median finality; PBFT takes 2 times as long." in crossing.sentences
+    single = "64 replicas: HotStuff is ahead in median finality, with 450 ± 11 ms; PBFT takes 2 times as long (2 to 2)."
+    assert single in crossing.sentences
 
 
 @pytest.mark.parametrize(("counts", "scale"), [("4,16,64", "log"), ("10,20,30", "linear")])
@@ -144,6 +152,7 @@ def test_marks_of_points_that_coincide_are_drawn_once():
 
 def test_an_interval_that_stops_at_zero_is_printed_with_its_ends():
     assert format_interval(1.7, 0.0, 3.8, 1) == "(0.0 to 3.8)"
+    assert format_interval(72.7, 38.8, 100.0, 1, most=100) == "(38.8 to 100.0)"
     assert format_interval(1.7, -0.2, 3.6, 1) == "± 1.9"
 
 

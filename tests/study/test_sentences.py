@@ -1,0 +1,85 @@
+"""Verdicts say no more than their repetitions show, in every shape of study."""
+
+import re
+
+import numpy as np
+import pytest
+
+from quorbit.study.analysis import analyse
+from quorbit.study.comparison import Comparison
+from quorbit.study.ranking import split_clusters
+from quorbit.study.row import Row
+from quorbit.study.variants import design_of, variants_of
+
+FINALITY = "consensus.finality_ms.p50"
+TWO = "title=booked,lost"
+
+
+def rows_of(vary, values, numbers=()):
+    variants = variants_of(vary)
+    rows = [
+        Row(key="", variant=one.name, repetition=i, ok=True, numbers={FINALITY: float(value), **dict(numbers)})
+        for one, some in zip(variants, values, strict=True)
+        for i, value in enumerate(some)
+    ]
+    return rows, FINALITY, ("start",), design_of(variants)
+
+
+@pytest.mark.parametrize("vary", [[TWO], ["consensus.protocol=raft,pbft", TWO], ["committee.count=4,8"]])
+def test_no_difference_comes_with_its_margin_and_the_option_that_settles_it(vary):
+    values = [(9.1, 9.4, 9.7), (14, 21, 31)]
+    study = analyse(*rows_of(vary, values + [(50, 51, 52), (100, 102, 104)] * (len(vary) - 1)))
+    assert re.search(r"may still differ by a factor of 5\.\d", study.verdict)
+    assert " tie " not in study.verdict
+    assert any(re.search(r"--until \d+% should settle", each) for each in study.describe_warnings())
+
+
+@pytest.mark.validate
+def test_the_advised_precision_settles_most_open_comparisons():
+    rng, settled, advised = np.random.default_rng(1), 0, 0
+    for _ in range(30):
+        values = 100 * np.exp(0.15 * rng.standard_normal((2, 2000))) * [[1.0], [1.15]]
+        warnings = analyse(*rows_of([TWO], values[:, :4])).describe_warnings()
+        if until := re.search(r"--until ([\d.]+)%", " ".join(warnings)):
+            counts, share = range(14, 300, 10), float(until[1]) / 100
+            count = next((n for n in counts if Comparison.of(*rows_of([TWO], values[:, :n])).within(share)), 2000)
+            advised += 1
+            settled += "too few" not in analyse(*rows_of([TWO], values[:, :count])).verdict
+    assert advised >= 15
+    assert settled >= 0.8 * advised
+
+
+def test_a_tie_is_not_read_from_a_wide_interval_and_clusters_are_named():
+    """The first six repetitions of claims/location. Forty put orbit ahead of worldwide fibre."""
+    orbit, worldwide = (211, 206, 218, 207, 211, 199), (232, 241, 184, 242, 193, 176)
+    assert analyse(*rows_of([TWO], [orbit, worldwide])).answer.startswith("6 repetitions are too few to tell")
+    (warning,) = analyse(*rows_of([TWO], [orbit, (64, 81, 75, 79, 69, 139)])).describe_warnings()
+    assert "ost: median finality falls into two clusters of repetitions, 5 near 75 and 1 near 139 ms" in warning
+    assert "--until 10%" in warning
+
+
+def test_repetitions_from_one_distribution_seldom_seem_clustered():
+    draws = 100 * np.exp(0.2 * np.random.default_rng(1).standard_normal((500, 6)))
+    assert sum(split_clusters(list(each)) is not None for each in draws) < 0.07 * len(draws)
+
+
+def test_no_interval_of_a_time_is_longer_than_the_run():
+    (point,) = analyse(*rows_of(["title=a"], [(1400, 2100, 3100)], {"engine.virtual_s": 4.8})).variants
+    assert point.end == 4800
+
+
+@pytest.mark.parametrize(
+    ("more", "kind"),
+    [
+        ({"compute.utilisation.p50": 0.82}, "overloaded"),  # it still executes a large block
+        ({"consensus.finality_ms.max": 900.0}, "incomplete"),  # a large block is still on its way
+        ({"compute.utilisation.p50": 0.4, "consensus.finality_ms.max": 200.0}, "stopped"),
+    ],
+)
+def test_an_overloaded_chain_has_not_stopped(more, kind):
+    def row(name, last_s, final, more):
+        numbers = {FINALITY: 200.0, "engine.virtual_s": 4.0, "workload.submitted": 1e3, "workload.final": final}
+        return Row(key="", variant=name, repetition=1, ok=True, last_final_s=last_s, numbers=numbers | more)
+
+    study = analyse([row("light", 3.9, 950.0, {}), row("heavy", 2.1, 310.0, more)], FINALITY, ())
+    assert [(each.kind, each.variants) for each in study.caveats] == [(kind, ["heavy"])]
