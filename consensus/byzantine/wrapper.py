@@ -78,6 +78,8 @@ class Byzantine:
     repeatable."""
     only_aimed: ClassVar[bool] = False
     """True if the fuzzer uses this behaviour only in targeted schedules, so that older campaigns stay repeatable."""
+    by_pause: ClassVar[bool] = False
+    """True if the fuzzer judges this behaviour by the pause that it causes, and leaves it out of step schedules."""
     aims_at: ClassVar[Literal["replicas", "clients"]] = "replicas"
     """The kind of its victims. A behaviour that targets clients has no default victims."""
     groups_apart: ClassVar[bool] = True

@@ -1,4 +1,4 @@
-"""Attacks on the handover: a Byzantine host signs for forged blocks, sends false proofs, or backdates its blocks."""
+"""Attacks on the handover: a Byzantine host signs for forged blocks, sends false proofs or states, or backdates."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ import dataclasses
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+import msgspec
 from msgspec.structs import replace
 
 from quorbit.consensus.byzantine import Adversary, Byzantine, Part
 from quorbit.consensus.byzantine.invalid_proofs import StaleCertificates, WeakCertificates
 from quorbit.consensus.byzantine.lying import Equivocate
-from quorbit.consensus.effects import Broadcast, Committed, Effect, Multicast, Send
-from quorbit.consensus.epochs.messages import Attestation, FinalBlocks, FinalityProof, StateSnapshot, extend_digest
+from quorbit.consensus.byzantine.true_data import ForgeContent
+from quorbit.consensus.effects import Broadcast, Committed, Effect, Multicast, Persist, Send
+from quorbit.consensus.epochs.chain_server import LogEntry
+from quorbit.consensus.epochs.messages import Attestation, FinalBlocks, FinalityProof, StateSnapshot, SyncRequest, extend_digest
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Message
 from quorbit.consensus.replica import Payloads
@@ -56,20 +59,47 @@ class HandoverLies(Byzantine):
         self._digests = {0: b""}
         self._forged: dict[bytes, tuple[bytes, Block]] = {}
         """For each forged digest, the digest before it and the forged block."""
+        self._entries: dict[int, LogEntry] = {}
+        self._proof: FinalityProof | None = None
+        self._states = 0
 
     @staticmethod
     def choose(adversaries: Sequence[Adversary]) -> Adversary:
         """Choose which of a host's Byzantine faults this wrapper acts out."""
-        return next((each for each in adversaries if each.behaviour in LIARS), adversaries[0])
+        return next((each for each in adversaries if each.behaviour in (*LIARS, ForgeContent.name)), adversaries[0])
 
     def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
         if sender == self.me and isinstance(message, Attestation) and message.digest in self._forged:
             return list(self._send_forgery(message))  # its own attestation has come back with a signature
-        return super().receive(sender, message, now_ns)
+        effects = super().receive(sender, message, now_ns)
+        if isinstance(message, SyncRequest) and message.wants == "state":
+            return [*self._forge_state((sender,)), *effects]
+        return effects
 
     def edit(self, effects: Sequence[Effect]) -> Sequence[Effect]:
         self._committed = next((each.block for each in effects[::-1] if isinstance(each, Committed)), self._committed)
-        return super().edit(effects)
+        forged: list[Effect] = []
+        for value in (each.value for each in effects if isinstance(each, Persist)):
+            if isinstance(value, LogEntry) and self._adversary.behaviour == ForgeContent.name:
+                self._entries[value.position] = value
+            elif isinstance(value, FinalityProof) and value.position in self._entries:
+                self._proof = value
+                for following in self._membership.committees[value.epoch + 1 : value.epoch + 2]:
+                    forged += self._forge_state(following)
+        return [*forged, *super().edit(effects)]
+
+    def _forge_state(self, hosts: Sequence[ReplicaId]) -> Iterator[Effect]:
+        """Send each host a true proof with a state that is empty, claims later blocks, or cannot be decoded."""
+        if (proof := self._proof) is None or not self.active:
+            return
+        entry = self._entries[proof.position]
+        for host in (each for each in hosts if each != self.me):
+            self.count_deviation()
+            self._states += 1
+            position = proof.position + 10**9 * (self._states % 3 == 1)
+            empty = msgspec.msgpack.encode((position, entry.block.id, 0, b"", msgspec.msgpack.encode({})))
+            state = empty if self._states % 3 else b"\xc1"
+            yield Send(host, StateSnapshot(proof, entry.before, (entry.block,), False, len(state), state))
 
     def edit_message(self, outgoing: Send | Broadcast) -> Iterator[Effect]:
         attestation = outgoing.message

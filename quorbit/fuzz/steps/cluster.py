@@ -50,6 +50,7 @@ ADVERSARIES: Final = [
     name
     for name, each in BEHAVIOURS.items()
     if each.suits != "mining" and each.aims_at == "replicas" and name not in ("flood", "silent", "slow", "clock_skew")
+    if not each.by_pause
 ]
 """The behaviours that a script may give its Byzantine replica. Delaying and dropping are left to the scheduler, and
 flooding is too slow to simulate."""
