@@ -8,7 +8,9 @@ buffered proposal is taken from there, and a request stops above the next block 
 
 Peers may lie: they can refer to blocks that do not exist, claim wrong heights, or answer with chains that never reach
 the tree. So each peer's claim is tracked separately, and every table has a size limit. When a table is full, the
-entries of the peer that fills most of it are evicted, which protects both memory and the honest peers' entries.
+entries of the peer that fills most of it are evicted, which protects both memory and the honest peers' entries. A
+missing parent inherits its child's request and the peers that named the child. A block that arrives unasked therefore
+neither postpones the fetch nor makes the entry look like its sender's alone.
 """
 
 from __future__ import annotations
@@ -55,6 +57,8 @@ class _Missing:
     children: list[Block] = field(default_factory=list)
     parent: BlockId | None = None
     """The id of the block's parent; None until the block itself has arrived."""
+    height: int = 0
+    """The block's true height, once it has arrived."""
 
     def heights(self) -> list[Height]:
         """Return the heights that this missing block may have. There can be several, because peers may lie about it."""
@@ -220,7 +224,17 @@ class ChainReplica(Replica):
         elif source not in missing.named_by:
             missing.named_by[source] = height
             missing.request.add_source(source)
+            self._pass_claims_down(missing)
         return missing
+
+    def _pass_claims_down(self, entry: _Missing) -> None:
+        """Count the peers that named a fetched block as having named its ancestors, down to the missing one."""
+        while entry.parent is not None and (below := self._missing.get(entry.parent) or self._orphans.get(entry.parent)):
+            peers = [peer for peer in entry.named_by if peer not in below.named_by]
+            if not peers:
+                return
+            below.named_by |= dict.fromkeys(peers, Height(entry.height - 1))
+            entry = below
 
     def _serve(self, peer: ReplicaId, block: Block, above: int, max_bytes: int) -> None:
         """Answer a fetch: send `peer` the requested `block` and its ancestors above the height `above`.
@@ -297,7 +311,7 @@ class ChainReplica(Replica):
         if len(answer.blocks) > BLOCKS_PER_ANSWER:
             self.reject(sender, Reason.MALFORMED)
             return
-        highest: _Missing | None = None
+        kept: list[_Missing] = []
         for block in answer.blocks:
             missing = self._missing.get(block.id)
             if missing is None:
@@ -316,35 +330,39 @@ class ChainReplica(Replica):
             # Persist orphans, so that another crash before the gap is closed does not restart the fetch.
             self.emit(Persist(block.id, block))
             self._keep_orphan(sender, block)
-            highest = highest or missing
+            kept.append(missing)
         if len(self._orphans) > ORPHAN_LIMIT:
             self._drop_orphans()
-        if highest is not None:
-            self._fetch_rest(sender, answer, highest)
+        if kept:
+            self._fetch_rest(sender, answer, kept)
 
     def _keep_orphan(self, sender: ReplicaId, block: Block) -> None:
         """Set aside a fetched `block` whose parent is missing, and schedule a fetch of the parent from `sender`."""
         # Messages for `block` keep waiting.
         orphan = self._orphans[block.id] = self._missing.pop(block.id)
         orphan.named_by.setdefault(sender, block.height)
-        orphan.parent = block.parent
+        orphan.parent, orphan.height = block.parent, block.height
         self.want(block.parent, Height(block.height - 1), sender).children.append(block)
+        self._pass_claims_down(orphan)
 
-    def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, highest: _Missing) -> None:
-        """Continue fetching a chain: if blocks older than those in `answer` are still missing, request them.
-
-        `highest` holds the state of the request that `sender` has just answered.
-        """
-        last = answer.blocks[-1]
-        lowest = self._missing.get(last.parent)
-        if lowest is None or lowest.request.in_flight or not highest.request.in_flight:
+    def _fetch_rest(self, sender: ReplicaId, answer: Ancestors, kept: list[_Missing]) -> None:
+        """Continue fetching a chain below the blocks of `answer` that were `kept` as orphans, highest first."""
+        last = kept[-1]
+        if last.parent is None or (lowest := self._missing.get(last.parent)) is None:
             return
-        # The new request takes over the size limit and timeout of the answered one.
-        request = lowest.request = highest.request
-        lowest.above = highest.above
-        complete = len(answer.blocks) == BLOCKS_PER_ANSWER or last.height - 1 == highest.above
+        # The missing block takes over the answered request, with its size limit and timeout. Failing that it takes over
+        # the oldest, so that a peer gains no time by naming each parent shortly before it sends the child.
+        continued = kept[0]
+        if lowest.request.in_flight or not continued.request.in_flight:
+            continued = min(lowest, *kept, key=lambda each: each.request.first_due_ns)
+        if continued is lowest:
+            return
+        request, lowest.request, lowest.above = continued.request, continued.request, continued.above
+        complete = len(answer.blocks) == BLOCKS_PER_ANSWER or last.height - 1 == continued.above
         if request.answered(sender, self.now_ns, sum(map(block_bytes, answer.blocks)), complete=complete):
             self._ask(last.parent, lowest)
+        elif request.due_ns < self._fetching.timer_ns:
+            self._set_fetch_timer(request.due_ns)
 
     def _drop_orphans(self) -> None:
         """Evict some orphans, the fetched blocks whose parents are missing, because their table is full.

@@ -48,7 +48,7 @@ class Request:
 
     def __init__(self, seat: Seat, source: ReplicaId, due_ns: int) -> None:
         """Start a fetch of missing data. The first request will go to the peer `source` at the time `due_ns`."""
-        self.due_ns = due_ns
+        self.due_ns = self.first_due_ns = due_ns
         self.max_bytes = MIN_ANSWER_BYTES
         self.unanswered = 0
         """The number of peers that were asked since the last answer, or since the last new source."""

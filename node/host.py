@@ -8,7 +8,8 @@ Rules of this file:
   clock, which runs ahead while the CPU works. A message that arrives at t, when the CPU is free at b, is handled at
   max(t, b) plus the time to verify it. Its effects begin at that time.
 - A replica can therefore crash before its CPU reaches an event that was already accepted. Whenever `_now_ns` advances,
-  `_crashes_first` checks for this, and the rest of the event is lost. Only persisted state survives.
+  `_crashes_first` checks for this, and the rest of the event is lost. Only persisted state survives. A commit and its
+  record are atomic: an event that has reported a commit also completes its writes.
 - An exception from the replica, or an invalid effect, ends the run with a `ProtocolError`, which is built here. Any
   other exception is a bug in Quorbit.
 - A run has millions of deliveries, so the constructor precomputes everything that `deliver` and `_apply_effects` need.
@@ -273,10 +274,11 @@ class Host:
         if type(effects) is not list and type(effects) is not tuple:
             raise self.blame(self._event, f"returned {short_repr(effects)}, which is not a list or tuple of effects")
         try:
-            for effect in effects:
+            for effect in (rest := iter(effects)):
                 _EFFECT_HANDLERS[type(effect)](self, effect)
                 if self._windows_down and self._crashes_first():
                     # Only the state persisted so far survives this event.
+                    self._complete_commit(effects, list(rest))
                     self._self_messages.clear()
                     return
         except Exception as error:
@@ -288,6 +290,24 @@ class Host:
             self._now_ns = self.processor.execute(self._now_ns)
             if self._windows_down and self._crashes_first():
                 self._self_messages.clear()
+
+    def _complete_commit(self, effects: Sequence[Effect], rest: list[Effect]) -> None:
+        """If a crash cuts `effects` off after a commit, carry out the writes among the `rest`, but send nothing.
+
+        The result is that of a host which stores all of an event's records before it signs, as a real node does.
+        """
+        if not any(type(each) is Committed for each in effects[: len(effects) - len(rest)]):
+            return
+        while rest and type(rest[-1]) is not Persist:
+            rest.pop()
+        upcoming = bisect_right(self._windows_down, self._clock.now_ns, key=itemgetter(0))
+        busy_ns, self._now_ns = self._now_ns, self._windows_down[upcoming][0] - 1
+        for effect in rest:
+            if isinstance(effect, Persist | Proposed | Held | Committed | Restored):
+                _EFFECT_HANDLERS[type(effect)](self, effect)
+            elif isinstance(effect, Send | Broadcast) and (block := effect.message.proposes()) is not None:
+                self._trace.proposed(self._now_ns, self.me, block, effect.message)  # later facts may name the block
+        self._now_ns = busy_ns
 
     def _call(
         self, event: Event, handler: Callable[Details, Answer], *details: Details.args, **more: Details.kwargs

@@ -335,8 +335,14 @@ class LaneReplica(Replica):
     def _on_car(self, sender: ReplicaId, car: Car) -> None:
         if car.block.proposer != sender:
             self.reject(sender, Reason.WRONG_LEADER)
-        else:
-            self._add_car(sender, car, self.now_ns + self.delta_ns)
+            return
+        block, missing = car.block, self.lanes.missing
+        awaited = missing.get(_claim_of(block))
+        self._add_car(sender, car, self.now_ns + self.delta_ns)
+        below = missing.get((sender, Tip(Height(block.height - 1), block.parent)))
+        # The fetch goes on below this car. A new one would begin at the author, who could drip its cars for ever.
+        if awaited and awaited.available and below and awaited.request.first_due_ns < below.request.first_due_ns:
+            below.request = awaited.request
 
     def _add_car(self, sender: ReplicaId, car: Car, ask_ns: int) -> None:
         """Validate and store the batch in `car`. If its predecessor is missing, request that at `ask_ns`."""

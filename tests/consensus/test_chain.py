@@ -370,3 +370,27 @@ def test_a_message_put_off_is_handled_in_the_same_event_even_if_nothing_was_emit
     unhurried.start({}, 0)
     (one,) = line(1)
     assert held(tell(unhurried, 1, Mined(one))) == [one]
+
+
+@pytest.mark.parametrize("names_parents", [False, True])
+def test_blocks_that_arrive_unasked_do_not_postpone_the_fetch(names_parents):
+    blocks, late = line(9), replica()
+    tell(late, 1, Mined(blocks[8]))
+    for now_ns, block in ((50, blocks[7]), (90, blocks[6])):
+        if names_parents:
+            tell(late, 2, Mined(Block(block.parent, block.height, 99, 2, Payload(0, 0, 0))), now_ns)
+        tell(late, 2, Ancestors((block,)), now_ns)
+    assert late._fetching.timer_ns == DELTA_NS
+    assert asked(list(late.fire("fetch", DELTA_NS))) == [(1, 6)]
+
+
+@pytest.mark.parametrize("namers", [(1, 2), (2, 1)])
+def test_a_liar_that_supplies_a_block_cannot_have_its_parent_evicted(namers, monkeypatch):
+    monkeypatch.setattr(chain, "MISSING_LIMIT", 32)
+    blocks, late = line(5), replica()
+    for by in namers:
+        tell(late, by, Mined(Block(blocks[4].id, 6, 6, by, Payload(0, 0, 0))))
+        tell(late, 2, Ancestors((blocks[4], blocks[3])))
+    for number in range(100):
+        tell(late, 2, Mined(made_up(number, 2)))
+    assert held(tell(late, 1, Ancestors(tuple(reversed(blocks[:3])))))[:5] == blocks

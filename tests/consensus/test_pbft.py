@@ -501,3 +501,10 @@ def test_a_restarted_backup_remembers_what_survived_into_its_view() -> None:
     assert SetTimer("fetch", DELTA_NS) in effects
     usurper = child(GENESIS, 1)
     assert tell(again, 1, PrePrepare(View(1), usurper)) == [Rejected(ReplicaId(1), Reason.EQUIVOCATION)]
+
+
+@pytest.mark.parametrize("window", [1, 2])
+def test_no_block_above_the_high_watermark_is_prepared(window):
+    replica = backup(window=window)
+    effects = [each for block in in_view_0(*range(1, 10)) for each in tell(replica, 0, PrePrepare(View(0), block))]
+    assert [each.message.height for each in effects if type(each) is Broadcast] == [*range(1, 3 * window + 1)]

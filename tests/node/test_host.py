@@ -421,3 +421,12 @@ def test_a_committee_of_one_goes_on_when_executing_is_all_that_takes_time() -> N
     stage.hosts[0].contract.n = 1
     heard = stage.run(20_000).told(0, "receive")
     assert heard[:3] == [(1_000, 0, VOTE), (2_000, 0, VOTE), (3_000, 0, VOTE)]
+
+
+@pytest.mark.parametrize("before", [(), (Persist("other", GENESIS),)])
+def test_a_crash_while_signing_does_not_split_a_commit_from_its_record(before):
+    one, two = payload_block(1, 0), payload_block(2, 0)
+    script = at_start(Committed(one), *before, Broadcast(VOTE), Committed(two), Persist("final", two), Broadcast(OTHER))
+    stage = Theatre(script, cpu=Cpu(sign_ns=30), down={0: [(20, None)]}).run()
+    assert stage.stores[0].recover()["final"] == two
+    assert stage.tape.events == [("committed", 0, 0), ("committed", 19, 0), ("stopped", 20, 0)]
