@@ -136,7 +136,13 @@ class ChainReplica(Replica):
         """Rebuild the block tree and the final chain from the persisted state `recovered`, and resume unfinished
         fetches."""
         orphans = []
+        # Orphans are persisted before their parents, and so before their transactions could be checked.
+        places = {block.id: place for place, block in enumerate(blocks_in(recovered))}
+        unchecked = {each.id for each in blocks_in(recovered) if places.get(each.parent, -1) > places[each.id]}
         for block in sorted(blocks_in(recovered), key=lambda block: block.height):
+            parent = self.tree.get(block.parent, Height(block.height - 1))
+            if parent is not None and block.id in unchecked and not self.has_valid_payload(block, parent):
+                continue
             if self.tree.insert(block):
                 self._fetching.quota.held_bytes += block_bytes(block)
             else:
@@ -183,12 +189,22 @@ class ChainReplica(Replica):
             fetching.proposed.pop(block.id, None)
             if awaited is not None:
                 released.append(awaited)
-                pending.extend(awaited.children)
+                pending.extend(child for child in awaited.children if self.has_valid_payload(child, block))
             self.on_held(block)
         # Highest block first: a lagging replica then jumps to the newest view instead of voting in every missed one.
         for awaited in reversed(released):
             for sender, message in awaited.messages:
                 self.handle_later(sender, message)
+
+    def hold_if_valid(self, sender: ReplicaId, block: Block) -> bool:
+        """Call `hold` and return True if the transactions of `block` are valid. Otherwise reject it, from `sender`."""
+        parent = self.tree.get(block.parent, Height(block.height - 1))
+        valid = parent is None or self.has_valid_payload(block, parent)  # without a parent, `hold` ignores the block
+        if valid:
+            self.hold(block)
+        else:
+            self.reject(sender, Reason.INVALID_TRANSACTIONS)
+        return valid
 
     def on_held(self, block: Block) -> None:
         """A hook that is called for each block that joins the block tree. It is called for a parent before its
@@ -229,7 +245,9 @@ class ChainReplica(Replica):
 
     def _pass_claims_down(self, entry: _Missing) -> None:
         """Count the peers that named a fetched block as having named its ancestors, down to the missing one."""
-        while entry.parent is not None and (below := self._missing.get(entry.parent) or self._orphans.get(entry.parent)):
+        while entry.parent is not None and (
+            below := self._missing.get(entry.parent) or self._orphans.get(entry.parent)
+        ):
             peers = [peer for peer in entry.named_by if peer not in below.named_by]
             if not peers:
                 return
@@ -325,7 +343,7 @@ class ChainReplica(Replica):
                 self.reject(sender, Reason.MALFORMED)
                 break
             if self.tree.get(block.parent, Height(block.height - 1)) is not None:
-                self.hold(block)
+                self.hold_if_valid(sender, block)
                 break
             # Persist orphans, so that another crash before the gap is closed does not restart the fetch.
             self.emit(Persist(block.id, block))

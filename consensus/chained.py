@@ -172,7 +172,8 @@ class ChainedReplica(ChainReplica):
             return
         if not self.holds_or_waits(justify.block, justify.height, sender, proposal):
             return
-        self.hold(block)
+        if not self.hold_if_valid(sender, block):
+            return
         self._elect(block, justify)
         self._learn(justify)
         self._enter(block.view, proposal.timeout_certificate)

@@ -136,6 +136,8 @@ class Reason(Enum):
     UNREQUESTED = "an answer to a question nobody asked"
     MALFORMED = "the fields contradict each other"
     UNKNOWN = "this protocol does not know such a message"
+    INVALID_TRANSACTIONS = "the block's transactions do not exist, or do not continue its parent's"
+    WRONG_STATE = "the state is not the one that the voters have signed"
 
 
 class Rejected(msgspec.Struct, frozen=True):

@@ -29,7 +29,7 @@ from quorbit.consensus.effects import (
     Settled,
 )
 from quorbit.consensus.messages import CastVote, Evidence, Message, votes_in
-from quorbit.consensus.replica import Dag, Lottery, Recovered, Replica, Seat
+from quorbit.consensus.replica import Dag, Lottery, Recovered, Replica, Seat, always_valid
 from quorbit.consensus.tally import Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, ReplicaId
 
@@ -117,6 +117,7 @@ class Group:
             tally=Tally,
             ballots=brought_one_by_one,
             elect=None,
+            valid=always_valid,  # the group's chain does not continue the outer chain's transactions
             connected=lambda peer: seat.connected(self.members[peer]),
         )
         self.replica = seat.member(protocol, own, self.members)

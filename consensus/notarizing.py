@@ -276,7 +276,8 @@ class NotarizingReplica(ChainReplica):
         if fault := self._fault_in(sender, proposal):
             self.reject(sender, fault)
         elif self.holds_or_waits(chain.notarization.block, chain.notarization.height, sender, proposal):
-            self.hold(block)
+            if not self.hold_if_valid(sender, block):
+                return
             self._enter_with(chain)
             if block.view == self.view:
                 self._consider(block)

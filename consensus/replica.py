@@ -31,6 +31,9 @@ NOT_RETURNED = "a handler returns nothing: it asks for effects with emit()"
 Payloads = Callable[[int, int, Block], AnyPayload]
 """`payloads(now_ns, max_bytes, parent)`: the transactions that may go into a child of `parent` now."""
 
+ValidPayload = Callable[[Block, Block, int], bool]
+"""`valid(block, parent, now_ns)`: True if the transactions of `block` exist, and continue those of `parent`."""
+
 ViewNames = Callable[[int], str]
 """A function that formats a view number for people: `Replica.view_name`, bound to a committee."""
 NUMBERED: ViewNames = "view {}".format
@@ -57,6 +60,10 @@ def honest_member(protocol: type[Replica], seat: Seat, members: Sequence[Replica
     """Create an honest replica for running `protocol` among `members`, a subset of the committee."""
     # This is the default of `Seat.member`.
     return protocol(seat)
+
+
+def always_valid(block: Block, parent: Block, now_ns: int) -> bool:
+    return True
 
 
 def always_connected(peer: ReplicaId) -> bool:
@@ -104,6 +111,8 @@ class Seat:
     """`connected(peer)` is False while the host has no connection to `peer`: from Δ after its crash until Δ after its
     restart. A protocol parameter `disconnect_ms` replaces the first Δ. Outages and Byzantine peers close no connection.
     Use it to avoid waiting, never for safety."""
+    valid: ValidPayload = always_valid
+    """The test behind `Replica.has_valid_payload`."""
 
 
 # The message patterns below describe each protocol at zero load.
@@ -341,6 +350,10 @@ class Replica(ABC):
     def payload_for(self, parent: Block) -> AnyPayload:
         """Return the pending transactions to put into a new block that extends `parent`, up to the block size limit."""
         return self._seat.payloads(self.now_ns, self._seat.block_max_bytes, parent)
+
+    def has_valid_payload(self, block: Block, parent: Block) -> bool:
+        """Return True if the transactions of `block` exist and continue those of `parent`. Check this before voting."""
+        return self._seat.valid(block, parent, self.now_ns)
 
     def emit(self, *effects: Effect) -> None:
         """Queue `effects`. The host carries them out in order once the current handler has returned."""

@@ -34,7 +34,9 @@ from quorbit.consensus.replica import (
     Replica,
     Seat,
     StateMachine,
+    ValidPayload,
     always_connected,
+    always_valid,
     honest_member,
 )
 from quorbit.consensus.storage import IN_MEMORY, Storage
@@ -195,6 +197,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         storage: Storage = IN_MEMORY,
         snapshot: Callable[[int, int], bytes | None] | None = None,
         clock: Clock | None = None,
+        valid: ValidPayload = always_valid,
     ) -> Callable[[], StateMachine]:
         """Return a function that creates the replica `me`. The host calls it at every start and restart.
 
@@ -237,6 +240,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
                 member=member,
                 storage=storage,
                 connected=connected,
+                valid=valid,
             )
             return make(seat)
 

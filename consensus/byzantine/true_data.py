@@ -168,9 +168,13 @@ class ForgeContent(Byzantine):
 
 
 def _forge(empty: AnyPayload, way: int) -> AnyPayload:
-    """Return a payload that, by `way`, has a transaction that does not exist (0), skips some (1) or goes back (2)."""
-    count, shift = int(way == 0), (0, 10**6, -1)[way]
+    """Return a payload that, by `way`, invents a transaction (0), skips some (1) or starts again (2)."""
+
+    def moved(first: int) -> int:
+        return first if way == 0 else 0 if way == 2 and empty.first else first + 10**6
+
+    count = int(way == 0)
     if isinstance(empty, Payload):
-        return Payload(empty.first + shift, count, 0)
-    lanes = (*((lane, first + shift, 0) for lane, first, _ in empty.lanes), *[(10**6, 0, 1)] * count)
-    return dataclasses.replace(empty, first=empty.first + shift, count=count, lanes=lanes)
+        return Payload(moved(empty.first), count, 0)
+    lanes = (*((lane, moved(first), 0) for lane, first, _ in empty.lanes), *[(10**6, 0, 1)] * count)
+    return dataclasses.replace(empty, first=moved(empty.first), count=count, lanes=lanes)

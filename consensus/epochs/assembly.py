@@ -11,7 +11,7 @@ import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, Part, wrap_in_adversaries
 from quorbit.consensus.epochs.handover_lies import BACKDATER, HandoverLies, backdated
-from quorbit.consensus.epochs.instance import stamped
+from quorbit.consensus.epochs.instance import anchored, stamped
 from quorbit.consensus.epochs.messages import wrapper_type
 from quorbit.consensus.epochs.participant import Participant, SyncRules
 from quorbit.consensus.membership import Membership
@@ -51,7 +51,9 @@ def build_participant(
         voters = membership.committees[epoch]
         seat = replace(host, me=seats[host.me], connected=lambda peer: host.connected(voters[peer]))
         if membership.length_ns is not None:
-            seat = replace(seat, payloads=stamped(host.payloads, epoch, anchor))
+            seat = replace(
+                seat, payloads=stamped(host.payloads, epoch, anchor), valid=anchored(host.valid, epoch, anchor)
+            )
             if inside:  # a behaviour may change the payloads or the clock, and the stamps must follow
                 make = partial(stamp_again, epoch)
         seated = [_with_seats(each, seats) for each in inside]

@@ -15,7 +15,14 @@ from quorbit.consensus.byzantine.lying import Equivocate
 from quorbit.consensus.byzantine.true_data import ForgeContent
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Multicast, Persist, Send
 from quorbit.consensus.epochs.chain_server import LogEntry
-from quorbit.consensus.epochs.messages import Attestation, FinalBlocks, FinalityProof, StateSnapshot, SyncRequest, extend_digest
+from quorbit.consensus.epochs.messages import (
+    Attestation,
+    FinalBlocks,
+    FinalityProof,
+    StateSnapshot,
+    SyncRequest,
+    extend_digest,
+)
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Message
 from quorbit.consensus.replica import Payloads

@@ -22,7 +22,7 @@ from quorbit.consensus.effects import (
 )
 from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, LanePayload, Message
-from quorbit.consensus.replica import Payloads, Recovered, StateMachine
+from quorbit.consensus.replica import Payloads, Recovered, StateMachine, ValidPayload
 from quorbit.consensus.types import ReplicaId
 
 MakeReplica = Callable[[int, Block], StateMachine]
@@ -42,6 +42,18 @@ def stamped(payloads: Payloads, epoch: int, anchor: Block = GENESIS) -> Payloads
         return LanePayload(found.first, found.count, found.size_bytes, (), stamp=(epoch, now_ns))
 
     return stamp
+
+
+def anchored(valid: ValidPayload, epoch: int, anchor: Block) -> ValidPayload:
+    """Wrap the test `valid`, so that the transactions of an epoch's first block must follow those of `anchor`."""
+
+    def check(block: Block, parent: Block, now_ns: int) -> bool:
+        if parent.height or not epoch:
+            return valid(block, parent, now_ns)
+        # A host that joined the epoch through a snapshot has no anchor, but the first block is then final already.
+        return not anchor.height or valid(block, anchor, now_ns)
+
+    return check
 
 
 class Instance:

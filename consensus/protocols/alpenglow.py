@@ -479,8 +479,7 @@ class Alpenglow(ChainReplica):
         if sender != self.leader(block.view) or block.proposer != sender:
             self.reject(sender, Reason.WRONG_LEADER)
         elif self._open(block.view) and self.holds_or_waits(block.parent, block.height - 1, sender, message):
-            self.hold(block)
-            slot = self._open(block.view)
+            slot = self._open(block.view) if self.hold_if_valid(sender, block) else None
             if slot is not None and slot.proposed is None:
                 slot.proposed, slot.came_ns = block, self.now_ns
                 self._try_to_notarize(block.view)

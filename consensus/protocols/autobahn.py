@@ -668,7 +668,8 @@ class Autobahn(LaneReplica):
                 for lane, tip in lacking:
                     self._want(lane, tip, lane, self.now_ns)
                 break
-            for block in self.lanes.order(proven.cut.tips):
+            # A vote for an uncertified tip may precede the check of its transactions, so all skip an invalid one here.
+            for block in filter(self._is_valid, self.lanes.order(proven.cut.tips)):
                 self._count += 1
                 if self._count > self._to_repeat:
                     self.emit(Committed(block))

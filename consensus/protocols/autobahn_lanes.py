@@ -394,9 +394,15 @@ class LaneReplica(Replica):
         Nothing is sent if this replica has already acknowledged a conflicting or newer batch from that author.
         """
         last = self.lanes.acknowledged[block.proposer]
-        if block.height > last.height or block.id == last.block:
+        if not self._is_valid(block):
+            self.reject(block.proposer, Reason.INVALID_TRANSACTIONS)
+        elif block.height > last.height or block.id == last.block:
             tip = self.lanes.acknowledged[block.proposer] = Tip(block.height, block.id)
             self.emit(Send(block.proposer, Acknowledge(block.proposer, tip)))
+
+    def _is_valid(self, block: Block) -> bool:
+        """Return True if the transactions of a batch are valid. All its predecessors must have arrived."""
+        return self.has_valid_payload(block, self.lanes.held[block.parent])
 
     def _want(self, lane: ReplicaId, tip: Tip, source: ReplicaId, ask_ns: int, *, available: bool = True) -> None:
         """Schedule a request to the peer `source` for the missing transaction batch `tip`, at the time `ask_ns`.

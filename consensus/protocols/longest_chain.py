@@ -148,7 +148,7 @@ class LongestChain(ChainReplica):
         if block.proposer != sender or block.height < 1:
             self.reject(sender, Reason.WRONG_LEADER)
         elif self.holds_or_waits(block.parent, block.height - 1, sender, message):
-            self.hold(block)
+            self.hold_if_valid(sender, block)
 
     def _await_instant(self, after_ns: int) -> None:
         """Set a timer for the first time after `after_ns` at which this miner finds a block."""

@@ -307,7 +307,10 @@ class MonadBft(ChainedReplica):
         """
         # If the block's parent is missing, `message` is handled again once the parent has been fetched.
         block, justify = tip.block, tip.justify
-        if not self.holds_or_waits(justify.block, justify.height, sender, message):
+        if not (parent := self.holds_or_waits(justify.block, justify.height, sender, message)):
+            return
+        if not self.has_valid_payload(block, parent):
+            self.reject(sender, Reason.INVALID_TRANSACTIONS)
             return
         self._proposals.setdefault(block.id, tip.as_tip())
         self.hold(block)

@@ -259,6 +259,8 @@ class _Wanted:
     depth: int
     """The number of rounds below `round` for which earlier vertices of the same author are requested too."""
     waiting: list[Vertex] = field(default_factory=list)
+    steps: int = 0
+    """The number of missing vertices in a row whose arrival led to this one."""
 
 
 def _vertex_bytes(vertex: Vertex) -> int:
@@ -584,12 +586,12 @@ class Mysticeti(Replica):
             elif vertex.name.vertex not in self.graph.held:
                 if not self._names_true_places(vertex):
                     self.reject(sender, Reason.MALFORMED)
-                elif self._continues(vertex):
+                elif fault := self._fault_in_block(vertex):
+                    self.reject(sender, fault)
+                else:
                     self._insert(vertex)
                     self.emit(Persist(vertex.name.vertex, vertex), Held(vertex.block), SetTimer(_NEXT, 0))
                     pending += self._waited_for(vertex.name.vertex)
-                else:
-                    self.reject(sender, Reason.WRONG_PARENT)
 
     def _keep_spare(self, vertex: Vertex) -> None:
         theirs = [name for name, each in self._spare.items() if each.name.author == vertex.name.author]
@@ -619,13 +621,15 @@ class Mysticeti(Replica):
         held = self.graph.held
         return tuple([held[each.vertex].name for each in vertex.references]) == vertex.references
 
-    def _continues(self, vertex: Vertex) -> bool:
-        """Return True if the block in `vertex` directly extends the previous block by the same author."""
+    def _fault_in_block(self, vertex: Vertex) -> Reason | None:
+        """Return the reason to reject the block in `vertex`, or None if it continues its author's previous block."""
         # The first reference in `vertex` leads to the author's previous block.
         first, block = next(iter(vertex.references), None), vertex.block
         own = first is not None and first.author == block.proposer
         last = self.graph.held[first.vertex].block if first is not None and own else GENESIS
-        return block.parent == last.id and block.height == last.height + 1
+        if block.parent != last.id or block.height != last.height + 1:
+            return Reason.WRONG_PARENT
+        return None if self.has_valid_payload(block, last) else Reason.INVALID_TRANSACTIONS
 
     def _insert(self, vertex: Vertex) -> None:
         self.graph.insert(vertex)
@@ -753,7 +757,13 @@ class Mysticeti(Replica):
             # An author that shows each replica a different history reveals more with each answer: double the depth.
             before = self._wanted.get(name.vertex)
             depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.request.in_flight else 2
-            wanted = self._wanted[missing] = _Wanted(Request(self._seat, name.author, ask_ns), name.round, depth)
+            # It could also drip its history, so from the third step on the other peers are asked in turn, and at once.
+            steps = 0 if before is None else before.steps + 1
+            request = Request(self._seat, name.author, ask_ns)
+            if steps > 2:
+                request = Request(self._seat, ReplicaId((name.author + steps) % self.committee.n), self.now_ns)
+                self._ask_at(self.now_ns)
+            wanted = self._wanted[missing] = _Wanted(request, name.round, depth, steps=steps)
         else:
             wanted.request.add_source(name.author)
             wanted.round = min(wanted.round, name.round)

@@ -246,8 +246,8 @@ class OrbitBft(Pbft):
         block = proposal.block
         if self.holds_or_waits(block.parent, block.height - 1, sender, proposal):
             plane.deferred[block.id] = sender, proposal
-            self.hold(block)
-            self._join(plane, block, proposal)
+            if self.hold_if_valid(sender, block):
+                self._join(plane, block, proposal)
 
     def _join(self, plane: OwnPlane, block: Block, proposal: PrePrepare | None) -> PlaneAgreement | None:
         """Return the PBFT instance in which this orbital plane agrees on `block`, starting the instance if needed.
@@ -275,7 +275,7 @@ class OrbitBft(Pbft):
         if height <= self.tree.final.height:
             return
         if proposal is not None and self.holds_or_waits(proposal.block.parent, height - 1, sender, message):
-            self.hold(proposal.block)
+            self.hold_if_valid(sender, proposal.block)
         block = self.holds_or_waits(name, height, sender, message)
         agreement = None if block is None else self._join(plane, block, proposal)
         if agreement is not None and agreement.group is not None:

@@ -307,13 +307,13 @@ class Pbft(ChainReplica):
             return
         elif self.holds_or_waits(block.parent, block.height - 1, sender, message):
             accepted = self.accepted.get(block.height)
+            continues = block.parent in (self.tree.final.id, self._accepted_id(block.height - 1))
             if view < self.view or block.height > self.tree.final.height + WATERMARK_WINDOWS * self.parameters.window:
                 # Others may still vote in that view, or may have committed more: store the block, but do not vote.
-                self.hold(block)
+                self.hold_if_valid(sender, block)
             elif self._survivors or (accepted is not None and accepted != block):
                 self.reject(sender, Reason.EQUIVOCATION)
-            elif accepted is None and block.parent in (self.tree.final.id, self._accepted_id(block.height - 1)):
-                self.hold(block)
+            elif accepted is None and continues and self.hold_if_valid(sender, block):
                 self._accept(block)
                 self._propose()
 

@@ -193,7 +193,8 @@ class Streamlet(ChainReplica):
             if block.view == self.view:
                 self._delayed.add(block.view)
             return
-        self.hold(block)
+        if not self.hold_if_valid(sender, block):
+            return
         self._learn(justify)
         if (block.view != self.view and block.view not in self._delayed) or self.voted >= block.view:
             return

@@ -380,7 +380,8 @@ class Tendermint(ChainReplica):
 
     def _is_valid_value(self, proposal: TendermintProposal) -> bool:
         """Return True if the proposal is well formed and its block extends the last decision: the paper's valid(v)."""
-        return self._is_well_formed(proposal) and proposal.block.parent == self.tree.final.id
+        block, final = proposal.block, self.tree.final
+        return self._is_well_formed(proposal) and block.parent == final.id and self.has_valid_payload(block, final)
 
     def _backs(self, polka: QuorumCertificate, proposal: TendermintProposal) -> bool:
         return polka.block == proposal.block.id and self._is_valid_value(proposal)
@@ -461,8 +462,7 @@ class Tendermint(ChainReplica):
         if new and (view <= self.view or view == self.first_view(self.height + 1)):
             # The block interval counts from here: repeated proposals, or those of far rounds, must not restart it.
             self._seen_ns = self.now_ns
-        if sound:
-            self.hold(block)
+        if sound and self.hold_if_valid(sender, block):
             self._decide_pending()
         self._skip_to(view)
         self._advance()

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from quorbit.consensus.messages import Message, Proposal, Timeout, Vote
+from quorbit.consensus.messages import Fetch, Message, Proposal, Timeout, Vote
 from quorbit.consensus.replica import AllToAll, Chained, ProtocolFacts, Replica, Shape, Star, TwoPaths
 from quorbit.node.external import lines
 from quorbit.node.external.command import Command
@@ -23,6 +23,8 @@ _NEEDS: Final[Mapping[str, tuple[type[Message], ...]]] = {
     **dict.fromkeys(("equivocate", "fork", "deep_fork", "two_chains"), (Proposal, Opaque)),
     **dict.fromkeys(("borrowed_certificate", "old_certificate"), (Proposal, Opaque)),
     "old_timeout": (Timeout,),
+    **dict.fromkeys(("propose_in_advance", "forge_content"), (Proposal, Opaque)),
+    "ask_for_everything": (Fetch,),
 }
 """For each Byzantine behaviour that edits fields of messages, the types of which a program must send at least one."""
 

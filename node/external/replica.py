@@ -101,6 +101,11 @@ class ProgramReplica(Replica):
             known = message, _encode(to_line(message)), carried_blocks(message)
             _encoded.put(id(message), known)
         for block in known[2]:
+            # A program sees no transactions, so they are checked for it wherever the parent has arrived.
+            parent = self._reader.blocks.get(block.parent)
+            if parent is not None and not self.has_valid_payload(block, parent):
+                self.reject(sender, Reason.INVALID_TRANSACTIONS)
+                return
             self._reader.blocks[block.id] = block
         self._handle(_MESSAGE_EVENT % (self._number, self.now_ns, sender, known[1]))
 

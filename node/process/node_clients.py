@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from quorbit.consensus.messages import Block, LanePayload
+from quorbit.consensus.messages import AnyPayload, Block, LanePayload
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Clock
@@ -24,7 +24,7 @@ from quorbit.node.process.parcels import LaneEntries
 from quorbit.node.process.trace_log import CommittedRecord, SharedRecord, TraceRecord, TransactionRecord
 from quorbit.node.trace_observers import Trace
 from quorbit.node.transactions.client_intake import Admission, Batch, Intake, Transaction
-from quorbit.node.transactions.client_mempools import Lane, Lanes, Ready
+from quorbit.node.transactions.client_mempools import Lane, Lanes, Ready, continues
 from quorbit.node.transactions.mempool_handover import CommitteeIntake, Handover, Pull
 
 ARRIVAL: Final = Struct("<3q2i")
@@ -88,6 +88,10 @@ class ReplicatedLanes(Lanes):
                 if end >= self._retained_from[number] + max(2 * _RETAINED, len(lane) - end):
                     self._retained_from[number] = end - _RETAINED
                     lane.forget(end - _RETAINED)
+
+    def valid(self, payload: AnyPayload, parent: Block, now_ns: int) -> bool:
+        """Check only the offsets, because the copies of remote queues lag and are pruned."""
+        return continues(payload, parent.payload)
 
     def unpublished(self, replica: int) -> Iterator[LaneEntries]:
         """Yield updates that tell the other processes which transactions `replica` has accepted since the last call."""

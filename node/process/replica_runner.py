@@ -38,6 +38,7 @@ from quorbit.node.process.trace_log import ArrivalLog, BlockLog, TraceLog, recor
 from quorbit.node.random_streams import python_random
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.transactions.client_intake import Admission
+from quorbit.node.transactions.mempool import payload_judge
 
 RESEND_WINDOW_NS = 60_000_000_000
 """Wall time after its due time for which a message can be resent. A node gives up after a broker outage this long."""
@@ -159,7 +160,14 @@ class ReplicaRunner:
         self._host = TimedHost(
             self.me,
             config.spawner(
-                shared.protocol, self.me, payloads, self._misbehaviours, storage=storage, snapshot=snapshot, clock=clock
+                shared.protocol,
+                self.me,
+                payloads,
+                self._misbehaviours,
+                storage=storage,
+                snapshot=snapshot,
+                clock=clock,
+                valid=payload_judge(shared.mempool),
             ),
             clock=clock,
             notary=shared.notary,

@@ -385,18 +385,12 @@ class Lanes(Observer):
         It must continue each mempool queue exactly where `parent` stopped, with transactions that arrived by `now_ns`.
         Its stated count, size and content must match those transactions.
         """
-        before = {lane: first + count for lane, first, count in parent.payload.lanes}
-        named = [lane for lane, _, _ in payload.lanes]
-        if named != sorted(set(named)) or not before.keys() <= set(named) <= self.lanes.keys():
-            return False
         return (
-            all(
-                first == before.get(lane, 0)
-                and (count == 0 or 0 < count <= bisect_right(self.lanes[lane].entered_ns, now_ns) - first)
+            continues(payload, parent.payload)
+            and all(
+                lane in self.lanes and (not count or first + count <= bisect_right(self.lanes[lane].entered_ns, now_ns))
                 for lane, first, count in payload.lanes
             )
-            and payload.first == parent.payload.end
-            and payload.count == sum(count for _, _, count in payload.lanes)
             and payload.size_bytes == self._size(payload.lanes)
             and (self.contents is None or content_of(payload).transactions == self.contents.select(payload.lanes))
         )
@@ -436,6 +430,18 @@ class Lanes(Observer):
 
     def _size(self, spans: tuple[Span, ...] | list[Span]) -> int:
         return sum(self.lanes[lane].bytes_of(first, first + count) for lane, first, count in spans if count)
+
+
+def continues(payload: AnyPayload, previous: AnyPayload) -> bool:
+    """Return True if `payload` continues each mempool queue exactly where `previous` stopped, and its counts agree."""
+    before = {lane: first + count for lane, first, count in previous.lanes}
+    named = [lane for lane, _, _ in payload.lanes]
+    return (
+        named == sorted({*named, *before})
+        and all(first == before.get(lane, 0) and count >= 0 for lane, first, count in payload.lanes)
+        and payload.first == previous.end
+        and payload.count == sum(count for _, _, count in payload.lanes)
+    )
 
 
 def end_of(payload: AnyPayload, lane: int) -> int:

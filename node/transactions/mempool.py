@@ -17,9 +17,10 @@ from typing import Protocol
 
 import numpy as np
 
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.messages import AnyPayload, Block, LanePayload, Payload
-from quorbit.consensus.replica import Payloads
-from quorbit.consensus.types import ReplicaId
+from quorbit.consensus.replica import Payloads, ValidPayload
+from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.node.downtimes import Downtimes, hosts_up
 
@@ -27,6 +28,8 @@ Gaps = Callable[[int], IntArray | list[int]]
 """`gaps(count)` draws the next `count` times between arrivals, in ns."""
 
 _CHUNK, _LARGEST_CHUNK = 4096, 1 << 20
+_JUDGED = 4096
+"""Number of the newest valid blocks that need no second check."""
 
 
 class Pool(Protocol):
@@ -56,6 +59,23 @@ class Pool(Protocol):
 
     def entries_ns(self, payload: AnyPayload) -> Sequence[int]:
         """Return the time at which each transaction in `payload` entered a mempool, in the order of `arrivals_ns`."""
+
+
+def payload_judge(pool: Pool) -> ValidPayload:
+    """Return the test with which all replicas of a process check a block's transactions against `pool`."""
+    # Sharing saves time. An invalid block also stays invalid, even if its transactions are submitted later.
+    valid, invalid = BoundedDict[BlockId, bool](_JUDGED), set[BlockId]()
+
+    def judge(block: Block, parent: Block, now_ns: int) -> bool:
+        if block.id in valid:
+            return True
+        if block.id in invalid or not pool.valid(block.payload, parent, now_ns):
+            invalid.add(block.id)
+            return False
+        valid.put(block.id, True)
+        return True
+
+    return judge
 
 
 class Mempool:

@@ -8,7 +8,7 @@ agreement and commit order.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -27,6 +27,7 @@ from quorbit.node.wire import Envelope
 from quorbit.time_units import format_duration
 
 _CACHE_LIMIT = 1 << 16
+_INVALID_TRANSACTIONS = "carries transactions that were not submitted by then or are already in its chain"
 _MAX_MESSAGES = 5
 
 
@@ -278,9 +279,11 @@ class Validity(Check):
         mempool: Pool,
         entitled: ProposerRule,
         name_of: ViewNames = NUMBERED,
+        discard: Callable[[Block], None] | None = None,
     ) -> None:
+        """Create the check. It calls `discard` with each committed block whose transactions are invalid."""
         super().__init__()
-        self._name_of = name_of
+        self._name_of, self._discard = name_of, discard
         self._led = not isinstance(facts.shape, Lottery | Dag)
         self._committee = committee
         self._entitled = entitled
@@ -311,7 +314,7 @@ class Validity(Check):
         elif parent is None or block.height != parent.height + 1:
             fault = "has a parent that nobody proposed"
         elif not self._mempool.valid(block.payload, parent, now_ns):
-            fault = "carries transactions that were not submitted by then or are already in its chain"
+            fault = _INVALID_TRANSACTIONS
         self._proposed[block.id] = (block, fault)
         self._unsent.setdefault(replica, set()).add(block.id)
         self._known[block.id] = block
@@ -337,6 +340,8 @@ class Validity(Check):
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         self.seen += 1
         _, fault = self._proposed.get(block.id, (block, "was never proposed"))
+        if fault == _INVALID_TRANSACTIONS and self._discard is not None:
+            self._discard(block)
         if not fault and self._committee.n > 1 and block.id not in self._signed:
             fault = "was never sent with a good signature"
         if fault:

@@ -101,7 +101,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     )
     membership, rules = setup.config.membership, setup.config.sync
     if membership is None or rules is None:
-        return replace(watch, checks=[*_protocol_checks(setup, honest, mempool, notary), *watch.checks])
+        return replace(watch, checks=[*_protocol_checks(setup, ledger, honest, mempool, notary), *watch.checks])
     from quorbit.checks.chain_of_epochs import EpochVoters, OneChain
     from quorbit.checks.epoch_router import EpochRouter
 
@@ -109,7 +109,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     if membership.length_ns is not None and isinstance(mempool, Lanes) and setup.submissions is not None:
         stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
     chain = OneChain(membership, mempool, stranded)
-    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, partial(_protocol_checks, setup))
+    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, partial(_protocol_checks, setup, ledger))
     return replace(
         watch,
         checks=[*router.checks, chain, EpochVoters(membership, setup.committee, honest, chain), *watch.checks],
@@ -120,7 +120,9 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     )
 
 
-def _protocol_checks(setup: Setup, honest: frozenset[int], mempool: Pool, notary: Notary) -> list[Check]:
+def _protocol_checks(
+    setup: Setup, ledger: Ledger, honest: frozenset[int], mempool: Pool, notary: Notary
+) -> list[Check]:
     """Create the safety checks for one committee. `honest` has the numbers of its honest replicas."""
     facts, committee = setup.facts, setup.committee
     order: list[Check] = [Agreement(frozenset(range(committee.n)) - honest)]
@@ -131,7 +133,7 @@ def _protocol_checks(setup: Setup, honest: frozenset[int], mempool: Pool, notary
         order.append(CommitOrder(committee.n))
     checks = [
         *order,
-        Validity(facts, committee, notary, mempool, proposer_rule(setup), setup.view_name),
+        Validity(facts, committee, notary, mempool, proposer_rule(setup), setup.view_name, ledger.discard_transactions),
         NoDoubleVote(facts, honest, setup.view_name),
         CertificateSoundness(facts, committee, notary, honest, setup.view_name),
         *([Elections(honest, setup.view_name)] if facts.elected else []),

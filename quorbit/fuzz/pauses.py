@@ -45,7 +45,7 @@ class _LongestPause(Observer):
 
 
 def play_attack(name: str, seed: int, number: int) -> Search:
-    """Play the attack `number` against the protocol `name`. A failure has the key -1 - `number`, unlike the search's."""
+    """Play attack `number` against the protocol `name`. A failure has the key -1 - `number`, unlike the search's."""
     protocol = load_protocol(name)
     if protocol.facts.crashes_only or isinstance(protocol.facts.shape, Lottery):
         return Search()
@@ -55,7 +55,7 @@ def play_attack(name: str, seed: int, number: int) -> Search:
 
 
 def judge_attack(tables: Tables, protocol: type[Replica]) -> Trial:
-    """Run a scenario whose first fault is an attack. Return the checks that fail, unless a silent replica fails them."""
+    """Run a scenario whose first fault is an attack. Return the checks that fail, unless silence fails them too."""
     attack, *others = tables["fault"]
     pause_s, failed = _play(tables, protocol)
     if not failed and pause_s <= ALLOWANCE_S:

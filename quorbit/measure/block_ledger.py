@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterable
 from operator import attrgetter
 from typing import Final
 
+import msgspec
 import numpy as np
 
-from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, Message
+from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, LanePayload, Message
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.contract import BreachError
@@ -63,6 +64,12 @@ class Ledger(Observer):
         self._speculated_ns: dict[int, int] = {}
         """Times of speculative finality by flat (block, replica) index. Sparse, because few protocols speculate."""
         self._tips: list[Block] = [GENESIS] * n
+
+    def discard_transactions(self, block: Block) -> None:
+        """Count `block` as empty from now on, because the transactions that it names are invalid."""
+        row, stamp = self.row(block.id), getattr(block.payload, "stamp", msgspec.UNSET)
+        self.blocks[row] = msgspec.structs.replace(self.blocks[row], payload=LanePayload(0, 0, 0, (), stamp=stamp))
+        self.blocks[row].__dict__["id"] = block.id
 
     # Queries for the metrics
 

@@ -24,7 +24,7 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.store import MemoryArchive, MemoryStore, NoStore
 from quorbit.node.trace_observers import Observer, Trace
-from quorbit.node.transactions.mempool import Pool
+from quorbit.node.transactions.mempool import Pool, payload_judge
 from quorbit.virtual.client_streams import build_clients, build_intake, build_lanes
 from quorbit.virtual.messaging import Messaging, build_messaging
 from quorbit.world.run_settings import Setup
@@ -75,8 +75,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     lanes = None if submissions is None else build_lanes(submissions, n)
     mempool = config.mempool(protocol.facts) if lanes is None else lanes
     watch = watch_run(setup, mempool, notary)
-    misbehaviours = Counter[int]()
-    clock = VirtualClock()
+    misbehaviours, clock, valid = Counter[int](), VirtualClock(), payload_judge(mempool)
     trace = Trace([*watch.observers(), *(() if lanes is None else (lanes,)), *observers])
     stack = channels(config.conditions, world.whole_plan, config.rng)
     store_class = MemoryStore if any(end_ns is not None for each in setup.down for _, end_ns in each) else NoStore
@@ -93,6 +92,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
                 Tally if ballots is None else ballots.tally(i),
                 brought_one_by_one if ballots is None else ballots.ballots(i),
                 snapshot=None if executor is None else executor.snapshot,
+                valid=valid,
                 clock=clock,
             ),
             clock=clock,
