@@ -69,9 +69,9 @@ class MyProtocol(ChainReplica):
         extends = block.parent == justify.block and block.height == justify.height + 1
         if not extends or block.proposer != sender or sender != self.leader(block.view):
             self.reject(sender, Reason.MALFORMED)
-        elif self.learn(justify, sender, proposal) and self.hold_if_valid(sender, block):
-            unvoted = block.view == self.view > self.voted.view
-            if unvoted and justify.view >= self.lock.view:
+        elif self.learn(justify, sender, proposal):
+            valid = self.hold_if_valid(sender, block)
+            if valid and block.view == self.view > self.voted.view and justify.view >= self.lock.view:
                 self.voted = block
                 vote = Vote("certify", block.view, block.height, block.id)
                 self.emit(Persist("voted", block), Adopted(block), Broadcast(vote))
