@@ -50,10 +50,16 @@ _FORMULA: Final = re.compile(r"(?![+-]\d+(\.\d+)?([eE][+-]?\d+)?\Z)[=+\-@\t\r\nï
 
 
 def markdown_table(
-    header: Sequence[str], rows: Iterable[Sequence[str]], *, names: int = 1, title: str = "", notes: Sequence[str] = ()
+    header: Sequence[str],
+    rows: Iterable[Sequence[str]],
+    *,
+    names: int = 1,
+    trailing: int = 0,
+    title: str = "",
+    notes: Sequence[str] = (),
 ) -> str:
-    """Format a Markdown table. `names` is the number of leading text columns; the other columns hold numbers."""
-    rule = ["---" if index < names else "--:" for index in range(len(header))]
+    """Format a Markdown table. Columns hold numbers, except the first `names` and the last `trailing`."""
+    rule = ["--:" if names <= index < len(header) - trailing else "---" for index in range(len(header))]
     lines = [_markdown_line(header), rule, *map(_markdown_line, rows)]
     table = "".join(f"| {' | '.join(line)} |\n" for line in lines)
     above = [f"{_markdown_paragraph(title)}:\n"] if title else []
@@ -70,12 +76,18 @@ def _markdown_paragraph(text: str) -> str:
 
 
 def latex_table(
-    header: Sequence[str], rows: Iterable[Sequence[str]], *, names: int = 1, title: str = "", notes: Sequence[str] = ()
+    header: Sequence[str],
+    rows: Iterable[Sequence[str]],
+    *,
+    names: int = 1,
+    trailing: int = 0,
+    title: str = "",
+    notes: Sequence[str] = (),
 ) -> str:
-    """Format a LaTeX booktabs table. `names` is the number of leading text columns; the other columns hold numbers."""
+    """Format a LaTeX booktabs table. Columns hold numbers, except the first `names` and the last `trailing`."""
     above = [rf"\multicolumn{{{len(header)}}}{{l}}{{{_latex_text(title)}}} \\"] if title else []
     lines = [*above, r"\toprule", _latex_line(header), r"\midrule", *map(_latex_line, rows), r"\bottomrule"]
-    columns = "l" * names + "r" * (len(header) - names)
+    columns = "l" * names + "r" * (len(header) - names - trailing) + "l" * trailing
     below = [rf"\par{{\footnotesize {_latex_text(note)}\par}}" for note in notes]
     return "\n".join([rf"\begin{{tabular}}{{{columns}}}", *lines, r"\end{tabular}", *below, ""])
 

@@ -115,7 +115,7 @@ def _draw_study(
             raise typer.BadParameter(f"{scale}: must be auto, linear or log", param_hint=f"--{name[0]}-scale")
     if not is_drawable(study):
         raise typer.BadParameter("this study has no values to draw", param_hint="STUDY")
-    crowded = len(study.shown) > 1 or len(study.capacities) > 4  # several panels, or many saturation curves
+    crowded = len(study.shown) > 1 or len(study.capacities) > 4 or study.changes  # too much for one column
     width_mm = width_mm or WIDTHS_MM["page" if crowded else "column"]
     _save(chart(study, width_mm / INCH_MM, **scales), out or Path(f"{study.name}.pdf"))
     return DONE

@@ -27,7 +27,9 @@ def _percent(text: str) -> float:
     return value
 
 
-Repeat = Annotated[int | None, typer.Option(metavar="N", min=1, help="Number of repetitions. [default: 10]")]
+Repeat = Annotated[
+    int | None, typer.Option(metavar="N", min=1, help="Number of repetitions. [default: 10; 5 for --sensitivity]")
+]
 Until = Annotated[
     float | None,
     typer.Option(metavar="P%", parser=_percent, help="Repeat until each interval is at most ±P % wide, e.g. 2%."),
@@ -64,6 +66,9 @@ def sweep(
     saturate: Annotated[
         bool, typer.Option("--saturate", help="Find the maximum load, and draw latency against throughput.")
     ] = False,
+    sensitivity: Annotated[
+        bool, typer.Option("--sensitivity", help="Change one assumption at a time, and show which ones matter.")
+    ] = False,
     repeat: Repeat = None,
     until: Until = None,
     metric: MetricKey = None,
@@ -77,7 +82,7 @@ def sweep(
 ) -> int:
     """Vary a scenario's keys and compare the results."""
     given = _given_keys(vary, settings_of(seed, sets), repeat, until, metric, over)
-    given |= {"saturate": True} if saturate else {}
+    given |= {key: True for key, chosen in (("saturate", saturate), ("sensitivity", sensitivity)) if chosen}
     return _sweep(scenario, given, StudyRunOptions(workers, scheduler, out, form))
 
 

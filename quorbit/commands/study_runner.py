@@ -22,6 +22,7 @@ from quorbit.commands.terminal import (
     print_table,
     report_scheduler_errors,
     report_write_errors,
+    table_width,
     uninterrupted,
     warn,
 )
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from quorbit.study.row import Job, Row
     from quorbit.study.study_file import Study
     from quorbit.study.sweep import Execute, Rows
+    from quorbit.study.tables import Table
 
 FORMS: Final = ("table", "markdown", "latex", "csv", "json")
 _ONLY_STORED: Final = ("scenario_toml", "command", "asked", "runs")
@@ -45,6 +47,8 @@ MOST_RUNS: Final = 1_000_000
 """Maximum number of runs in a study. All jobs are built and kept in memory before the first one starts."""
 _MORE: Final = 10
 """Number of repetitions that `--until` adds at a time."""
+_WRAPPED: Final = 22
+"""Width in characters down to which a table's column may be wrapped."""
 
 
 @dataclass(frozen=True)
@@ -74,9 +78,8 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
     rows = _rows_in(folder)
     folder.mkdir(parents=True, exist_ok=True)
     plan = plan.with_determinism_checked()
-    if plan.notes:
-        warn(note.text for note in plan.notes)
-    plan = _search_loads(plan, rows, execute)
+    warn(note.text for note in plan.notes if note.kind == "programs")
+    plan = _run_trials(plan, rows, execute)
     sweep = plan.sweep
     groups: list[list[Job]] = []
 
@@ -130,20 +133,19 @@ def collect_rows(name: str, groups: "Sequence[Sequence[Job]]", workers: int | No
     return rows.of([job for group in groups for job in group])
 
 
-def _search_loads(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
-    """Find the highest load that each variant sustains, and return a study plan that tests loads near that limit.
-
-    This applies only to studies run with `--saturate`. Any other plan is returned unchanged.
-    """
+def _run_trials(plan: "Plan", rows: "Rows", execute: "Execute") -> "Plan":
+    """Make the trial runs of `--saturate` or `--sensitivity`, and return the plan with their loads or run lengths."""
     from quorbit.study.sweep import run_missing_jobs
+
+    doing = "searching for the knee" if plan.study.saturate else "finding the steady state"
 
     def run(jobs: "Sequence[Job]") -> "list[Row]":
         for done in run_missing_jobs([[job] for job in jobs], rows, execute):
-            line.say(f"searching for the knee: {done} / {len(jobs)} runs of this step")
+            line.say(f"{doing}: {done} / {len(jobs)} runs of this step")
         return rows.of(jobs)
 
     with ProgressLine("planning the runs") as line:
-        return plan.with_loads(run)
+        return plan.with_trials(run)
 
 
 def _rows_in(folder: Path) -> "Rows":
@@ -261,18 +263,32 @@ def print_comparison(findings: "Findings", form: str) -> None:
 
 def _render(findings: "Findings") -> "RenderableType":
     from rich.console import Group
-    from rich.table import Table
 
     from quorbit.study.tables import make_tables, table_footnotes
 
     tables = make_tables(findings)
     parts: list[RenderableType] = [findings.verdict]
     for each in tables:
-        table = Table(box=None)
-        for index, name in enumerate(each.header):
-            table.add_column(name, overflow="fold", justify="left" if index < each.names else "right")
-        for cells in each.texts:
-            table.add_row(*cells)
-        parts += ["", *filter(None, [each.title]), table]
+        parts += ["", *filter(None, [each.title]), *_render_table(each)]
     notes = table_footnotes(findings, tables, unmarked=False)
     return Group(*parts, *(["", *notes] if notes else []))
+
+
+def _render_table(found: "Table") -> "Iterator[RenderableType]":
+    """Yield a table. If it ends in settings that would be cut in the middle of a key, these follow as a list."""
+    from rich.table import Table as RichTable
+
+    rows, header = found.texts, found.header
+    key_width = max((len(word) for row in rows for word in row[-1].split()), default=0) if found.trailing else 0
+    others = sum(2 + min(_WRAPPED, max(map(len, column))) for column in list(zip(header, *rows, strict=True))[:-1])
+    apart = bool(found.trailing) and others + key_width + 2 > table_width()
+    table = RichTable(box=None)
+    for index, name in enumerate(header[: len(header) - apart]):
+        is_number = found.names <= index < len(header) - found.trailing
+        width = key_width if key_width and index == len(header) - 1 else None
+        table.add_column(name, overflow="fold", justify="right" if is_number else "left", width=width)
+    for cells in rows:
+        table.add_row(*cells[: len(header) - apart])
+    yield table
+    if apart:
+        yield from ("", *(f"{cells[0]}: {header[-1]} {cells[-1]}" for cells in rows if cells[-1]))

@@ -134,6 +134,11 @@ def print_table(renderable: "RenderableType") -> None:
     stdout.flush()
 
 
+def table_width() -> int:
+    """Return the width in characters that `print_table` has."""
+    return shutil.get_terminal_size().columns if (_RESULTS.get() or sys.stdout).isatty() else WIDE
+
+
 def check_writable(folder: Path, option: str) -> None:
     """Raise BadParameter if a folder cannot be written, so that a command fails before its run. Leaves no files."""
     missing = [each for each in (folder, *folder.parents) if not each.exists()]

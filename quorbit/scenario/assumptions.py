@@ -1,13 +1,21 @@
-"""The settings of a scenario that decide its result, written as sentences for reports. Many of them are defaults."""
+"""The assumptions that can decide a scenario's result. Many of them are defaults.
+
+Each is declared once, as a function in `TOPICS`. It returns the assumption's sentence for reports and its realistic
+alternatives for `quorbit sweep --sensitivity`, or None if it does not apply to the scenario.
+"""
 
 from __future__ import annotations
 
+import json
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from quorbit.network.delivery.delay_models import MODELS
+from quorbit.scenario.compute import Compute, preset_times
 from quorbit.scenario.models import Scenario, label_of
+from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, shells_of
+from quorbit.scenario.network_keys import Walker
 
 _DISSEMINATIONS: Final = {
     "unicast": "The sender sends a separate copy to each replica",
@@ -18,56 +26,266 @@ _DISSEMINATIONS: Final = {
 }
 
 
+_TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
+_NO_RESTART: Final = "network.transport.restart_after_idle=false"
+_SLOW_LASERS: Final = "Lasers built to the Space Development Agency's standard have up to 2.5 Gbit/s."
+_USER_TERMINAL: Final = "Starlink in the UK in 2023: a median of 100 Mbit/s down (Ookla), and up to 10 Mbit/s up."
+_UNDER_LOSS: Final = "The transport model was checked only roughly under loss, and may be up to a third too fast."
+
+
+class Alternative(NamedTuple):
+    """A realistic value for an assumption, other than the scenario's own."""
+
+    name: str
+    """A phrase that can follow "with". It is the same in all scenarios."""
+    settings: Sequence[str]
+    """The change as after `--set`, with the key that matters most first."""
+    source: str
+    doubt: str = ""
+    """A sentence on why results under this alternative are less certain than others."""
+
+
 class Assumption(NamedTuple):
-    topic: str
     text: str
     key: str
     """The scenario key or table that changes the assumption."""
+    alternatives: Sequence[Alternative] = ()
+    topic: str = ""
 
 
 def list_assumptions(scenario: Scenario) -> list[Assumption]:
-    """Return sentences for a report that state how the scenario models its network, broadcasts and processors."""
-    network, compute = scenario.network, scenario.compute
-    found = list(_without_geometry(scenario) if network.laboratory else _with_geometry(scenario))
+    """Return the assumptions that apply to a scenario."""
+    return [found._replace(topic=topic) for topic, declare in TOPICS.items() if (found := declare(scenario))]
+
+
+# The network
+
+
+def _delays(scenario: Scenario) -> Assumption | None:
+    network = scenario.network
+    text = f"No orbits are used: {MODELS[network.model].does}."
+    return Assumption(text, "network.model") if network.laboratory else None
+
+
+def _link_rates(scenario: Scenario) -> Assumption | None:
+    network, stations = scenario.network, scenario.ground_station
+    rates, others = [], []
+    if linked := {index: shell for index, shell in enumerate(scenario.shell) if shell.isl != "none"}:
+        gbps = [network.isl_rate_of(shell) for shell in linked.values()]
+        rates.append(f"between satellites {_format_range('network.isl_rate_gbps', gbps)}")
+        keys = ["network", *(f"shell.{index}" for index, shell in linked.items() if shell.isl_rate_gbps)]
+        rate, source = (1, _SLOW_LASERS) if min(gbps) > 1 else (100, "The lasers of Starlink, and Quorbit's default.")
+        if _uses_satellites(scenario):
+            others.append(
+                Alternative(f"ISLs of {rate} Gbit/s", [f"{key}.isl_rate_gbps={rate}" for key in keys], source)
+            )
+    if scenario.shell and stations:
+        slower = []
+        for direction, rate in (("up", 10), ("down", 100)):
+            default = getattr(network.gsl_rate_mbps, direction)
+            own = [getattr(station.gsl_rate_mbps, direction, None) for station in stations]
+            key = f"gsl_rate_mbps.{direction}"
+            rates.append(f"{direction}links {_format_range(f'network.{key}', (each or default for each in own))}")
+            slower += [f"network.{key}={rate}"] if default > rate and None in own else []
+            slower += [f"ground_station.{at}.{key}={rate}" for at, each in enumerate(own) if (each or 0) > rate]
+        if slower and _uses_ground_links(scenario):
+            others.append(Alternative("ground links of a user terminal", slower, _USER_TERMINAL))
+    over_fibre = any(block.on == TERRESTRIAL for block in scenario.committee)
+    if stations and (network.hybrid or over_fibre or not scenario.shell):
+        rates.append(f"fibre {_format_range('network.terrestrial_rate_gbps', [network.terrestrial_rate_gbps])}")
+        if network.terrestrial_rate_gbps > 1:
+            others.append(Alternative("fibre of 1 Gbit/s", ["network.terrestrial_rate_gbps=1"], "Gigabit Ethernet."))
+    text = "; ".join(rates)
+    return Assumption(f"{text[0].upper()}{text[1:]}.", "network", others) if rates and not network.laboratory else None
+
+
+def _antennas(scenario: Scenario) -> Assumption | None:
+    network, stations = scenario.network, scenario.ground_station
+    if network.laboratory or not (scenario.shell and stations):
+        return None
+    unlimited = [index for index, station in enumerate(stations) if not (station.antennas or station.customer)]
+    others = []
+    if network.gsl_policy != "all":
+        others = [Alternative("unlimited antennas", ["network.gsl_policy=all"], "A gateway with many dishes.")]
+    elif unlimited and network.bookings is None:
+        each = [f"ground_station.{index}.antennas=1" for index in unlimited]
+        settings = each if network.store_and_forward else ["network.gsl_policy=best"]
+        others = [Alternative("one antenna per station", settings, "A dish follows one satellite at a time.")]
+    key = "ground_station.antennas" if network.gsl_policy == "all" else "network.gsl_policy"
+    return Assumption(_describe_antennas(scenario), key, others if _uses_ground_links(scenario) else ())
+
+
+def _access_delay(scenario: Scenario) -> Assumption | None:
+    network, key = scenario.network, "network.access_preset"
+    if not _uses_ground_links(scenario) or network.store_and_forward:  # the wait for a pass is far longer
+        return None
+    if any(each.access_delay_ms or each.access_jitter_ms for each in (network, *scenario.ground_station)):
+        return Assumption("Ground links add an access delay to their propagation delay.", key)
+    source = 'The median round trip of 25.7 ms in "Starlink network update", July 2025.'
+    starlink = Alternative("Starlink's access delay", [f"{key}=starlink_2025"], source)
+    return Assumption("A ground link has only its propagation delay.", key, [starlink])
+
+
+def _passes(scenario: Scenario) -> Assumption | None:
+    file = scenario.network.bookings
+    return None if file is None else Assumption(f"Only the passes booked in {file.name} are used.", "network.bookings")
+
+
+def _queues(scenario: Scenario) -> Assumption | None:
+    network = scenario.network
+    if network.laboratory:
+        return Assumption(_describe_queues(scenario), "network.store_and_forward") if network.contact_file else None
+    queues = Alternative("queues at links", ["network.model=links"], "A link sends one packet at a time.")
+    queued = network.model == "links" or network.store_and_forward
+    return Assumption(_describe_queues(scenario), "network.model", () if queued else [queues])
+
+
+def _transport(scenario: Scenario) -> Assumption:
+    transport = scenario.network.transport
+    default, tuned = "Linux's defaults: CUBIC, and slow start after idle.", "Linux with tcp_slow_start_after_idle = 0."
+    others = []
+    if transport.kind == "none":
+        others = [Alternative("default TCP", _TCP, default), Alternative("tuned TCP", (_NO_RESTART, *_TCP), tuned)]
+    elif transport.kind == "tcp" and transport.control != "bbr":
+        restart = Alternative("default TCP", ["network.transport.restart_after_idle=true"], default)
+        others = [Alternative("tuned TCP", [_NO_RESTART], tuned) if transport.restart_after_idle else restart]
+    if transport.kind != "none" and not transport.warm:
+        others.append(Alternative("warm connections", _TCP[1:], "A chain that has run for a long time."))
+    return Assumption(_describe_transport(scenario), "network.transport", others * _has_connections(scenario))
+
+
+def _packet_loss(scenario: Scenario) -> Assumption:
+    network = scenario.network
+    ideal = network.transport.kind == "none"
+    if network.loss:
+        text = f"{label_of('network.loss').value(network.loss)} of all {'messages' if ideal else 'packets'} are lost."
+        return Assumption(text, "network.loss", [Alternative("no loss", ["network.loss=0"], "Quorbit's default.")])
+    source = "The lower of the two rates at which the transport model was compared with Linux."
+    name, settings = "0.1 % packet loss", ["network.loss=0.001", *((_NO_RESTART, *_TCP) if ideal else ())]
+    lossy = Alternative(f"{name} over tuned TCP" if ideal else name, settings, source, _UNDER_LOSS)
+    return Assumption("Nothing is lost at random.", "network.loss", [lossy] * _has_connections(scenario))
+
+
+def _broadcasts(scenario: Scenario) -> Assumption:
+    return Assumption(f"{_DISSEMINATIONS[scenario.network.dissemination]}.", "network.dissemination")
+
+
+def _phasing(scenario: Scenario) -> Assumption | None:
+    shells = {at: each for at, each in enumerate(scenario.shell) if isinstance(each, Walker) and each.planes > 1}
+    if not shells or not _uses_satellites(scenario):
+        return None
+    other = {at: each.planes // 2 if each.phasing != each.planes // 2 else 0 for at, each in shells.items()}
+    source = "Half the number of planes, or else 0. Neighbouring planes are then shifted by half a slot, or not at all."
+    half = Alternative("another phasing", [f"shell.{at}.phasing={value}" for at, value in other.items()], source)
+    text = f"Neighbouring planes have a phasing of {' or '.join(sorted({str(s.phasing) for s in shells.values()}))}."
+    return Assumption(text, "shell.phasing", [half] * (scenario.network.bookings is None))  # bookings follow the orbits
+
+
+def _byzantine_relays(scenario: Scenario) -> Assumption | None:
+    outages = [
+        f"fault.{index}={{kind='outage',target={json.dumps(fault.targets, separators=',:', ensure_ascii=False)},"
+        f"window_s=[{','.join(map(str, fault.window_s))}]{f',count={fault.count}' if fault.count else ''}}}"
+        for index, fault in enumerate(scenario.fault)
+        if fault.kind == "byzantine" and fault.during is None and _is_in_orbit(scenario)
+    ]
+    drop = Alternative("Byzantine satellites that drop everything", outages, "An attacker may control the router too.")
+    text = "Byzantine satellites still relay the messages of others."
+    return Assumption(text, "fault.kind", [drop]) if outages else None
+
+
+# The replicas
+
+
+def _placement(scenario: Scenario) -> Assumption | None:
+    rules = {"spread": "evenly spaced in the order of their endpoints", "first": "at the first endpoints"}
+    rules |= {"stratified": "at a random endpoint in each of equal parts", "random": "at random endpoints"}
+    chosen = {at: str(each.select) for at, each in enumerate(scenario.committee) if each.count and each.select in rules}
+    if not chosen or scenario.network.laboratory:
+        return None
+    source = "Which endpoints host replicas is seldom known in advance."
+    others = [
+        Alternative(f"{rule} placement", [f"committee.{at}.select={rule}" for at in chosen], source)
+        for rule in ("stratified", "random")
+        if set(chosen.values()) != {rule}
+    ]
+    text = f"Replicas are {', or '.join(dict.fromkeys(rules[rule] for rule in chosen.values()))}."
+    return Assumption(text, "committee.select", others)
+
+
+def _processors(scenario: Scenario) -> Assumption:
+    compute = scenario.compute
     times = f"{compute.sign_us:g} µs to sign and {compute.verify_us:g} µs to verify a signature"
     execution = f"{compute.execute_us:g} µs per transaction" if compute.execute_us else "no time"
-    return [
-        *found,
-        Assumption("Transport", _describe_transport(scenario), "network.transport"),
-        Assumption("Broadcasts", f"{_DISSEMINATIONS[network.dissemination]}.", "network.dissemination"),
-        Assumption("Processors", f"Each replica takes {times}. Execution takes {execution}.", "compute"),
-    ]
+    hardened = _is_in_orbit(scenario) and compute.preset != "radiation_hardened"
+    preset = "radiation_hardened" if hardened else "server"
+    # A preset fills in only the keys that are left out, so the scenario's own times must be replaced one by one.
+    given = compute.model_fields_set if compute.preset is None else Compute.model_fields.keys()
+    filled = preset_times(compute.preset, compute.verification)
+    own = {key: getattr(compute, key) for key in given if getattr(compute, key) != filled.get(key)}
+    new = preset_times(preset, compute.verification)
+    replaced = [key for key in new if key in own and not (hardened and (own[key] or 0) > new[key])]
+    settings = [f"compute.preset={preset}", *(f"compute.{key}={new[key]:.10g}" for key in replaced)]
+    other = (
+        Alternative("radiation-hardened processors", settings, "A GR740, scaled from a server by published benchmarks.")
+        if hardened
+        else Alternative("a server's processors", settings, "Measured on one core of an AMD EPYC.")
+    )
+    text = f"Each replica takes {times}. Execution takes {execution}."
+    return Assumption(text, "compute", [other] * (preset != compute.preset))
 
 
-def _without_geometry(scenario: Scenario) -> Iterator[Assumption]:
-    model = MODELS[scenario.network.model]
-    yield Assumption("Delays", f"No orbits are used: {model.does}.", "network.model")
-    if scenario.network.contact_file is not None:
-        yield Assumption("Queues", _describe_queues(scenario), "network.store_and_forward")
+def _block_size(scenario: Scenario) -> Assumption:
+    workload, source = scenario.workload, "The load of a chain is seldom known to within a factor of ten."
+    limit = label_of("workload.block_max_bytes").value(workload.block_max_bytes)
+    if workload.block_bytes is not None:
+        larger = Alternative("ten times the block size", [f"workload.block_bytes={10 * workload.block_bytes}"], source)
+        return Assumption(f"Every block holds {limit} of transactions.", "workload.block_bytes", [larger])
+    tables = {f"client.{index}": client for index, client in enumerate(scenario.client)} or {"workload": workload}
+    rates = {name: table.transactions_per_s for name, table in tables.items() if table.transactions_per_s}
+    settings = [f"{name}.transactions_per_s={10 * rate:.10g}" for name, rate in rates.items()]
+    others = [Alternative("ten times the load", settings, source)] if rates else []
+    if not (scenario.client or scenario.application or workload.batches) and workload.block_max_bytes:
+        full = [f"workload.block_bytes={workload.block_max_bytes}"]
+        others = [Alternative("full blocks", full, "A chain in demand fills its blocks up to their limit.")]
+    return Assumption(f"Blocks hold the transactions that are waiting, up to {limit}.", "workload", others)
 
 
-def _with_geometry(scenario: Scenario) -> Iterator[Assumption]:
-    network, stations = scenario.network, scenario.ground_station
-    rates = []
-    if linked := [shell for shell in scenario.shell if shell.isl != "none"]:
-        isl_gbps = (shell.isl_rate_gbps or network.isl_rate_gbps for shell in linked)
-        rates.append(f"between satellites {_format_range('network.isl_rate_gbps', isl_gbps)}")
-    if scenario.shell and stations:
-        for direction in ("up", "down"):
-            default = getattr(network.gsl_rate_mbps, direction)
-            mbps = (getattr(station.gsl_rate_mbps, direction, None) or default for station in stations)
-            rates.append(f"{direction}links {_format_range(f'network.gsl_rate_mbps.{direction}', mbps)}")
-    if stations and (network.hybrid or not scenario.shell):
-        rates.append(f"fibre {_format_range('network.terrestrial_rate_gbps', [network.terrestrial_rate_gbps])}")
-    if rates:
-        text = "; ".join(rates)
-        yield Assumption("Link rates", f"{text[0].upper()}{text[1:]}.", "network")
-    if scenario.shell and stations:
-        key = "ground_station.antennas" if network.gsl_policy == "all" else "network.gsl_policy"
-        yield Assumption("Antennas", _describe_antennas(scenario), key)
-    if network.bookings is not None:
-        yield Assumption("Passes", f"Only the passes booked in {network.bookings.name} are used.", "network.bookings")
-    yield Assumption("Queues", _describe_queues(scenario), "network.model")
+TOPICS: Final[Mapping[str, Callable[[Scenario], Assumption | None]]] = {
+    "Delays": _delays,
+    "Link rates": _link_rates,
+    "Antennas": _antennas,
+    "Access delay": _access_delay,
+    "Passes": _passes,
+    "Queues": _queues,
+    "Transport": _transport,
+    "Packet loss": _packet_loss,
+    "Broadcasts": _broadcasts,
+    "Phasing": _phasing,
+    "Byzantine satellites": _byzantine_relays,
+    "Placement": _placement,
+    "Processors": _processors,
+    "Block size": _block_size,
+}
+
+
+def _is_in_orbit(scenario: Scenario) -> bool:
+    return any(map(shells_of, scenario.committee))
+
+
+def _uses_ground_links(scenario: Scenario) -> bool:
+    hosts = any(each.on == GROUND for each in scenario.committee) or any(
+        each.on == GROUND for each in scenario.follower
+    )
+    clients = any(client.at.startswith("gs/") for client in scenario.client)
+    return bool(scenario.shell and scenario.ground_station) and (hosts or clients or scenario.network.stations_relay)
+
+
+def _uses_satellites(scenario: Scenario) -> bool:
+    return _is_in_orbit(scenario) or _uses_ground_links(scenario)
+
+
+def _has_connections(scenario: Scenario) -> bool:
+    return not scenario.network.store_and_forward
 
 
 def _describe_antennas(scenario: Scenario) -> str:

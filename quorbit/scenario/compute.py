@@ -93,6 +93,11 @@ _PRESETS: Final[Mapping[str, Mapping[str, Mapping[str, float]]]] = {
 }
 
 
+def preset_times(preset: str | None, verification: str) -> Mapping[str, float]:
+    """Return the times that a preset gives to keys of `[compute]`; none if there is no such preset."""
+    return _PRESETS.get(preset or "", {}).get(verification, {})
+
+
 def fill_in_compute(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
     """Fill in the missing keys of a scenario's `[compute]` table, such as the CPU time to verify a signature.
 
@@ -110,7 +115,7 @@ def fill_in_compute(tables: dict[str, object], facts: ProtocolFacts | None) -> N
         compute["verification"] = "single" if facts is None else facts.published_verification
     preset, verification = compute.get("preset"), compute.get("verification", "single")
     if isinstance(preset, str) and isinstance(verification, str):
-        for key, time_us in _PRESETS.get(preset, {}).get(verification, {}).items():
+        for key, time_us in preset_times(preset, verification).items():
             compute.setdefault(key, time_us)
     verify_us = compute.get("verify_us", Compute.model_fields["verify_us"].default)
     if verification == "aggregate" and isinstance(verify_us, int | float):

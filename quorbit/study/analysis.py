@@ -17,6 +17,7 @@ from quorbit.study.design import Design, join_words
 from quorbit.study.findings import Caveat, Findings, Measure
 from quorbit.study.metric import Metric, is_metric
 from quorbit.study.row import Row
+from quorbit.study.sensitivity_answer import add_sensitivity
 from quorbit.study.units import DisplayUnit
 
 _DESCRIPTION: Final = (
@@ -61,12 +62,15 @@ def analyse(
 
 def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = (), x: str = "") -> Findings:
     """Analyse the runs of a stored study again, with other metrics or another x-axis."""
+    if x and stored.changes:
+        raise ValueError(f"{x}: a sensitivity study has its changes as rows, and no other x axis")
     columns = name_columns(metrics) if metrics else {name: each.metric for name, each in stored.columns.items()}
     notes = [caveat for caveat in stored.caveats if caveat.kind in ("programs", "knee", "model")]
     metric, x = metrics[0] if metrics else stored.metric, x or (stored.x.metric if stored.x else "")
     found = analyse(rows, metric, stored.over, stored.design, columns, x=x, notes=notes)
     description: dict[str, Any] = {name: getattr(stored, name) for name in _DESCRIPTION}
-    return msgspec.structs.replace(found, aliases=[] if metrics else stored.aliases, **description)
+    found = msgspec.structs.replace(found, aliases=[] if metrics else stored.aliases, **description)
+    return add_sensitivity(found, stored.changes, rows) if stored.changes else found
 
 
 def name_columns(metrics: Sequence[str]) -> dict[str, str]:

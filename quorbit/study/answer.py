@@ -265,12 +265,17 @@ class Writer:
         if not tied:
             return ""
         self.unsettled += [each for each in tied if each.unsure]
-        if any(math.isnan(each.margin) for each in tied):  # the best value is 0
-            most = max(each.estimate.high for each in tied) / self.unit.size
-            return f"; {who} may still differ by {three_digits(most)}{self.unit.suffix}" if most > 0 else ""
-        most = max(each.margin for each in tied)
-        size = f"{number(100 * most, 1.0)} %" if most < 1 else f"a factor of {three_digits(1 + most)}"
-        return f"; {who} may still differ by {size}" if most >= NEGLIGIBLE else f"; {who} differ by less than 1 %"
+        size = self.format_margin(tied)
+        return f"; {who} differ by less than 1 %" if size == "1 %" else f"; {who} may still differ by {size}"
+
+    def format_margin(self, contenders: Sequence[Contender]) -> str:
+        """Format the largest difference that the intervals of some comparisons allow, as at least "1 %"."""
+        if any(math.isnan(each.margin) for each in contenders):  # they are compared with 0
+            return f"{three_digits(max(each.estimate.high for each in contenders) / self.unit.size)}{self.unit.suffix}"
+        most = max(each.margin for each in contenders)
+        if most < NEGLIGIBLE:
+            return "1 %"
+        return f"{number(100 * most, 1.0)} %" if most < 1 else f"a factor of {three_digits(1 + most)}"
 
     def _names(self, contenders: Sequence[Contender], factors: Sequence[int] | None) -> list[str]:
         return [self._name(each.name, factors) for each in contenders]

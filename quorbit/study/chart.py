@@ -23,6 +23,7 @@ from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.findings import AxisScale, Findings
 from quorbit.study.metric import Metric
 from quorbit.study.panels import THEORY, Panel, style_of
+from quorbit.study.tornado import draw_tornado
 
 PHONE_IN: Final = 3.7
 """Width in inches of a figure that fits on a phone at the normal text size."""
@@ -53,6 +54,8 @@ def chart(
 
     `x_scale` and `y_scale` override the scales stored with the study.
     """
+    if findings.sensitivity:
+        return draw_tornado(findings, width_in, x_scale or findings.x_scale)
     design, shown = findings.design, findings.shown
     curves = findings.x is not None or design.axis.numeric
     names, names_in = shorten_labels([design.axis.levels[level].text for level in findings.level_order], width_in)

@@ -21,6 +21,7 @@ from quorbit.study.ranking import (
     UNSURE_FACTOR,
     Contender,
     Estimate,
+    compare_paired,
     find_differences,
     pool_rate,
     rank_variants,
@@ -91,6 +92,11 @@ class Comparison:
         )
         counted = [self._pool_shares(each) for each in ranked]
         return [self._clip_intervals(each, counted[0].estimate) for each in counted]
+
+    def against(self, name: str, reference: str) -> Contender:
+        """Compare one variant with another, repetition by repetition."""
+        means = [self.estimates[name], self.estimates[reference]]
+        return compare_paired(name, self.values[name], self.values[reference], means, self.metric.is_share)
 
     def find_differences(self, names: Collection[str]) -> set[frozenset[str]]:
         """Return the pairs of variants among `names` whose values clearly differ.

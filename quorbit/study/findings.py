@@ -133,6 +133,48 @@ class Capacity(msgspec.Struct, frozen=True):
     """The factor by which doubling the `bottleneck` resource raised the throughput, in the first repetition."""
 
 
+class Change(msgspec.Struct, frozen=True):
+    """An alternative to one assumption, which a sensitivity study tries."""
+
+    name: str
+    topic: str
+    assumed: str
+    """What the scenario assumes as written."""
+    settings: list[str]
+    """The change as after `--set`, for the first variant to which it applies."""
+    source: str
+    refused: str = ""
+    """The reason why it did not run."""
+
+
+class Effect(msgspec.Struct, frozen=True):
+    """What one change does to the answer."""
+
+    change: str
+    outcome: Literal["stops", "large", "other_verdict", "unsure", "small", "same_verdict", "no_value", "refused"]
+    summary: str
+    """The ratio with its interval or, where variants are compared, their verdict."""
+    variants: list[str] = []
+    ratios: list[tuple[float, float, float] | None] = []
+    """For each of `variants`, its value relative to that as written, and the ends of this ratio's 95 % interval."""
+
+    @property
+    def label(self) -> str:
+        return self.change[:1].upper() + self.change[1:]
+
+
+class Sensitivity(msgspec.Struct, frozen=True):
+    """The effects of all changes on one scenario, or on variants that are compared with each other."""
+
+    subject: str
+    """The values of any further varied keys."""
+    labels: list[str]
+    """The display names of the compared variants."""
+    as_written: Effect
+    effects: list[Effect]
+    """The changes under which a chain stops come first, and then the others by importance."""
+
+
 class Findings(Measure, frozen=True, kw_only=True):
     """The complete outcome of a study, from which its tables, figures and report are made."""
 
@@ -147,6 +189,9 @@ class Findings(Measure, frozen=True, kw_only=True):
     y_scale: AxisScale = "auto"
     warnings: list[RunWarning] = []
     capacities: list[Capacity] = []
+    changes: list[Change] = []
+    """The alternatives of a sensitivity study. Its design has them as its main factor, after "as written"."""
+    sensitivity: list[Sensitivity] = []
     name: str = "study"
     question: str = ""
     scenario: str = ""
@@ -186,6 +231,8 @@ class Findings(Measure, frozen=True, kw_only=True):
     @property
     def title(self) -> str:
         """The study's question or, if it has none, a title such as "Median finality by committee size"."""
+        if self.changes:
+            return f"Which assumptions decide the {Metric(self.metric).label.noun}?"
         metrics = [Metric(measure.metric).label.noun for measure in self.shown.values()][:2]
         factors = [factor.label.noun for factor in self.design.factors if len(factor.levels) > 1]
         title = " by ".join(filter(None, (join_words(metrics), join_words(factors or [""]))))
@@ -235,4 +282,5 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     def to_dict(self) -> dict[str, Any]:
         found: dict[str, Any] = msgspec.to_builtins(self)
-        return {key: value for key, value in found.items() if value or key not in ("columns", "aliases", "capacities")}
+        optional = ("columns", "aliases", "capacities", "changes", "sensitivity")
+        return {key: value for key, value in found.items() if value or key not in optional}

@@ -90,6 +90,11 @@ class Metric:
         return self.key.endswith("_rate.value")
 
     @property
+    def is_steady(self) -> bool:
+        """True if the metric does not depend on the length of a run in a steady state: a typical time, or a share."""
+        return self.is_share or (self.label.unit == "ms" and self.key.endswith((".p50", ".mean")))
+
+    @property
     def unit(self) -> str:
         """The unit to print after a value of this metric, such as " ms"; "" for counts and proportions."""
         return f" {self.label.unit}" if self.label.unit not in ("", PERCENT) else ""

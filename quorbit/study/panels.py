@@ -134,7 +134,7 @@ class Panel:
             values, scale = [float(index) for index in range(len(levels))], "linear"
         steps = [after - before for before, after in pairwise(values)]
         uneven = bool(steps) and max(steps) > 2.5 * min(steps) and values[0] > 0 and values[-1] >= 8 * values[0]
-        logarithmic = _set_scale(axes, "x", values, scale == "log" or (scale == "auto" and uneven), label.number)
+        logarithmic = set_axis_scale(axes, "x", values, scale == "log" or (scale == "auto" and uneven), label.number)
         along = [math.log(value) for value in values] if logarithmic and values[0] > 0 else values
         gap = min((after - before for before, after in pairwise(along)), default=1.0)
         if len(values) <= MOST_TICKS and 2 * gap * 20 >= (1 + max(map(len, ticks))) * (along[-1] - along[0]):
@@ -178,7 +178,7 @@ def _scale_values(axes: Axes, which: str, places: Sequence[Place], scale: AxisSc
         return
     means, lows, highs = zip(*places, strict=True)
     wide = min(means) > 0 and max(means) >= DECADES * min(means)
-    logarithmic = _set_scale(axes, which, means, scale == "log" or (scale == "auto" and wide), _format_number)
+    logarithmic = set_axis_scale(axes, which, means, scale == "log" or (scale == "auto" and wide), format_tick)
     top = min(max(highs), 2 * max(means)) if max(means) > 0 else max(0.0, *highs)
     if logarithmic and min(means) > 0:
         limits = max(min(lows), min(means) / 3) / 1.25, top * 1.25
@@ -187,7 +187,7 @@ def _scale_values(axes: Axes, which: str, places: Sequence[Place], scale: AxisSc
     (axes.set_xlim if which == "x" else axes.set_ylim)(limits)
 
 
-def _set_scale(axes: Axes, which: str, values: Sequence[float], log: bool, write: Callable[[float], str]) -> bool:
+def set_axis_scale(axes: Axes, which: str, values: Sequence[float], log: bool, write: Callable[[float], str]) -> bool:
     """Set the scale and the ticks of the axis `which` ("x" or "y"). Returns True if the scale is logarithmic.
 
     If `log` is set and only some values are positive, matplotlib's symmetric log scale is used.
@@ -209,5 +209,5 @@ def _set_scale(axes: Axes, which: str, values: Sequence[float], log: bool, write
     return log and bool(positive)
 
 
-def _format_number(value: float) -> str:
+def format_tick(value: float) -> str:
     return f"{value:,.10g}"

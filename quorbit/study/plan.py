@@ -16,12 +16,14 @@ from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.study.analysis import analyse, name_columns, note_programs
 from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
-from quorbit.study.findings import Caveat, Findings
+from quorbit.study.findings import Caveat, Change, Findings
 from quorbit.study.knee import LATENCY, THROUGHPUT, Knee
-from quorbit.study.metric import is_metric
+from quorbit.study.metric import Metric, is_metric
 from quorbit.study.network_variants import worlds_of
 from quorbit.study.row import Job, Row
 from quorbit.study.saturation import add_knees, check_saturable, cross_with_loads, find_knees
+from quorbit.study.sensitivity import REPEAT, cross_with_changes, default_metric_of, shorten_runs
+from quorbit.study.sensitivity_answer import add_sensitivity
 from quorbit.study.stored_study import digest_of
 from quorbit.study.study_file import Study, read_study, unread_warnings
 from quorbit.study.study_options import MergedStudy
@@ -45,6 +47,10 @@ class Plan:
     """The maximum throughput found for each curve of a saturation study; None until that search has run."""
     notes: Sequence[Caveat] = ()
     """Caveats that were found before the runs."""
+    changes: Sequence[Change] = ()
+    """The alternatives of a sensitivity study."""
+    may_shorten: bool = False
+    """True if trial runs are still to decide the length of the runs."""
 
     @property
     def metric(self) -> str:
@@ -70,6 +76,8 @@ class Plan:
             command=command,
             asked=digest_of([scenarios, sweep.over, self.metric, columns]),
         )
+        if self.changes:
+            return add_sensitivity(findings, self.changes, rows)
         return findings if self.knees is None else add_knees(findings, self.knees, rows)
 
     def with_determinism_checked(self) -> Plan:
@@ -91,7 +99,14 @@ class Plan:
             for each in sentences
             if each
         ]
-        return replace(self, notes=notes)
+        return replace(self, notes=[*notes, *self.notes])
+
+    def with_trials(self, run: Callable[[Sequence[Job]], Sequence[Row]]) -> Plan:
+        """Return the plan with the loads or run lengths that trial runs decide. `run` executes jobs."""
+        if not self.may_shorten:
+            return self.with_loads(run)
+        sweep, notes = shorten_runs(self.sweep, self.design, Metric(self.metric), run)
+        return replace(self, sweep=sweep, notes=[*self.notes, *notes], may_shorten=False)
 
     def with_loads(self, run: Callable[[Sequence[Job]], Sequence[Row]]) -> Plan:
         """Search for each variant's maximum sustainable load, and return a plan that tests loads around that maximum.
@@ -119,6 +134,8 @@ def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
     variants = {one.name: merged.scenario_of(one) for one in chosen}
     refuse_programs(variants.values())
     name, design = path.stem, design_of(chosen, study.labels)
+    if study.sensitivity:
+        return _plan_sensitivity(path, merged, given, variants, design)
     if study.saturate:
         name += "-saturation" if "saturate" in given else ""
         check_saturable(list(variants.values()), design, study.x)
@@ -132,6 +149,31 @@ def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
     varied = {key for one in chosen for key, _ in one.values}
     unlabelled = [f"{path}: labels: {key} is not varied" for key in study.labels if key not in varied]
     return Plan(name, study, sweep, design, [*unread_warnings(path), *merged.unused(given, sweep.over), *unlabelled])
+
+
+def _plan_sensitivity(
+    path: Path, merged: MergedStudy, given: Mapping[str, Any], variants: Mapping[str, Scenario], design: Design
+) -> Plan:
+    study = merged.study
+    if study.saturate or study.worlds:
+        raise ValueError(f"sensitivity cannot be combined with {'saturate' if study.saturate else 'worlds'}; use one")
+    scenarios, design, changes, notes = cross_with_changes(merged, merged.variants(), variants, design)
+    own = default_metric_of(next(iter(variants.values()))) if len(variants) == 1 else ""
+    shown = msgspec.structs.replace(
+        study,
+        metric=study.metric or next(iter(study.metrics), own),
+        metrics=(),
+        columns={},
+        aliases={},
+        x="",
+        repeat=REPEAT if "repeat" not in given and study.scenario == str(path) else study.repeat,
+    )
+    sweep = Sweep.of(scenarios, study.over)
+    warnings = [*unread_warnings(path), *merged.unused(given, sweep.over)]
+    if len(given.get("metrics", ())) > 1:
+        warnings.append("--sensitivity shows only the first metric; quorbit report --metric shows each of the others")
+    name = path.stem + ("-sensitivity" if "sensitivity" in given else "")
+    return Plan(name, shown, sweep, design, warnings, None, notes, changes, may_shorten=not merged.sets_duration())
 
 
 def refuse_programs(scenarios: Iterable[Scenario]) -> None:

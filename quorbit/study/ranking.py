@@ -159,6 +159,29 @@ def rank_variants(
     return found + sorted(beyond, key=lambda each: rank(each.name))
 
 
+def compare_paired(
+    name: str,
+    values: Sequence[float | None],
+    reference: Sequence[float | None],
+    means: Sequence[Estimate],
+    pooled: bool,
+) -> Contender:
+    """Compare the variant `name` with a reference that need not be the best.
+
+    `means` are those of the two. `pooled` says that they are shares of all repetitions, and so are not geometric.
+    """
+    own, other = means
+    one, base = (np.array(row, dtype=np.float64) for row in (values, reference))
+    geometric = not (pooled or ((one <= 0) | (base <= 0)).any())
+    differences = _paired_differences(*((np.log(one), np.log(base)) if geometric else (one, base)))
+    ratio, low, high = (
+        _geometric_mean_interval(differences) if geometric else _ratio_interval(differences, own.mean, other.mean)
+    )
+    compared = len(differences) > 1
+    ties = compared and _p_value(differences) > SIGNIFICANCE_LEVEL
+    return Contender(name, own, int(np.isnan(one).sum()), ratio, max(low, 0.0), high, compared, ties)
+
+
 def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozenset[str]]:
     """Return the pairs of variants that differ significantly, given their values (or None) by repetition."""
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}

@@ -50,6 +50,8 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Metrics by headings that the study once had. They are added to `columns` in the JSON, and are not shown."""
     saturate: bool = False
     """Find the highest load that each variant sustains, and draw latency against throughput."""
+    sensitivity: bool = False
+    """Change one assumption at a time, and show which changes move the answer."""
     worlds: bool = False
     """Run every variant on three networks: over fibre, relayed by satellites, and in orbit."""
     over: tuple[str, ...] = ()
@@ -78,7 +80,7 @@ _FORMS: Final = {
     "until": "a percentage above 0, without its sign",
     **dict.fromkeys(("question", "metric", "x"), "text in quotes"),
     **dict.fromkeys(("labels", "columns", "aliases"), "a table of texts"),
-    **dict.fromkeys(("saturate", "worlds"), "true or false"),
+    **dict.fromkeys(("saturate", "sensitivity", "worlds"), "true or false"),
     **dict.fromkeys(("x_scale", "y_scale"), '"auto", "linear" or "log"'),
 }
 """The form that each key of `[study]` must have, for error messages."""

@@ -16,6 +16,7 @@ from quorbit.study.study_file import Study
 from quorbit.study.variants import Variant, Varied, drop_repeated_steps, variants_of
 
 Key = tuple[str, ...]
+_LOAD_KEYS = ("workload.transactions_per_s", "workload.block_max_bytes")
 
 
 @dataclass(frozen=True)
@@ -72,8 +73,8 @@ class MergedStudy:
         """Return all variants of the study. Raises ValueError that lists every mistake."""
         return variants_of(self.study.vary, self.study.named_variants)
 
-    def scenario_of(self, variant: Variant) -> Scenario:
-        """Load a variant's scenario. The variant's own values override the settings that all variants share."""
+    def scenario_of(self, variant: Variant, changes: Sequence[str] = ()) -> Scenario:
+        """Load a variant's scenario. Its own values override the shared settings, and `changes` override both."""
         # If the variant replaces a whole table or list, shared settings for the other keys inside it still apply.
         varied = [_key(key, self._tables) for key, _ in variant.values]
         before, after = list[Setting](), list[Setting]()
@@ -81,7 +82,26 @@ class MergedStudy:
             key = _key(setting.key, self._tables)
             inside = any(key[:length] in varied for length in range(1, len(key)))
             (after if inside and not self._gives(variant, key) else before).append(setting)
-        return load_scenario(self.study.scenario, (*before, *variant.settings, *after))
+        settings = [*before, *variant.settings, *after]
+        if any(each.startswith("workload.block_bytes=") for each in changes):  # it takes the place of these keys
+            settings = [each for each in settings if each.key not in _LOAD_KEYS]
+        return load_scenario(self.study.scenario, (*settings, *(Setting.read(each, "with") for each in changes)))
+
+    def find_varied(self, settings: Sequence[str]) -> str:
+        """Return a key in which the variants differ and that one of `settings` would overwrite, or ""."""
+        keys = {_key(each, self._tables) for each in settings}
+        if ("workload", "block_bytes") in keys:
+            keys |= {_key(each, {}) for each in _LOAD_KEYS}
+        variants = [dict(variant.values) for variant in self.variants()]
+        for key in (key for values in variants for key in values if len({each.get(key) for each in variants}) > 1):
+            if any(each[: len(varied)] == varied[: len(each)] for each in keys for varied in [_key(key, self._tables)]):
+                return key
+        return ""
+
+    def sets_duration(self) -> bool:
+        """Return True if the study chooses the length of its runs, rather than leaving it to the scenario."""
+        keys = (*(each.key for each in self.settings), *(key for one in self.variants() for key, _ in one.values))
+        return not {"duration_s", "duration_blocks"}.isdisjoint(keys)
 
     def _gives(self, variant: Variant, key: Key) -> bool:
         """Return True if a variant sets the scenario key `key`, either directly or as part of a table or list."""

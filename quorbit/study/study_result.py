@@ -130,11 +130,13 @@ def run_study(
     repeat: int | None = None,
     out: str | Path | None = None,
     workers: int = 1,
+    sensitivity: bool = False,
 ) -> StudyResult:
     """Run a study as `quorbit sweep` does, store it in the folder `out`, and return its results.
 
     `source` is a study file, or a scenario whose keys take the values in `vary`. Runs already stored in the folder are
     reused. Each variant runs `repeat` times; a study file's precision target, `until`, is ignored.
+    `sensitivity` changes one assumption at a time, as `--sensitivity` does.
 
     With several `workers`, a script must call this under `if __name__ == "__main__":`. Raises ValueError or
     ScenarioError for invalid input.
@@ -145,6 +147,7 @@ def run_study(
         "vary": tuple(f"{key}={','.join(map(_as_toml, values))}" for key, values in (vary or {}).items()),
         "settings": tuple(f"{key}={_as_toml(value)}" for key, value in (set or {}).items()),
         "repeat": repeat,
+        "sensitivity": sensitivity,
     }
     keys = tuple(Metric(key).key for key in metrics)
     shown = {"metric": "", "metrics": keys, "columns": {}, "aliases": {}} if metrics else {}
@@ -159,7 +162,7 @@ def run_study(
         list(run_missing_jobs([[job] for job in jobs], rows, execute))
         return rows.of(jobs)
 
-    plan = plan.with_determinism_checked().with_loads(run)
+    plan = plan.with_determinism_checked().with_trials(run)
     groups = [plan.sweep.jobs(number) for number in range(1, plan.study.repeat + 1)]
     for _ in run_missing_jobs(groups, rows, execute):
         pass

@@ -128,6 +128,7 @@ def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execu
 
     total = sum(map(len, groups))
     yield total - sum(map(len, missing()))
-    for _ in execute([group for group in missing() if group], rows.file):
+    distinct = [list({job.key: job for job in group}.values()) for group in missing() if group]
+    for _ in execute(distinct, rows.file):
         rows.read_new_rows()
         yield total - sum(map(len, missing()))

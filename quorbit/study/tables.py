@@ -9,10 +9,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorbit.escaping import latex_table, markdown_table, write_csv
-from quorbit.study.findings import Findings, Measure, Point
+from quorbit.escaping import command_line, latex_table, markdown_table, write_csv
+from quorbit.study.findings import Findings, Measure, Point, Sensitivity
 from quorbit.study.metric import Metric
 from quorbit.study.ranking import UNSURE_FACTOR
+from quorbit.study.sensitivity_answer import describe_refusal
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval, limit_decimals
 
 MOST_COLUMNS: Final = 6
@@ -46,6 +47,8 @@ class Table:
     """Name of the metric in the cells, if the header does not show it."""
     names: int = 1
     """Number of leading columns that label the rows."""
+    trailing: int = 0
+    """Number of text columns after the numbers."""
 
     @property
     def texts(self) -> list[list[str]]:
@@ -54,7 +57,26 @@ class Table:
 
 def make_tables(findings: Findings) -> list[Table]:
     """Build the tables of a study. For a saturation study, the table lists only each variant's maximum throughput."""
+    if findings.sensitivity:
+        return [_tabulate_effects(findings, each) for each in findings.sensitivity]
     return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings)
+
+
+def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:
+    design, compared = findings.design, len(found.labels) > 1
+    heading, values = _format_values(findings, findings.label, findings)
+    changes, rows = {change.name: change for change in findings.changes}, []
+    for effect in (found.as_written, *found.effects):
+        change = changes.get(effect.change)
+        cells = [values[name] for name in effect.variants] or [Cell("–")] * len(found.labels)
+        mark = findings.marks[describe_refusal(change)] if change and change.refused else ""
+        summary = Cell(design.capitalise(effect.summary) if compared else effect.summary, marks=mark)
+        settings = Cell(command_line(*change.settings) if change else "")
+        rows.append([Cell(effect.label), *cells, summary, settings])
+    if not compared:
+        return Table(["Change", heading, "Relative to as written", "--set"], rows, trailing=1)
+    header = ["Change", *map(design.capitalise, found.labels), "Verdict", "--set"]
+    return Table(header, rows, ", ".join(filter(None, (heading, found.subject))), trailing=2)
 
 
 def _tabulate_knees(findings: Findings) -> Table:
@@ -196,7 +218,14 @@ def _join_tables(findings: Findings, write: Callable[..., str]) -> str:
     tables = make_tables(findings)
     notes = table_footnotes(findings, tables)
     return "\n".join(
-        write(each.header, each.texts, names=each.names, title=each.title, notes=notes if each is tables[-1] else ())
+        write(
+            each.header,
+            each.texts,
+            names=each.names,
+            trailing=each.trailing,
+            title=each.title,
+            notes=notes if each is tables[-1] else (),
+        )
         for each in tables
     )
 

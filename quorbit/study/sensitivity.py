@@ -1,0 +1,171 @@
+"""Plans a sensitivity study: each variant as written, and with one alternative to one assumption at a time.
+
+The alternatives become one more factor of an ordinary study. Trial runs then shorten the runs to their steady state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from quorbit.escaping import command_line
+from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.assumptions import TOPICS, Alternative, Assumption, list_assumptions
+from quorbit.scenario.labels import Label
+from quorbit.study.design import Design, Factor, Level
+from quorbit.study.findings import Caveat, Change
+from quorbit.study.metric import Metric
+from quorbit.study.row import Job, Row
+from quorbit.study.study_options import MergedStudy
+from quorbit.study.sweep import Sweep
+from quorbit.study.variants import Variant
+from quorbit.time_units import format_duration
+
+AS_WRITTEN: Final = "as written"
+REPEAT: Final = 5
+"""The default number of repetitions, unless a study file is given."""
+FIRST_TRIAL_S: Final = 2.0
+LEAST_BLOCKS, LEAST_MINED, LEAST_LATENCIES = 20, 200, 6
+"""A shortened run has this many final blocks, or mined ones, and lasts this many times its median latency."""
+_ONE_AT_A_TIME: Final = "Each change is made alone, and keeps Δ and the timeouts. Several together can matter more."
+
+
+def cross_with_changes(
+    merged: MergedStudy, chosen: Sequence[Variant], written: Mapping[str, Scenario], old: Design
+) -> tuple[dict[str, Scenario], Design, list[Change], list[Caveat]]:
+    """Return the scenarios, the design, the changes and the caveats of a study with every alternative.
+
+    `written` has the scenarios of the variants `chosen`. A variant stays as written under a change that does not apply
+    to it, such as other antennas where there are no stations.
+    """
+    kept = [index for index, factor in enumerate(old.factors) if len(factor.levels) > 1]
+    scenarios, indices, values = dict[str, Scenario](), dict[str, list[int]](), dict[str, dict[str, str]]()
+    levels, changes, notes = list[Level](), list[Change](), [Caveat("model", [], "", _ONE_AT_A_TIME, marked=False)]
+
+    def add(change: str, changed: Mapping[str, Scenario], alternatives: Mapping[str, Alternative]) -> None:
+        for variant in written:
+            name = f"{variant} {change}" if kept else change
+            scenarios[name] = changed.get(variant, written[variant])
+            indices[name] = [*(old.variants[variant][factor] for factor in kept), len(levels)]
+            values[name] = dict(old.values.get(variant, {}))
+            if variant in alternatives:
+                values[name] |= dict(each.split("=", 1) for each in alternatives[variant].settings)
+                if doubt := alternatives[variant].doubt:
+                    notes.append(Caveat("model", [name], doubt, doubt, comparable=True))
+        levels.append(Level(change, change))
+
+    add(AS_WRITTEN, {}, {})
+    for assumption, alternatives in _collect_alternatives(written):
+        first = next(iter(alternatives.values()))
+        changed, refused = _load_changed(merged, chosen, alternatives)
+        changes.append(Change(first.name, assumption.topic, assumption.text, [*first.settings], first.source, refused))
+        if not refused:
+            add(first.name, changed, alternatives)
+    factors = [*(old.factors[index] for index in kept), Factor("change", Label("Change"), levels)]
+    return scenarios, Design(factors, indices, values, main=len(kept)), changes, notes
+
+
+def _collect_alternatives(written: Mapping[str, Scenario]) -> list[tuple[Assumption, dict[str, Alternative]]]:
+    """Return each alternative's assumption, and its form for each variant to which it applies."""
+    found: dict[str, tuple[Assumption, dict[str, Alternative]]] = {}
+    for variant, scenario in written.items():
+        for assumption in list_assumptions(scenario):
+            for each in assumption.alternatives:
+                found.setdefault(each.name, (assumption, {}))[1][variant] = each
+    return sorted(found.values(), key=lambda entry: list(TOPICS).index(entry[0].topic))
+
+
+def _load_changed(
+    merged: MergedStudy, chosen: Sequence[Variant], alternatives: Mapping[str, Alternative]
+) -> tuple[dict[str, Scenario], str]:
+    """Load the variants with their form of one alternative. Returns their scenarios, or why it cannot run."""
+    changed = {}
+    for variant in (each for each in chosen if each.name in alternatives):
+        settings = alternatives[variant.name].settings
+        if varied := merged.find_varied(settings):
+            return {}, f"the study itself varies {varied}"
+        try:
+            changed[variant.name] = merged.scenario_of(variant, settings)
+        except ScenarioError as error:
+            reason = error.problems[0].removeprefix("with ")
+            return {}, reason.partition("; ")[0] if "cannot be combined" in reason else reason
+    return changed, ""
+
+
+def default_metric_of(scenario: Scenario) -> str:
+    """Return the metric in the headline of a run with clients; "" for a scenario without any."""
+    if not scenario.client:
+        return ""
+    replies = scenario.consensus.epochs or scenario.network.store_and_forward
+    confirmed = replies or any(station.customer for station in scenario.ground_station)
+    return "workload.confirmation_ms.p50" if confirmed else "consensus.transaction_latency_ms.p50"
+
+
+def shorten_runs(
+    sweep: Sweep, design: Design, metric: Metric, run: Callable[[Sequence[Job]], Sequence[Row]]
+) -> tuple[Sweep, list[Caveat]]:
+    """Shorten the runs as far as their steady state allows. Returns the new sweep, and a caveat if it differs.
+
+    `run` makes trial runs of the first repetition. A change starts from the length of its variant as written, and gets
+    longer runs only if it has less than half of the blocks.
+    """
+    groups = [group for group in design.groups() if all(_is_steady(sweep.variants[name]) for name in group)]
+    if not groups or not metric.is_steady:
+        return sweep, []
+    durations_s = _lengthen(sweep, {group[0]: FIRST_TRIAL_S for group in groups}, metric, run, 1.0)
+    changed = {name: durations_s[first] for first, *others in groups for name in others}
+    durations_s |= _lengthen(sweep, changed, metric, run, 0.5)
+    shorter = {name: each for name, each in durations_s.items() if each < sweep.variants[name].duration_s}
+    if not shorter:
+        return sweep, []
+    lengths = " and ".join(dict.fromkeys(format_duration(end(durations_s.values())) for end in (min, max)))
+    keep = command_line("--set", f"duration_s={sweep.variants[next(iter(shorter))].duration_s:g}")
+    text = f"Runs were shortened to {'between ' * (' and ' in lengths)}{lengths}; {keep} keeps their length."
+    note = Caveat("model", [], "", text, marked=False)
+    return replace(sweep, variants=sweep.variants | _with_durations(sweep, shorter)), [note]
+
+
+def _is_steady(scenario: Scenario) -> bool:
+    """Return True unless a scenario has events at certain times, or a start-up, that a shorter run would distort."""
+    network = scenario.network
+    cold = network.transport.kind != "none" and not network.transport.warm
+    timed = scenario.fault or scenario.consensus.epochs or any(client.trace for client in scenario.client)
+    return not (cold or timed or network.store_and_forward or network.file)
+
+
+def _lengthen(
+    sweep: Sweep,
+    first_s: Mapping[str, float],
+    metric: Metric,
+    run: Callable[[Sequence[Job]], Sequence[Row]],
+    share: float,
+) -> dict[str, float]:
+    """Lengthen trial runs from `first_s` until they have `share` of the blocks of a steady state, or full length."""
+    found, waiting = {}, dict(first_s)
+    while waiting:
+        full = {name: sweep.variants[name].duration_s for name in waiting}
+        found |= {name: each if each < 0.75 * full[name] else full[name] for name, each in waiting.items()}
+        trials = _with_durations(sweep, {name: found[name] for name in waiting if found[name] < full[name]})
+        rows = run(replace(sweep, variants=trials).jobs(1)) if trials else ()
+        needed_s = {row.variant: max(_find_needs_s(row, metric, share), default=0.0) for row in rows}
+        waiting = {name: float(f"{1.15 * each:.2g}") for name, each in needed_s.items() if each > found[name]}
+    return found
+
+
+def _find_needs_s(row: Row, metric: Metric, share: float) -> Iterator[float]:
+    """Yield the run lengths that a trial run suggests; none if it could not run."""
+    if duration_s := row.numbers.get("engine.virtual_s"):
+        blocks = row.numbers.get("consensus.committed_blocks", 0.0)
+        if not blocks or metric.key not in row.numbers:
+            yield 4 * duration_s
+            return
+        finality_s = row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3
+        yield finality_s + (duration_s - finality_s) * share * (LEAST_MINED if row.mined else LEAST_BLOCKS) / blocks
+        yield LEAST_LATENCIES * (row.numbers[metric.key] / 1e3 if metric.label.unit == "ms" else finality_s)
+        if row.overloaded and share == 1:  # as written, the latency then depends on the length
+            yield 4 * duration_s
+
+
+def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str, Scenario]:
+    return {name: sweep.variants[name].model_copy(update={"duration_s": each}) for name, each in durations_s.items()}

@@ -1,0 +1,227 @@
+"""The answer of a sensitivity study: the effect of each change, their order, and the sentences about them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from quorbit.report.number_format import counted
+from quorbit.study.answer import Writer
+from quorbit.study.comparison import Comparison
+from quorbit.study.design import MOST_NAMED, join_words
+from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity
+from quorbit.study.ranking import UNSURE_FACTOR, Contender, Verdict
+from quorbit.study.row import Row
+
+LARGE: Final = UNSURE_FACTOR - 1
+"""A significant effect is large if it moves the metric by more than this share."""
+WIDE: Final = 0.25
+"""Any other effect is unsure if its interval reaches further than this share."""
+_ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
+_TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
+_LENGTHS: Final = "The runs differ in length, which this metric depends on; give it to quorbit sweep as --metric."
+
+
+def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequence[Row]) -> Findings:
+    """Return the findings of a study whose main factor are `changes`, with their effects as its answer."""
+    analyst = _Analyst(Comparison.of(rows, findings.metric, findings.over, findings.design), changes)
+    found = [analyst.analyse(grid) for grid in analyst.lay_out()]
+    # Here it is an answer, and no mistake, that a change has no effect. Open comparisons are other ones.
+    caveats = [*(each for each in findings.caveats if each.kind not in ("no_effect", "wide")), *analyst.find_caveats()]
+    described = [list(analyst.describe(each)) for each in found]
+    sentences = [sentence for some in described for sentence in some[: None if len(found) == 1 else 1]]
+    caveats += analyst.writer.find_wide_intervals()
+    notes = [each.text for each in caveats if not each.marked and each.kind in ("programs", "model", "silent")]
+    sentences += [*notes, *analyst.writer.describe_scope()]
+    answer = {"sentences": sentences, "verdict": " ".join(sentences), "caveats": caveats}
+    columns = {
+        name: msgspec.structs.replace(each, **answer) if each.metric == findings.metric else each
+        for name, each in findings.columns.items()
+    }
+    return msgspec.structs.replace(findings, **answer, columns=columns, changes=list(changes), sensitivity=found)
+
+
+def describe_refusal(change: Change) -> str:
+    return f"Cannot run with {change.name}: {change.refused}."
+
+
+def format_ratio(ratio: float) -> str:
+    return f"{ratio:,.{2 if ratio < 10 else 1 if ratio < 100 else 0}f}"
+
+
+class _Analyst:
+    def __init__(self, comparison: Comparison, changes: Sequence[Change]) -> None:
+        self.comparison, self.design, self.writer = comparison, comparison.design, Writer(comparison)
+        self.refused = [change for change in changes if change.refused]
+        design = self.design
+        self.compared = [*(index for index in design.categories if index != design.main), *design.others][:1]
+        """The factor whose values are ranked under each change; none if there is only one scenario."""
+        self.further = [index for index in design.others if index not in self.compared]
+        self.written = {name: group[0] for group in design.groups() for name in group}
+        self.contrasts = {name: comparison.against(name, written) for name, written in self.written.items()}
+
+    def lay_out(self) -> Iterator[list[list[str]]]:
+        """Yield a grid of variants for each value of any further factors: a row per change, first as written."""
+        design, grids = self.design, dict[str, list[list[str]]]()
+        for group in design.groups():
+            grids.setdefault(design.label(group[0], self.further), []).append(group)
+        for groups in grids.values():
+            first, *others = map(list, zip(*groups, strict=True))
+            changed = (row for row in others if any(design.values[n] != design.values[self.written[n]] for n in row))
+            yield [first, *changed]
+
+    def analyse(self, grid: Sequence[list[str]]) -> Sensitivity:
+        written, *effects = (self._judge_variants(row, grid[0]) if self.compared else self._judge(*row) for row in grid)
+        effects += [Effect(change.name, "refused", "cannot run") for change in self.refused]
+        effects.sort(key=lambda each: (_ORDER.index(each.outcome), -self._size(each)))
+        labels = [self.design.label(name, self.compared) for name in grid[0]]
+        return Sensitivity(self.design.label(grid[0][0], self.further), labels, written, effects)
+
+    def find_caveats(self) -> Iterator[Caveat]:
+        runs = self.comparison.runs
+        views = {name: sum(bool(row.numbers.get("consensus.view_changes")) for row in runs[name]) for name in runs}
+        if late := [name for name in runs if 2 * views[name] > len(runs[name]) and not views[self.written[name]]]:
+            yield Caveat("timeouts", late, "views time out", _TIMEOUTS, comparable=True)
+        lengths = {row.numbers["engine.virtual_s"] for rows in runs.values() for row in rows if row.numbers}
+        if len(lengths) > 1 and not self.comparison.metric.is_steady:
+            yield Caveat("model", [], "", _LENGTHS, marked=False)
+        yield from (Caveat("refused", [], each.refused, describe_refusal(each)) for each in self.refused)
+
+    # The effect of one change
+
+    def _judge(self, name: str) -> Effect:
+        found, change = self.contrasts[name], self.design.level(name).text
+        ratios = self._ratios([name])
+        if stop := self._describe_stop(name):
+            return Effect(change, "stops", f"the chain {stop}", [name], ratios)
+        if not (found.estimate.count and self.contrasts[self.written[name]].estimate.count):
+            ran = any(row.numbers for row in self.comparison.runs[name])
+            return Effect(change, "no_value" if ran else "refused", "–" if ran else "cannot run", [name], ratios)
+        if math.isnan(found.ratio):  # it is 0 as written
+            outcome = "small" if not found.estimate.mean else "unsure" if found.ties else "large"
+            return Effect(change, outcome, "–", [name], ratios)  # type: ignore[arg-type]
+        summary, ends = format_ratio(found.ratio), [format_ratio(found.low), format_ratio(found.high)]
+        summary += f" ({' to '.join(ends)})" if found.compared and ends[0] != ends[1] else ""
+        if not found.ties and abs(found.ratio - 1) > LARGE:
+            return Effect(change, "large", summary, [name], ratios)
+        return Effect(change, "unsure" if found.compared and found.margin > WIDE else "small", summary, [name], ratios)
+
+    def _judge_variants(self, names: list[str], written: Sequence[str]) -> Effect:
+        (verdict, margin), change = self._find_verdict(names), self.design.level(names[0]).text
+        stops = [f"{self._label(name)} {stop}" for name in names if (stop := self._describe_stop(name))]
+        if stops:
+            return Effect(change, "stops", join_words(stops), names, self._ratios(names))
+        same = verdict == self._find_verdict(written)[0]
+        return Effect(change, "same_verdict" if same else "other_verdict", verdict + margin, names, self._ratios(names))
+
+    def _find_verdict(self, names: Sequence[str]) -> tuple[str, str]:
+        """Say which of some variants is ahead. Returns the clause, and the margin of a tie to append to it."""
+        unranked, repetitions = self.comparison.caveats.unranked, self.comparison.repetitions
+        ranked = [name for name in names if name not in unranked and self.contrasts[name].estimate.count]
+        if len(ranked) < 2:
+            why = next((unranked[name] for name in names if name in unranked), "no value")
+            return f"there is no ranking ({why})", ""
+        kind, leaders = Verdict.of(self.comparison.rank(ranked), repetitions)
+        who = [self._label(name) for name in names if any(each.name == name for each in leaders)]
+        if kind in ("ahead", "untested"):
+            ahead = kind == "ahead" and self.comparison.metric.has_direction
+            most = "highest" if self.comparison.metric.more_is_better else "lowest"
+            return f"{who[0]} is {'ahead' if ahead else most}", ""
+        self.writer.unsettled += [each for each in leaders if each.unsure]
+        margin = self.writer.format_margin(leaders[1:])
+        return f"{join_words(who)} {'tie' if kind == 'tie' else 'cannot be told apart'}", f", within {margin}"
+
+    def _describe_stop(self, name: str) -> str:
+        """Say that a variant's chain stops, if it does so more often than as written. Otherwise return ""."""
+        runs, written = self.comparison.runs, self.written[name]
+        idle, idle_before = (
+            sum(row.numbers.get("consensus.committed_blocks") == 0 for row in runs[each]) for each in (name, written)
+        )
+        if idle > idle_before:
+            return "stops" if idle == len(runs[name]) else f"stops in {idle} of {len(runs[name])} runs"
+        stopped = [each.variants for each in self.comparison.caveats.found if each.kind == "stopped"]
+        return "stops early" if any(name in names and written not in names for names in stopped) else ""
+
+    def _ratios(self, names: Sequence[str]) -> list[tuple[float, float, float] | None]:
+        def ends(found: Contender) -> tuple[float, float, float] | None:
+            low, high = (found.low, found.high) if found.compared else (found.ratio, found.ratio)
+            return None if math.isnan(found.ratio) else (round(found.ratio, 6), round(low, 6), round(high, 6))
+
+        return [ends(self.contrasts[name]) for name in names]
+
+    def _size(self, effect: Effect) -> float:
+        """Return the largest factor by which a change moves a variant, or the new value if it is 0 as written."""
+        sizes = (
+            max(ratio[0], 1 / (ratio[0] or 1e-9)) if ratio else self.contrasts[name].estimate.mean
+            for name, ratio in zip(effect.variants, effect.ratios, strict=True)
+        )
+        return max((size for size in sizes if not math.isnan(size)), default=0.0)
+
+    def _label(self, name: str) -> str:
+        return self.design.label(name, self.compared)
+
+    # Sentences
+
+    def describe(self, found: Sensitivity) -> Iterator[str]:
+        by = {outcome: [each for each in found.effects if each.outcome == outcome] for outcome in _ORDER}
+        tried = len(found.effects) - len(by["refused"])
+        describe = self._describe_verdicts if self.compared else self._describe_effects
+        for clause in describe(found.as_written, by, tried):
+            yield self.design.qualify(found.subject, clause)
+        for outcome, words in (("no_value", f"has no {self.writer.noun}"), ("refused", "cannot run")):
+            if by[outcome] and tried > len(by["no_value"]):
+                yield f"It {words} with {_join_changes(by[outcome])}."
+
+    def _describe_effects(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
+        writer, (name,) = self.writer, written.variants
+        if not self.contrasts[name].estimate.count:
+            others = [each for each in by["no_value"] if self.contrasts[each.variants[0]].estimate.count]
+            yield f"as written, no run has a value of {writer.noun}" + (
+                f"; there is one with {_join_changes(others)}" if others else ""
+            )
+            return
+        clauses = [f"{writer.noun} is {writer.value(name)} as written", *_group_by_summary(by["stops"])]
+        large = [f"{each.change} ({self._describe_size(each)})" for each in by["large"]]
+        count = f"{len(large) or 'none'} of {counted(tried, 'change')} {'move' if large[1:] else 'moves'} it"
+        clearly = " clearly" if by["unsure"] else ""
+        listed = f": {join_words(large)}" if large else ""
+        yield f"{'; '.join(clauses)}; {count}{clearly} by more than {100 * LARGE:.0f} %{listed}"
+        if unsure := [self.contrasts[each.variants[0]] for each in by["unsure"]]:
+            writer.unsettled += [each for each in unsure if not math.isnan(each.ratio)]
+            few = f"{self.comparison.repetitions} repetitions are too few to tell the effect"
+            yield f"{few} of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
+        if small := [found for each in by["small"] if (found := self.contrasts[each.variants[0]]).compared]:
+            who = f"the other {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
+            yield f"{who} it by at most {writer.format_margin(small)}"
+
+    def _describe_size(self, effect: Effect) -> str:
+        (ratio,), value = effect.ratios, self.writer.value(effect.variants[0], interval=False)
+        return value if ratio is None else f"{value}, {ratio[0]:,.{2 if ratio[0] < 2 else 1}f} times"
+
+    def _describe_verdicts(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
+        (verdict, margin), same = self._find_verdict(written.variants), len(by["same_verdict"])
+        under = f"all {tried}" if same == tried > 1 else f"{same or 'none'} of {tried}"
+        first = f"in {self.writer.noun}, {verdict} as written{margin and f'{margin},'} and under {under} changes"
+        yield "; ".join([first, *_group_by_summary([*by["stops"], *by["other_verdict"]])])
+        effects = (each for outcome in ("other_verdict", "same_verdict") for each in by[outcome])
+        large = sorted((each for each in effects if self._size(each) > 1 + LARGE), key=self._size, reverse=True)
+        spans = [(each, sorted(ratio[0] for ratio in each.ratios if ratio)) for each in large[:MOST_NAMED]]
+        named = [
+            f"{each.change} ({' to '.join(dict.fromkeys(map(format_ratio, (span[0], span[-1]))))} times)"
+            for each, span in spans
+            if span
+        ]
+        if named:
+            yield f"the values move most with {join_words(named)}"
+
+
+def _group_by_summary(effects: Sequence[Effect]) -> Iterator[str]:
+    for summary in dict.fromkeys(each.summary for each in effects):
+        yield f"with {_join_changes([each for each in effects if each.summary == summary])}, {summary}"
+
+
+def _join_changes(effects: Sequence[Effect]) -> str:
+    return " or ".join(each.change for each in effects)
