@@ -120,17 +120,21 @@ class Comparison:
     def advise_until(self, unsettled: Iterable[Contender]) -> str:
         """Return the option, such as "--until 2%", under which the ratios of these variants become clear.
 
-        A ratio is clear if its interval leaves out 1, or lies within the margin of a tie. It narrows as the intervals
-        of the means do, which are what `--until` limits.
+        A ratio is clear if its interval leaves out 1, or lies within the margin of a tie. All intervals narrow at the
+        same pace, and the widest of a mean decides when `--until` ends.
         """
-        shares = []
-        widest = max(found.half / found.mean for found in self.estimates.values() if found.count > 1 and found.mean)
+
+        def relative_half(mean: float, low: float, high: float) -> float:
+            return math.log(high / low) / 2 if low > 0 else (high - low) / 2 / abs(mean or 1)
+
+        means = (each for each in self.estimates.values() if each.count > 1)
+        widest, narrowing = max(relative_half(each.mean, each.low, each.high) for each in means), 1.0
         for each in unsettled:
-            off, half = abs(each.ratio - 1), (each.high - each.low) / 2
-            enough = max(off / max(each.ratio, 1), UNSURE_FACTOR - 1 - off)
-            own = each.estimate.half / each.estimate.mean if each.estimate.half and each.estimate.mean else widest
-            shares.append(0.7 * own * min(1.0, enough / half))
-        return f"--until {next((step for step in _UNTIL_STEPS if step <= 100 * min(shares)), _UNTIL_STEPS[-1]):g}%"
+            off = abs(math.log(each.ratio)) if each.ratio > 0 else 1.0
+            enough = max(off, math.log(UNSURE_FACTOR) - off)
+            narrowing = min(narrowing, enough / (relative_half(each.ratio, each.low, each.high) or enough))
+        percent = 100 * widest * narrowing / 2  # the estimate of the ratio is itself uncertain
+        return f"--until {next((step for step in _UNTIL_STEPS if step <= percent), _UNTIL_STEPS[-1]):g}%"
 
     def points(self) -> list[Point]:
         """Return each variant's result as a `Point` record for `study.json`, best variant first."""

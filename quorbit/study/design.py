@@ -222,6 +222,6 @@ def drop_shared_words(phrases: Sequence[str]) -> list[str]:
     return [" ".join(each) for each in words]
 
 
-def join_words(words: Sequence[str]) -> str:
+def join_words(words: Sequence[str], conjunction: str = "and") -> str:
     *others, last = words
-    return f"{', '.join(others)} and {last}" if others else last
+    return f"{', '.join(others)} {conjunction} {last}" if others else last

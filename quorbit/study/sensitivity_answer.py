@@ -21,6 +21,7 @@ LARGE: Final = UNSURE_FACTOR - 1
 WIDE: Final = 0.25
 """Any other effect is unsure if its interval reaches further than this share."""
 _ORDER: Final = ("stops", "other_verdict", "large", "unsure", "small", "same_verdict", "no_value", "refused")
+_OPEN: Final = "the lead is open"
 _TIMEOUTS: Final = "Views time out, unlike as written; a larger consensus.delta_ms may help."
 _LENGTHS: Final = "The runs differ in length, which this metric depends on; give it to quorbit sweep as --metric."
 
@@ -83,7 +84,8 @@ class _Analyst:
     def find_caveats(self) -> Iterator[Caveat]:
         runs = self.comparison.runs
         views = {name: sum(bool(row.numbers.get("consensus.view_changes")) for row in runs[name]) for name in runs}
-        if late := [name for name in runs if 2 * views[name] > len(runs[name]) and not views[self.written[name]]]:
+        valued = (name for name in runs if self.contrasts[name].estimate.count)
+        if late := [name for name in valued if 2 * views[name] > len(runs[name]) and not views[self.written[name]]]:
             yield Caveat("timeouts", late, "views time out", _TIMEOUTS, comparable=True)
         lengths = {row.numbers["engine.virtual_s"] for rows in runs.values() for row in rows if row.numbers}
         if len(lengths) > 1 and not self.comparison.metric.is_steady:
@@ -101,8 +103,9 @@ class _Analyst:
             ran = any(row.numbers for row in self.comparison.runs[name])
             return Effect(change, "no_value" if ran else "refused", "–" if ran else "cannot run", [name], ratios)
         if math.isnan(found.ratio):  # it is 0 as written
-            outcome = "small" if not found.estimate.mean else "unsure" if found.ties else "large"
-            return Effect(change, outcome, "–", [name], ratios)  # type: ignore[arg-type]
+            return Effect(
+                change, "small" if not found.estimate.mean else "unsure" if found.ties else "large", "–", [name], ratios
+            )
         summary, ends = format_ratio(found.ratio), [format_ratio(found.low), format_ratio(found.high)]
         summary += f" ({' to '.join(ends)})" if found.compared and ends[0] != ends[1] else ""
         if not found.ties and abs(found.ratio - 1) > LARGE:
@@ -114,8 +117,11 @@ class _Analyst:
         stops = [f"{self._label(name)} {stop}" for name in names if (stop := self._describe_stop(name))]
         if stops:
             return Effect(change, "stops", join_words(stops), names, self._ratios(names))
-        same = verdict == self._find_verdict(written)[0]
-        return Effect(change, "same_verdict" if same else "other_verdict", verdict + margin, names, self._ratios(names))
+        if verdict == self._find_verdict(written)[0]:
+            return Effect(change, "same_verdict", verdict + margin, names, self._ratios(names))
+        return Effect(
+            change, "unsure" if verdict == _OPEN else "other_verdict", verdict + margin, names, self._ratios(names)
+        )
 
     def _find_verdict(self, names: Sequence[str]) -> tuple[str, str]:
         """Say which of some variants is ahead. Returns the clause, and the margin of a tie to append to it."""
@@ -132,7 +138,12 @@ class _Analyst:
             return f"{who[0]} is {'ahead' if ahead else most}", ""
         self.writer.unsettled += [each for each in leaders if each.unsure]
         margin = self.writer.format_margin(leaders[1:])
-        return f"{join_words(who)} {'tie' if kind == 'tie' else 'cannot be told apart'}", f", within {margin}"
+        if kind == "tie":
+            return f"{join_words(who)} tie", f" (within {margin})"
+        return (
+            _OPEN,
+            f" ({join_words(who, 'or') if len(who) <= MOST_NAMED else f'{len(who)} variants'}, within {margin})",
+        )
 
     def _describe_stop(self, name: str) -> str:
         """Say that a variant's chain stops, if it does so more often than as written. Otherwise return ""."""
@@ -194,7 +205,8 @@ class _Analyst:
             few = f"{self.comparison.repetitions} repetitions are too few to tell the effect"
             yield f"{few} of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
         if small := [found for each in by["small"] if (found := self.contrasts[each.variants[0]]).compared]:
-            who = f"the other {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
+            other = "the other" if len(small) < tried else "all"
+            who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
             yield f"{who} it by at most {writer.format_margin(small)}"
 
     def _describe_size(self, effect: Effect) -> str:
@@ -204,9 +216,9 @@ class _Analyst:
     def _describe_verdicts(self, written: Effect, by: Mapping[str, Sequence[Effect]], tried: int) -> Iterator[str]:
         (verdict, margin), same = self._find_verdict(written.variants), len(by["same_verdict"])
         under = f"all {tried}" if same == tried > 1 else f"{same or 'none'} of {tried}"
-        first = f"in {self.writer.noun}, {verdict} as written{margin and f'{margin},'} and under {under} changes"
-        yield "; ".join([first, *_group_by_summary([*by["stops"], *by["other_verdict"]])])
-        effects = (each for outcome in ("other_verdict", "same_verdict") for each in by[outcome])
+        first = f"in {self.writer.noun}, {verdict} as written{margin} and under {under} changes"
+        yield "; ".join([first, *_group_by_summary([*by["stops"], *by["other_verdict"], *by["unsure"]])])
+        effects = (each for outcome in ("other_verdict", "unsure", "same_verdict") for each in by[outcome])
         large = sorted((each for each in effects if self._size(each) > 1 + LARGE), key=self._size, reverse=True)
         spans = [(each, sorted(ratio[0] for ratio in each.ratios if ratio)) for each in large[:MOST_NAMED]]
         named = [
@@ -224,4 +236,4 @@ def _group_by_summary(effects: Sequence[Effect]) -> Iterator[str]:
 
 
 def _join_changes(effects: Sequence[Effect]) -> str:
-    return " or ".join(each.change for each in effects)
+    return join_words([each.change for each in effects], "or")

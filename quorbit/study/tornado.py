@@ -28,6 +28,7 @@ from quorbit.study.findings import AxisScale, Effect, Findings, Sensitivity
 from quorbit.study.metric import Metric
 from quorbit.study.panels import format_tick, set_axis_scale
 from quorbit.study.tables import make_tables, table_footnotes
+from quorbit.time_units import three_digits
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -160,14 +161,18 @@ class _Tornado:
         axes.text(EDGE_IN, name_in + 0.13, key, transform=place, va="center", size=6.5, color=DIM, family="monospace")
         summary = effect.summary
         if not self.compared and summary[0].isdigit():
-            summary = "" if change is None else f"× {summary.partition(' ')[0] if self.narrow else summary}"
+            summary = f"× {summary.partition(' ')[0] if self.narrow else summary}"
+        if not self.compared and change is None and (mean := findings.points[effect.variants[0]].mean) is not None:
+            unit = findings.display(findings.label)[1]
+            summary = three_digits(mean / unit.size) + unit.suffix
         important = {"stops": LOST, "other_verdict": LOST, "large": INK}
         look: dict[str, Any] = {"transform": place, "va": "center", "color": important.get(effect.outcome, DIM)}
         if not self.narrow:
             at = self.width_in - RIGHT_IN + 0.1, top_in + self.row_in / 2
-            axes.text(*at, textwrap.fill(summary, 24), size=7.5, **look)
+            axes.text(*at, textwrap.fill(summary, 24, max_lines=3, placeholder=" …"), size=7.5, **look)
         elif self.compared or len(summary) > 10:
-            axes.text(EDGE_IN, name_in + 0.26, summary, size=7.5, **look)
+            summary = textwrap.shorten(summary, int((self.width_in - EDGE_IN) / 0.058), placeholder=" …")
+            axes.text(EDGE_IN, name_in + 0.13 * (1 + bool(key)), summary, size=7.5, **look)
         else:
             axes.text(self.width_in - EDGE_IN, name_in, summary, ha="right", **look)
 

@@ -1,0 +1,187 @@
+"""Sensitivity studies: what is declared, what is planned, and what is said of known effects."""
+
+import json
+import re
+from functools import cache
+from pathlib import Path
+
+import msgspec
+import pytest
+
+import quorbit
+from quorbit import load_scenario
+from quorbit.cli import main
+from quorbit.report.figures.canvas import FULL_IN
+from quorbit.scenario.assumptions import list_assumptions
+from quorbit.study.chart import PHONE_IN, chart
+from quorbit.study.findings import Findings
+from quorbit.study.plan import plan_study
+from quorbit.study.row import Row
+from quorbit.study.tables import as_latex, as_markdown, make_tables
+
+FINALITY = "consensus.finality_ms.p50"
+BYZANTINE = ("fault.0.kind=byzantine", "fault.0.behaviour=silent", "fault.0.target=all", "fault.0.count=1")
+LAB = """
+duration_s = 60
+consensus = { protocol = "pbft", parameters = { block_interval_ms = 1000 } }
+committee = [{ on = "laboratory", count = 4 }]
+network = { model = "fixed", delay_ms = 50 }
+compute = { signatures = "modelled", sign_us = 0, verify_us = 0 }
+workload = { block_bytes = 100000 }
+"""
+
+
+@cache
+def planned(source, *settings, vary=()):
+    return plan_study(Path(source), {"sensitivity": True, "settings": settings, "vary": vary})
+
+
+def made_up(plan, finality_ms):
+    """Analyse three repetitions with a finality for each variant's name. With None, nothing is committed."""
+
+    def row(name, number):
+        value = finality_ms(name, number)
+        numbers = {"engine.virtual_s": 5.0, "consensus.committed_blocks": 0.0 if value is None else 20.0}
+        numbers |= {"network.messages": 1.0, "network.bytes": 1.0} | ({FINALITY: value} if value else {})
+        return Row(key="", variant=name, repetition=number, ok=value is not None, numbers=numbers, digest=str(value))
+
+    return plan.analyse([row(name, number) for name in plan.design.variants for number in range(3)])
+
+
+def test_each_large_effect_in_the_docs_is_declared_with_an_alternative():
+    page = (Path(__file__).parents[2] / "docs/limits.md").read_text(encoding="utf-8")
+    named = re.findall(r"^\*\*(.+?)\.\*\*", page.split("## Large effects")[1].split("\n## ")[0], re.MULTILINE)
+    scenario = load_scenario("clients_hotstuff", BYZANTINE)
+    declared = {each.topic for each in list_assumptions(scenario) if each.alternatives}
+    assert len(named) >= 7
+    assert set(named) <= declared
+    assert {"Packet loss", "Link rates", "Access delay", "Placement"} <= declared
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize(
+    "words",
+    [
+        ("smoke", *BYZANTINE, "compute.verify_us=100", "workload.transactions_per_s=5", "shell.0.isl_rate_gbps=10"),
+        ("smoke", "network.transport.kind=tcp", "network.loss=0.01", "compute.preset=radiation_hardened"),
+        *(
+            (name,)
+            for name in ("ledger", "bent_pipe", "fibre_pbft", "booked_passes", "five_satellites", "above_europe")
+        ),
+    ],
+)
+def test_every_alternative_loads_and_changes_the_scenario(words):
+    plan = planned(*words)
+    assert [(each.name, each.refused) for each in plan.changes if each.refused or not each.source] == []
+    assert len({each.toml() for each in plan.sweep.variants.values()}) == len(plan.changes) + 1 > 2
+
+
+def test_a_preset_replaces_the_scenarios_own_times():
+    changed = planned("smoke", "compute.verify_us=100").sweep.variants["radiation-hardened processors"]
+    assert (changed.compute.sign_us, changed.compute.verify_us) == (24 * 180, 64 * 180)
+
+
+def test_what_cannot_apply_is_left_out_and_what_cannot_run_has_its_reason():
+    plan = planned("smoke", "network.model=links", "network.dissemination=flood")
+    assert not {"Antennas", "Access delay", "Queues"} & {each.topic for each in plan.changes}
+    study = made_up(plan, lambda name, number: 100.0 + number)
+    assert "It cannot run with default TCP, tuned TCP or 0.1 % packet loss over tuned TCP." in study.sentences
+    assert re.search(r"Cannot run with default TCP: .*a connection joins two replicas", as_markdown(study))
+
+
+def single():
+    factors = {
+        "radiation-hardened processors": 5.0,
+        "default TCP": 2.0,
+        "stratified placement": 0.5,
+        "full blocks": 1.04,
+    }
+
+    def finality_ms(name, number):
+        factor = (0.6, 1.1, 1.9)[number] if name == "random placement" else factors.get(name, 1.0)
+        return None if name == "another phasing" else factor * (99, 100, 101)[number]
+
+    return made_up(planned("smoke"), finality_ms)
+
+
+def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():
+    study = single()
+    assert study.sentences[0].startswith(
+        "Median finality is 100.0 ± 2.5 ms as written; with another phasing, the chain stops; 3 of 10 changes move it"
+        " clearly by more than 10 %: radiation-hardened processors (500 ms, 5.0 times), "
+    )
+    assert study.sentences[1].startswith("3 repetitions are too few to tell the effect of random placement")
+    assert study.sentences[2] == "The other 5 move it by at most 4 %."
+    written, stops, largest, *rest = make_tables(study)[0].texts
+    assert (written[0], stops[0]) == ("As written", "Another phasing")
+    assert largest[2:] == ["5.00", "compute.preset=radiation_hardened"]
+    (lossy,) = (row for row in rest if "loss" in row[0])
+    assert f"{lossy[1][-1]} The transport model was checked only roughly under loss" in as_markdown(study)
+    assert "{lrrl}" in as_latex(study)
+    (warning,) = study.describe_warnings()
+    assert "--until" in warning
+    assert msgspec.convert(study.to_dict(), Findings) == study
+
+
+def compared():
+    def finality_ms(name, number):
+        slow = name.startswith("hotstuff") or name == "pbft radiation-hardened processors"
+        return (99, 100, 101)[number] * (1.0 if not slow else 2.0 if name.startswith("hotstuff") else 6.0)
+
+    return made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms)
+
+
+def test_with_variants_it_says_whether_the_verdict_holds():
+    assert compared().answer == (
+        "In median finality, PBFT is ahead as written and under 9 of 10 changes; with radiation-hardened processors,"
+        " HotStuff is ahead."
+    )
+
+
+@pytest.mark.validate
+def test_a_varied_key_is_not_changed_and_further_keys_get_a_table_each():
+    plan = planned("smoke", vary=("shell.phasing=1,2", "consensus.protocol=pbft,hotstuff"))
+    assert [each.refused for each in plan.changes if each.refused] == ["the study itself varies shell.phasing"]
+    study = made_up(plan, lambda name, number: (100.0 + number) * (1 + ("hotstuff" in name)))
+    assert [table.header[1:3] for table in make_tables(study)] == [["PBFT", "HotStuff"]] * 2
+    assert all("PBFT is ahead as written and under all 9 changes" in each for each in study.sentences[:2])
+    assert len(chart(study).axes) == 2
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("width_in", [PHONE_IN, FULL_IN])
+@pytest.mark.parametrize("make", [single, compared])
+def test_the_texts_of_a_tornado_chart_fit_and_do_not_overlap(make, width_in):
+    figure = chart(make(), width_in)
+    figure.draw_without_rendering()
+    texts = [each for each in figure.axes[0].texts if each.get_text()]
+    boxes = [each.get_window_extent().padded(-1.5) for each in texts]
+    assert "compute.preset=radiation_hardened" in [each.get_text() for each in texts]
+    assert all(box.x0 >= 0 and box.x1 <= figure.bbox.x1 and box.count_overlaps(boxes) == 1 for box in boxes)
+
+
+@pytest.mark.parametrize("settings", [("duration_s=30",), BYZANTINE, ("network.transport.kind=tcp",)])
+def test_a_chosen_length_faults_and_cold_connections_are_not_shortened(settings):
+    plan = planned("smoke", *settings)
+    assert plan.with_trials(lambda jobs: pytest.fail("no trial is needed")).sweep == plan.sweep
+
+
+@pytest.mark.validate
+def test_a_study_in_a_file_is_shortened_stored_and_resumed(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("lab.toml").write_text(LAB)
+    Path("study.toml").write_text("[study]\nscenario = 'lab.toml'\nsensitivity = true\nrepeat = 2\n")
+    study = quorbit.run_study("study.toml")
+    means = {each["change"]: each["mean"] for each in study.table().to_pylist()}
+    # Three delays of 50 ms. After slow start, 100 kB take 10 + 20 + 40 segments, up to two more round trips.
+    assert means["as written"] == means["tuned TCP"] == 150
+    assert 150 < means["default TCP"] <= 350
+    assert max(study.runs["engine.virtual_s"].to_pylist()) < 30
+    assert "Runs were shortened" in study.markdown()
+    stored = Path("studies/study/runs.jsonl").read_text()
+    assert main(["sweep", "study.toml", "--format", "json"]) == 0
+    assert Path("studies/study/runs.jsonl").read_text() == stored
+    assert json.loads(capsys.readouterr().out)["sensitivity"][0]["effects"][0]["change"] == "default TCP"
+    assert main(["report", "studies/study", "--metric", "consensus.finality_last_ms.p50"]) == 0
+    assert "Linux&#39;s defaults" in Path("studies/study/report.html").read_text()
+    assert main(["sweep", "lab.toml", "--sensitivity", "--saturate"]) == 2
