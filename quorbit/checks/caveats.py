@@ -20,9 +20,10 @@ from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, IntArray
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.rules import TransportRules
+from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
 from quorbit.scenario.features import Feature
 from quorbit.scenario.labels import Label
-from quorbit.scenario.name_lookup import shells_of
+from quorbit.scenario.name_lookup import GROUND, shells_of
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
 CLUSTERED: Final = "clustered"
 COLD_FACTOR: Final = 1.25
 """Cold connections are reported if a block takes this many times as long over them as over warm ones."""
+ACCESS_FACTOR: Final = 1.5
+"""A missing access delay is reported if Starlink's would multiply the median delay by this factor."""
 NOTABLE_UNDELIVERED: Final = 0.05
 """Smallest share of the final blocks that is reported if they never reached some replica."""
 LATE_FACTOR, LATE_NS, MOST_LATE = 3, SECOND_NS, 4
@@ -49,7 +52,8 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
     """A way in which a run left the range of its model, so that its numbers may mislead."""
 
     kind: str
-    """One of overloaded_link, no_transport, cold_connections, clustered, unreachable and undelivered."""
+    """One of overloaded_link, no_transport, cold_connections, clustered, no_access_delay, unlimited_antennas,
+    unreachable and undelivered."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -84,6 +88,7 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         *_missing_transport(setup, metrics),
         *_cold_connections(setup, metrics),
         *clustered_placement(setup.world),
+        *_ideal_ground_links(setup.world),
         *_unreached_replicas(setup, metrics, unrouted="no_route" in carried.drops),
     ]
 
@@ -174,6 +179,33 @@ def clustered_placement(world: World) -> Iterator[RunCaveat]:
                 remedy='the replicas are closer together than is typical, so set committee.select = "stratified"',
             )
             return
+
+
+def _ideal_ground_links(world: World) -> Iterator[RunCaveat]:
+    """Yield caveats if the replicas talk through satellites, and the defaults of ground links decide their delays."""
+    scenario, network = world.scenario, world.scenario.network
+    if network.store_and_forward or network.hybrid or any(table.on != GROUND for table in scenario.committee):
+        return
+    delay_ns = world.plan.at(0).mean_delay_ns
+    if not (delay_ns > 0).any():
+        return
+    one_way_ns = float(np.median(delay_ns[delay_ns > 0]))
+    chosen = (each.access_delay_ms or each.access_jitter_ms for each in (network, *scenario.ground_station))
+    if not any(chosen) and (added_ns := 2e6 * STARLINK_CROSSING_MS) > (ACCESS_FACTOR - 1) * one_way_ns:
+        yield RunCaveat(
+            kind="no_access_delay",
+            summary="ground links have no access delay, and routes are short",
+            detail=f"Starlink's would add at least {_format_time(added_ns)} to a median of {_format_time(one_way_ns)}",
+            remedy='set network.access_preset = "starlink_2025", or your own network.access_delay_ms',
+        )
+    unlimited = network.gsl_policy == "all" and not any(station.antennas for station in scenario.ground_station)
+    if unlimited and network.ground_relay and all(shell.isl == "none" for shell in scenario.shell):
+        yield RunCaveat(
+            kind="unlimited_antennas",
+            summary="stations relay between satellites with unlimited antennas",
+            detail="",
+            remedy="without ISLs, fewer antennas may leave no routes, so set ground_station.antennas",
+        )
 
 
 def _unreached_replicas(setup: Setup, metrics: BlockMetrics, *, unrouted: bool) -> Iterator[RunCaveat]:

@@ -5,6 +5,7 @@ The alternatives become one more factor of an ordinary study. Trial runs then sh
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -28,6 +29,8 @@ REPEAT: Final = 5
 FIRST_TRIAL_S: Final = 2.0
 LEAST_BLOCKS, LEAST_MINED, LEAST_LATENCIES = 20, 200, 6
 """A shortened run has this many final blocks, or mined ones, and lasts this many times its median latency."""
+_GROWTH: Final = 4
+"""The largest factor between the lengths of two trial runs. A few blocks say little about their rate."""
 _ONE_AT_A_TIME: Final = "Each change is made alone, and keeps Δ and the timeouts. Several together can matter more."
 
 
@@ -149,7 +152,10 @@ def _lengthen(
         trials = _with_durations(sweep, {name: found[name] for name in waiting if found[name] < full[name]})
         rows = run(replace(sweep, variants=trials).jobs(1)) if trials else ()
         needed_s = {row.variant: max(_find_needs_s(row, metric, share), default=0.0) for row in rows}
-        waiting = {name: float(f"{1.15 * each:.2g}") for name, each in needed_s.items() if each > found[name]}
+        longer_s = {
+            name: min(1.15 * each, _GROWTH * found[name]) for name, each in needed_s.items() if each > found[name]
+        }
+        waiting = {name: float(f"{each:.2g}") for name, each in longer_s.items()}
     return found
 
 
@@ -158,13 +164,13 @@ def _find_needs_s(row: Row, metric: Metric, share: float) -> Iterator[float]:
     if duration_s := row.numbers.get("engine.virtual_s"):
         blocks = row.numbers.get("consensus.committed_blocks", 0.0)
         if not blocks or metric.key not in row.numbers:
-            yield 4 * duration_s
+            yield math.inf
             return
         finality_s = row.numbers.get("consensus.finality_ms.p50", 0.0) / 1e3
         yield finality_s + (duration_s - finality_s) * share * (LEAST_MINED if row.mined else LEAST_BLOCKS) / blocks
         yield LEAST_LATENCIES * (row.numbers[metric.key] / 1e3 if metric.label.unit == "ms" else finality_s)
         if row.overloaded and share == 1:  # as written, the latency then depends on the length
-            yield 4 * duration_s
+            yield math.inf
 
 
 def _with_durations(sweep: Sweep, durations_s: Mapping[str, float]) -> dict[str, Scenario]:

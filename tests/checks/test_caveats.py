@@ -175,3 +175,19 @@ def test_caveats_are_stored_and_reach_the_page_and_exported_figures(tmp_path):
     (notes,) = result.plot.finality().texts
     assert " ".join(notes.get_text().split()) == " ".join(caveat.footnote for caveat in result.caveats)
     assert not simulate(load_scenario("smoke")).plot.finality().texts
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ([], ["no_access_delay", "unlimited_antennas"]),  # they make finality 2.4 times as long, and stop the chain
+        (["network.access_preset=starlink_2025", "shell.0.isl=plus_grid"], []),
+        (["ground_stations=['London','Tokyo','New York','Sydney']", "shell.0.isl=plus_grid"], []),
+    ],
+)
+def test_ideal_ground_links_are_named_where_they_decide(settings, expected):
+    assert (
+        kinds(simulate(load_scenario("bent_pipe", ["duration_s=0.5", "workload.transactions_per_s=10", *settings])))
+        == expected
+    )

@@ -36,7 +36,13 @@ ADVISING = {
 """For each module that has an error with `--set`, a command that gets this error."""
 ELSEWHERE = {
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
-    *("study/study_options.py", "study/sensitivity.py", "study/tables.py", "scenario/overrides.py", "cli.py"),  # no errors
+    *(
+        "study/study_options.py",
+        "study/sensitivity.py",
+        "study/tables.py",
+        "scenario/overrides.py",
+        "cli.py",
+    ),  # no errors
 }
 
 
@@ -65,7 +71,7 @@ def test_no_advice_of_a_setting_is_left_out():
 def test_an_advised_setting_makes_the_command_work(command, capsys):
     assert main(command.split()) == 2
     advice = re.search(r"--set .*", capsys.readouterr().err)[0]
-    elements = load_scenario("starlink_elements", to_run=False).files()[0] if "PATH" in advice else ""
+    elements = Path(__file__).parents[1] / "network/iridium_excerpt.tle"
     advice = advice.replace("NAME", "pbft").replace("PATH", shlex.quote(str(elements)))
     assert main([*command.split(), *shlex.split(advice)]) == 0
 
