@@ -21,6 +21,7 @@ from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, IntArray
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
+from quorbit.scenario.assumptions import has_access_delay
 from quorbit.scenario.features import Feature
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, shells_of
@@ -190,8 +191,8 @@ def _ideal_ground_links(world: World) -> Iterator[RunCaveat]:
     if not (delay_ns > 0).any():
         return
     one_way_ns = float(np.median(delay_ns[delay_ns > 0]))
-    chosen = (each.access_delay_ms or each.access_jitter_ms for each in (network, *scenario.ground_station))
-    if not any(chosen) and (added_ns := 2e6 * STARLINK_CROSSING_MS) > (ACCESS_FACTOR - 1) * one_way_ns:
+    added_ns = 2e6 * STARLINK_CROSSING_MS  # up and down
+    if not has_access_delay(scenario) and added_ns > (ACCESS_FACTOR - 1) * one_way_ns:
         yield RunCaveat(
             kind="no_access_delay",
             summary="ground links have no access delay, and routes are short",

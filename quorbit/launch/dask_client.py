@@ -54,7 +54,7 @@ def _check_workers(client: Client, workers: list[str]) -> None:
                 function, *arguments, workers=workers, on_error="return", callback_timeout=ANSWER_TIMEOUT_S
             )
         except OSError as error:
-            raise ValueError(f"a worker of {client.scheduler.address} does not answer: restart it") from error
+            raise ValueError(f"one of the workers {', '.join(workers)} does not answer: restart it") from error
         return answers
 
     # Only a function of the standard library is certain to exist on a worker.

@@ -119,7 +119,7 @@ def _access_delay(scenario: Scenario) -> Assumption | None:
     network, key = scenario.network, "network.access_preset"
     if not _uses_ground_links(scenario) or network.store_and_forward:  # the wait for a pass is far longer
         return None
-    if any(each.access_delay_ms or each.access_jitter_ms for each in (network, *scenario.ground_station)):
+    if has_access_delay(scenario):
         return Assumption("Ground links add an access delay to their propagation delay.", key)
     source = 'The median round trip of 25.7 ms in "Starlink network update", July 2025.'
     starlink = Alternative("Starlink's access delay", [f"{key}=starlink_2025"], source)
@@ -183,7 +183,7 @@ def _phasing(scenario: Scenario) -> Assumption | None:
 
 def _byzantine_relays(scenario: Scenario) -> Assumption | None:
     outages = [
-        f"fault.{index}={{kind='outage',target={json.dumps(fault.targets, separators=',:', ensure_ascii=False)},"
+        f"fault.{index}={{kind='outage',target={json.dumps(fault.targets, separators=(',', ':'), ensure_ascii=False)},"
         f"window_s=[{','.join(map(str, fault.window_s))}]{f',count={fault.count}' if fault.count else ''}}}"
         for index, fault in enumerate(scenario.fault)
         if fault.kind == "byzantine" and fault.during is None and _is_in_orbit(scenario)
@@ -240,10 +240,10 @@ def _block_size(scenario: Scenario) -> Assumption:
     if workload.block_bytes is not None:
         larger = Alternative("ten times the block size", [f"workload.block_bytes={10 * workload.block_bytes}"], source)
         return Assumption(f"Every block holds {limit} of transactions.", "workload.block_bytes", [larger])
-    tables = {f"client.{index}": client for index, client in enumerate(scenario.client)} or {"workload": workload}
-    rates = {name: table.transactions_per_s for name, table in tables.items() if table.transactions_per_s}
-    settings = [f"{name}.transactions_per_s={10 * rate:.10g}" for name, rate in rates.items()]
-    others = [Alternative("ten times the load", settings, source)] if rates else []
+    rates = {f"client.{index}": client.transactions_per_s for index, client in enumerate(scenario.client)}
+    rates["workload"] = workload.transactions_per_s
+    settings = [f"{name}.transactions_per_s={10 * rate:.10g}" for name, rate in rates.items() if rate]
+    others = [Alternative("ten times the load", settings, source)] if settings else []
     if not (scenario.client or scenario.application or workload.batches) and workload.block_max_bytes:
         full = [f"workload.block_bytes={workload.block_max_bytes}"]
         others = [Alternative("full blocks", full, "A chain in demand fills its blocks up to their limit.")]
@@ -266,6 +266,11 @@ TOPICS: Final[Mapping[str, Callable[[Scenario], Assumption | None]]] = {
     "Processors": _processors,
     "Block size": _block_size,
 }
+
+
+def has_access_delay(scenario: Scenario) -> bool:
+    own = any(station.access_delay_ms or station.access_jitter_ms for station in scenario.ground_station)
+    return own or bool(scenario.network.access_delay_ms or scenario.network.access_jitter_ms)
 
 
 def _is_in_orbit(scenario: Scenario) -> bool:

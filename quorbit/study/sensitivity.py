@@ -145,7 +145,7 @@ def _lengthen(
     share: float,
 ) -> dict[str, float]:
     """Lengthen trial runs from `first_s` until they have `share` of the blocks of a steady state, or full length."""
-    found, waiting = {}, dict(first_s)
+    found, waiting = dict[str, float](), dict(first_s)
     while waiting:
         full = {name: sweep.variants[name].duration_s for name in waiting}
         found |= {name: each if each < 0.75 * full[name] else full[name] for name, each in waiting.items()}
