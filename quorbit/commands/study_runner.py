@@ -78,7 +78,8 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
     rows = _rows_in(folder)
     folder.mkdir(parents=True, exist_ok=True)
     plan = plan.with_determinism_checked()
-    warn(note.text for note in plan.notes if note.kind == "programs")
+    if unrepeatable := [note.text for note in plan.notes if note.kind == "programs"]:
+        warn(unrepeatable)
     plan = _run_trials(plan, rows, execute)
     sweep = plan.sweep
     groups: list[list[Job]] = []
