@@ -70,7 +70,8 @@ def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:
         change = changes.get(effect.change)
         cells = [values[name] for name in effect.variants] or [Cell("–")] * len(found.labels)
         mark = findings.marks[describe_refusal(change)] if change and change.refused else ""
-        summary = Cell(design.capitalise(effect.summary) if compared else effect.summary, marks=mark)
+        text, bracket, interval = effect.summary.partition(" (")
+        summary = Cell(design.capitalise(text) if compared else text, bracket.strip() + interval, mark)
         settings = Cell(command_line(*change.settings) if change else "")
         rows.append([Cell(effect.label), *cells, summary, settings])
     if not compared:
