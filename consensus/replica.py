@@ -113,6 +113,8 @@ class Seat:
     Use it to avoid waiting, never for safety."""
     valid: ValidPayload = always_valid
     """The test behind `Replica.has_valid_payload`."""
+    answer_bytes_per_s: int | None = None
+    """The rate at which one peer may fetch old data; None if links have no queues in which that could delay votes."""
 
 
 # The message patterns below describe each protocol at zero load.

@@ -504,7 +504,7 @@ class Host:
 
     def _record_restored(self, fact: Restored) -> None:
         if self.executor is not None:
-            self.executor.history.skip_to(fact.position, fact.block, fact.state)
+            self.executor.history.skip_to(fact.state)
 
     def _record_settled(self, fact: Settled) -> None:
         self._trace.settled(self._now_ns, self.me, fact.members, fact.group, fact.block)

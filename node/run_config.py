@@ -99,6 +99,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The voters of each epoch and the followers; None if all hosts always vote."""
     sync: SyncRules | None = None
     """How hosts follow the chain and take over from the previous committee; None if all hosts always vote."""
+    answer_bytes_per_s: int | None = None
+    """The rate at which one peer may fetch old data from a host; None for no limit."""
     downtimes: tuple[tuple[tuple[int, int | None], ...], ...] = ()
     """Each host's (crash, restart) times; empty if none crashes. No replica is given them."""
 
@@ -195,7 +197,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         tally: MakeTally = Tally,
         ballots: MakeBallots = brought_one_by_one,
         storage: Storage = IN_MEMORY,
-        snapshot: Callable[[int, int], bytes | None] | None = None,
+        executor: Executor | None = None,
         clock: Clock | None = None,
         valid: ValidPayload = always_valid,
     ) -> Callable[[], StateMachine]:
@@ -205,7 +207,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         counted in `misbehaviours`. `payloads` supplies the transactions for its blocks.
         """
         # `tally` and `ballots` create the replica's vote collectors, and `storage` its collections of old
-        # blocks. `snapshot` encodes the application's state for the voters of a later epoch. Without the host's
+        # blocks. `executor` has the application's state for the voters of a later epoch. Without the host's
         # `clock`, no connection is ever lost.
         parameters = msgspec.convert(self.parameters, protocol.Parameters)
         mine = [each for each in self.adversaries if me in each.replicas]
@@ -221,7 +223,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         if self.membership is not None and self.sync is not None:
             from quorbit.consensus.epochs.assembly import build_participant
 
-            make = partial(build_participant, protocol, self.membership, self.sync, mine, misbehaviours, snapshot)
+            make = partial(build_participant, protocol, self.membership, self.sync, mine, misbehaviours, executor)
 
         def spawn() -> StateMachine:
             seat = Seat(
@@ -241,6 +243,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
                 storage=storage,
                 connected=connected,
                 valid=valid,
+                answer_bytes_per_s=self.answer_bytes_per_s,
             )
             return make(seat)
 

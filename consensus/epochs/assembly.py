@@ -14,6 +14,7 @@ from quorbit.consensus.epochs.handover_lies import BACKDATER, HandoverLies, back
 from quorbit.consensus.epochs.instance import anchored, stamped
 from quorbit.consensus.epochs.messages import wrapper_type
 from quorbit.consensus.epochs.participant import Participant, SyncRules
+from quorbit.consensus.epochs.state_transfer import ApplicationState
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import Block
 from quorbit.consensus.replica import Replica, Seat, StateMachine
@@ -26,13 +27,13 @@ def build_participant(
     rules: SyncRules,
     adversaries: Sequence[Adversary],
     misbehaviours: Counter[int],
-    snapshot: Callable[[int, int], bytes | None] | None,
+    application: ApplicationState | None,
     host: Seat,
 ) -> StateMachine:
     """Create the state machine of one host, which runs `protocol` in each epoch in which the host votes.
 
-    `adversaries` lists the host's Byzantine faults, and `misbehaviours` counts how often each fault acts. `snapshot` is
-    the method of that name of the host's executor, or None without an application.
+    `adversaries` lists the host's Byzantine faults, and `misbehaviours` counts how often each fault acts. `application`
+    is None in a run without one.
     """
     # Most faults wrap the host's replica anew in each epoch. Some wrap the whole host.
     outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
@@ -60,12 +61,12 @@ def build_participant(
         return wrap_in_adversaries(make, protocol, seated, misbehaviours, within_group=True)(seat)
 
     def export_state(position: int, now_ns: int) -> tuple[int, bytes] | None:
-        state = b"" if snapshot is None else snapshot(position, now_ns)
+        state = b"" if application is None else application.snapshot(position, now_ns)
         return None if state is None else (len(state) if rules.state_bytes is None else rules.state_bytes, state)
 
     def make_host(seat: Seat) -> StateMachine:
         wrap = wrapper_type(protocol.messages, membership.committees)
-        return Participant(seat.me, membership, seat.committee, rules, make_replica, wrap, export_state)
+        return Participant(seat.me, membership, seat.committee, rules, make_replica, wrap, export_state, application)
 
     def make_liar(seat: Seat) -> StateMachine:
         return HandoverLies(Part(seat, protocol, HandoverLies.choose(inside), misbehaviours, make_host), membership)

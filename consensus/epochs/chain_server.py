@@ -9,13 +9,14 @@ import msgspec
 
 from quorbit.consensus.effects import Effect, Multicast, Persist, Send
 from quorbit.consensus.epochs.messages import BlockRange, FinalBlocks, FinalityProof, Proven, StateSnapshot, SyncRequest
-from quorbit.consensus.fetching import MAX_ANSWER_BYTES, block_bytes
-from quorbit.consensus.messages import Block
+from quorbit.consensus.epochs.state_transfer import part_of
+from quorbit.consensus.fetching import MAX_ANSWER_BYTES, RateLimit, block_bytes
+from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block, Message
 from quorbit.consensus.replica import Recovered
 from quorbit.consensus.types import ReplicaId
 
 ExportState = Callable[[int, int], tuple[int, bytes] | None]
-"""`export(position, now_ns)` returns the modelled size and the bytes of a state that includes the block at `position`,
+"""`export(position, now_ns)` returns the modelled size and the bytes of the state after the block at `position`,
 or None if the host has no such state."""
 
 
@@ -34,11 +35,11 @@ class ChainServer:
     The log has gaps where the host received a snapshot instead of blocks.
     """
 
-    def __init__(self, retry_ns: int, export_state: ExportState) -> None:
+    def __init__(self, retry_ns: int, export_state: ExportState, rate: RateLimit | None = None) -> None:
         """Create an empty log of committed blocks.
 
         `retry_ns` is the time that must pass before a peer gets the same answer again. `export_state` supplies the
-        state for snapshots.
+        state for snapshots, and `rate` limits the answers to each peer.
         """
         self.entries: dict[int, LogEntry] = {}
         self.newest: FinalityProof | None = None
@@ -48,6 +49,11 @@ class ChainServer:
         self._proofs: dict[int, FinalityProof] = {}
         self._retry_ns = retry_ns
         self._export_state = export_state
+        self._rate = rate or RateLimit(0, None)
+        self._checkpoint: FinalityProof | None = None
+        """The newest proof that covers an application's state."""
+        self._offered: dict[ReplicaId, tuple[int, int, bytes]] = {}
+        """For each peer that gets a state in parts, that state's position, modelled size and bytes."""
         self._served: dict[tuple[ReplicaId, str], tuple[int, int, int]] = {}
         """For each peer and kind of request, the epoch, the chain position and the time of the latest answer."""
         self._unsent: dict[ReplicaId, range] = {}
@@ -66,6 +72,7 @@ class ChainServer:
                 self.entries[value.position] = value
             elif isinstance(value, FinalityProof):
                 self._proofs[value.position] = self.newest = value
+                self._checkpoint = value if value.state_hash else self._checkpoint
 
     def append(self, entry: LogEntry) -> Effect:
         """Add a committed block to the log, and return the effect that persists it."""
@@ -76,6 +83,7 @@ class ChainServer:
         """Add the newest proof of finality to the log, and return the effect that persists it."""
         self._recent.append((now_ns, self.proven))
         self._proofs[proof.position] = self.newest = proof
+        self._checkpoint = proof if proof.state_hash else self._checkpoint
         self._overdue_until(now_ns)
         return Persist(f"proof {proof.position}", proof)
 
@@ -100,40 +108,63 @@ class ChainServer:
         `follows` is True if the peer is a follower, a host that needs every block. Other peers get a state snapshot if
         the requested blocks are not stored here.
         """
+        allowance = self._rate.allowance(peer, now_ns)
+        request = msgspec.structs.replace(request, max_bytes=min(request.max_bytes, allowance))
+        if allowance <= 0 and request.wants not in ("proof", "nothing"):
+            return
+        if (message := self._answer(peer, request, now_ns, follows)) is not None:
+            blocks_bytes = sum(map(block_bytes, getattr(message, "blocks", ())))
+            self._rate.spend(peer, now_ns, blocks_bytes + getattr(message, "state_bytes", 0))
+            yield Send(peer, message)
+
+    def _answer(self, peer: ReplicaId, request: SyncRequest, now_ns: int, follows: bool) -> Message | None:
+        if request.wants == "part":
+            offered = self._offered.get(peer)
+            if offered is None or offered[0] != request.position or not 0 <= request.until < offered[1]:
+                return None
+            return part_of(*offered, request.until, max(1, request.max_bytes))
         if request.wants == "overdue":
             if request.position >= self._overdue_until(now_ns):
-                return
+                return None
             request = msgspec.structs.replace(request, wants="blocks")
         if request.wants == "blocks":
             self.subscribers[peer] = None
         elif request.wants == "nothing":
             self.subscribers.pop(peer, None)
-            return
+            return None
         if self.newest is None or request.position >= self.proven:
-            return
+            return None
         epoch, position, at_ns = self._served.get((peer, request.wants), (0, 0, -self._retry_ns))
         repeated = epoch == self.newest.epoch if request.wants == "state" else request.position < position
         is_unsent = all(at in self._unsent.get(peer, ()) for at in (request.position + 1, request.until))
         continues = request.wants == "blocks" and request.position < request.until and is_unsent
         if repeated and not continues and now_ns < at_ns + self._retry_ns:
-            return
+            return None
         message: Proven | None = Proven(self.newest)
         if request.wants == "blocks":
             message = self._answer_with_blocks(peer, request, self.newest)
         if not follows and (message is None or request.wants == "state"):
-            last, state = self.entries[self.proven], self._export_state(self.proven, now_ns)
-            message = None if state is None else StateSnapshot(self.newest, last.before, (last.block,), False, *state)
+            message = self._offer_state(peer, request.position, self._checkpoint or self.newest, now_ns)
         if message is None:
-            return
+            return None
         # A later part of a download carries the newest proof, but not the blocks up to that proof.
         is_later_part = isinstance(message, BlockRange) and request.position < request.until
         position = max(position, request.until) if is_later_part else message.proof.position
         self._served[peer, request.wants] = message.proof.epoch, position, now_ns
-        yield Send(peer, message)
+        return message
+
+    def _offer_state(self, peer: ReplicaId, after: int, proof: FinalityProof, now_ns: int) -> StateSnapshot | None:
+        """Build the first part of the state at `proof`, or return None if that is missing or not beyond `after`."""
+        if proof.position <= after or (state := self._export_state(proof.position, now_ns)) is None:
+            return None
+        last, part = self.entries[proof.position], part_of(proof.position, *state, 0, MIN_ANSWER_BYTES)
+        if part.more:
+            self._offered[peer] = proof.position, *state
+        return StateSnapshot(proof, last.before, (last.block,), part.more, part.state_bytes, part.state)
 
     def _answer_with_blocks(self, peer: ReplicaId, request: SyncRequest, newest: FinalityProof) -> Proven | None:
         """Build the answer to a request for blocks, or return None if they are not stored here."""
-        max_bytes, until = min(request.max_bytes, MAX_ANSWER_BYTES), request.until
+        max_bytes, until = request.max_bytes, request.until
         message: FinalBlocks | BlockRange | None
         if request.position < until and until in self.entries:
             message = BlockRange(newest, *self._blocks_until(request.position, until, max_bytes))

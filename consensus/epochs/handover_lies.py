@@ -121,7 +121,7 @@ class HandoverLies(Byzantine):
         self._digests = {attestation.position: attestation.digest}
         digest = extend_digest(before, forged)
         self._forged[digest] = before, forged
-        yield Multicast(replace(attestation, digest=digest), tuple(self.recipients(outgoing)))
+        yield Multicast(replace(attestation, hashes=digest), tuple(self.recipients(outgoing)))
 
     def _send_forgery(self, signed: Attestation) -> Iterator[Effect]:
         before, block = self._forged.pop(signed.digest)

@@ -2,6 +2,9 @@
 
 The *position* of a block is its number in the chain across all epochs, from 1. The *digest* at a position is a hash of
 the ids of all blocks up to that position, so a signature on one digest covers the entire chain before it.
+
+With an application, the blocks at which a new voter may take over are *checkpoints*. There the voters sign the digest
+followed by a hash of the application's state.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from quorbit.consensus.types import ReplicaId
 
 NO_HOST: Final = ReplicaId(-1)
 """The host number of a seat that does not exist. No signature of this host is valid."""
+DIGEST_BYTES: Final = 32
 
 
 class InEpoch(Message, frozen=True, array_like=True, dict=True):
@@ -103,11 +107,16 @@ def _blocks_in(value: object) -> Iterator[Block]:
 
 
 class Attestation(Message, frozen=True, array_like=True, tag=True):
-    """A voter's signed statement that it has committed the chain with this `digest`, up to `position`."""
+    """A voter's signed statement that it has committed the chain up to `position`."""
 
     epoch: int
     position: int
-    digest: bytes
+    hashes: bytes
+    """The digest, followed at a checkpoint by the hash of the state."""
+
+    @property
+    def digest(self) -> bytes:
+        return self.hashes[:DIGEST_BYTES]
 
 
 class FinalityProof(msgspec.Struct, frozen=True, array_like=True):
@@ -118,13 +127,22 @@ class FinalityProof(msgspec.Struct, frozen=True, array_like=True):
 
     epoch: int
     position: int
-    digest: bytes
+    hashes: bytes
     signers: tuple[ReplicaId, ...]
     signatures: tuple[bytes, ...]
 
     def __post_init__(self) -> None:
         if len(self.signers) != len(self.signatures):
             raise ValueError("a proof needs one signature per signer")
+
+    @property
+    def digest(self) -> bytes:
+        return self.hashes[:DIGEST_BYTES]
+
+    @property
+    def state_hash(self) -> bytes:
+        """The hash of the application's state at `position`; empty unless that is a checkpoint."""
+        return self.hashes[DIGEST_BYTES:]
 
 
 class Proven(Message, frozen=True, array_like=True, tag=True):
@@ -138,7 +156,7 @@ class Proven(Message, frozen=True, array_like=True, tag=True):
 
     def evidence(self) -> Iterator[Evidence]:
         proof = self.proof
-        attestation = Attestation(proof.epoch, proof.position, proof.digest)
+        attestation = Attestation(proof.epoch, proof.position, proof.hashes)
         for signer, signature in zip(proof.signers, proof.signatures, strict=True):
             yield signer, attestation, signature
 
@@ -195,12 +213,15 @@ class BlockRange(Proven, frozen=True, array_like=True, tag=True):
 
 
 class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=True):
-    """A message with the state after one final block, which lets the receiver skip all earlier blocks."""
+    """A message with the state after one final block, which lets the receiver skip all earlier blocks.
+
+    If `more` is True, it has only the first part of the state.
+    """
 
     state_bytes: int = 0
-    """The size of the state on the modelled network."""
+    """The size of this part of the state on the modelled network."""
     state: bytes = b""
-    """The application's encoded state, which may include later blocks too; empty without an application."""
+    """This part of the application's encoded state; empty without an application."""
 
     @property
     def kind(self) -> str:
@@ -209,6 +230,24 @@ class StateSnapshot(FinalBlocks, frozen=True, array_like=True, tag=True, dict=Tr
     @property
     def payload_bytes(self) -> int:
         return self.state_bytes - len(self.state)  # the encoded message already counts `state`
+
+
+class StatePart(Message, frozen=True, array_like=True, tag=True):
+    """A further part of the state at `position`. `offset` and `state_bytes` count bytes on the modelled network."""
+
+    position: int
+    offset: int
+    more: bool
+    state_bytes: int
+    state: bytes
+
+    @property
+    def kind(self) -> str:
+        return "state_snapshot"
+
+    @property
+    def payload_bytes(self) -> int:
+        return self.state_bytes - len(self.state)
 
 
 class SyncRequest(Message, frozen=True, array_like=True, tag=True):
@@ -220,6 +259,7 @@ class SyncRequest(Message, frozen=True, array_like=True, tag=True):
     - "overdue": like "blocks", but only if the host should have received those blocks long ago.
     - "proof": send the newest proof of finality.
     - "state": send a state snapshot.
+    - "part": send the next part of the snapshot at `position`, of which the host has the bytes `until` an offset.
     - "nothing": stop sending new blocks.
     """
 
@@ -237,7 +277,7 @@ class SyncRequest(Message, frozen=True, array_like=True, tag=True):
 
 def extend_digest(digest: bytes, block: Block) -> bytes:
     """Return the hash of a chain after `block` is appended. `digest` is the hash of the chain before that."""
-    return blake2b(digest + block.id, digest_size=32).digest()
+    return blake2b(digest + block.id, digest_size=DIGEST_BYTES).digest()
 
 
 def chain_digests(before: bytes, blocks: tuple[Block, ...]) -> tuple[bytes, ...]:
@@ -267,4 +307,4 @@ def wire_messages(inner: tuple[type[Message], ...], membership: Membership | Non
     if membership is None:
         return inner
     wrapper = wrapper_type(inner, membership.committees)
-    return wrapper, Attestation, Proven, FinalBlocks, BlockRange, StateSnapshot, SyncRequest
+    return wrapper, Attestation, Proven, FinalBlocks, BlockRange, StateSnapshot, StatePart, SyncRequest

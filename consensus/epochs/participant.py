@@ -8,7 +8,8 @@ Each epoch is a new instance of the unmodified protocol, as in Aptos and Sui. Th
    blocks of the instance are discarded. The next epoch's first block continues with the transactions after it.
 3. After committing, a voter signs an *attestation*: epoch, position and the digest of the whole chain. Attestations of
    the epoch's voters with more than f votes are a *proof*. Voters attest every block if there are followers. Otherwise
-   they attest the last block, and some blocks shortly before it, for the incoming voters.
+   they attest the last block, and some blocks shortly before it, for the incoming voters. With an application,
+   those are the *checkpoints*, whose attestations also have the hash of the state.
 4. A host commits a block only if its own instance committed it, or if a proof covers it.
 5. A host leaves an epoch, and starts the next epoch's instance, only when it has the last block and its proof.
 6. Every signature covers its epoch, and an instance gets only the messages of its own epoch's voters.
@@ -22,8 +23,8 @@ same block. A proof includes an honest attestation, so it covers a prefix of the
 hosts commit such prefixes. By rule 5 all honest voters of the next epoch start from the same last block, and induction
 over the epochs gives one chain. Each block continues where the previous one ended, so no transaction is skipped or
 committed twice. A wrong timestamp can only move the cut, for all hosts alike. Rules 1 and 7 only drop messages.
-This argument covers the chain, but not an application's state: a proof does not cover the state in a snapshot. That
-state is correct only if no Byzantine host forges it, because any voter that lacks a proven block accepts a snapshot.
+A host adopts a snapshot only if it has asked the sender, and if the restored state has the hash in the proof. By the
+same induction that is the state of the honest voters, as far as the application's state root is collision resistant.
 
 **Liveness** assumes the same as the protocol does in each epoch, that honest clocks are right, and that an honest host
 with the proof stays reachable until the incoming voters have the state. The instance runs until a proof of its last
@@ -69,10 +70,13 @@ from quorbit.consensus.epochs.messages import (
     FinalityProof,
     InEpoch,
     Proven,
+    StatePart,
     StateSnapshot,
     SyncRequest,
     extend_digest,
 )
+from quorbit.consensus.epochs.state_transfer import ApplicationState, StateDownload
+from quorbit.consensus.fetching import ROUNDS, RateLimit
 from quorbit.consensus.membership import Membership, timestamp_ns
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.replica import NOTHING, Recovered
@@ -86,7 +90,7 @@ LEAD_STAGES: Final = 6
 """Number of blocks that are attested for incoming voters before an epoch's last block."""
 OVERDUE_RETRIES: Final = 8
 """Number of retry timeouts between two requests for overdue blocks, or two reminders to followers."""
-_RETRY: Final = "sync"
+_RETRY, _ATTEST, _PART = "sync", "attest", "part "
 
 
 class SyncRules(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,6 +104,9 @@ class SyncRules(msgspec.Struct, frozen=True, kw_only=True):
     """Size of a snapshot; None if the application decides, or if there is no state."""
     transfer_ns: int = 0
     """Time that a host allows for the transfer of a snapshot, beyond `retry_ns`."""
+    delta_ns: int = 0
+    answer_bytes_per_s: int | None = None
+    """The rate at which one peer may fetch blocks and states; None for no limit."""
 
 
 class ChainHead(msgspec.Struct, array_like=True):
@@ -127,6 +134,8 @@ class Participant:
 
     # Slots keep the state of thousands of followers small, and so in the processor's cache.
     __slots__ = (
+        "_application",
+        "_asked",
         "_asked_for_state",
         "_attempts",
         "_attestations",
@@ -157,6 +166,8 @@ class Participant:
         "_stale_from_ns",
         "_stamps",
         "_terms",
+        "_transfers",
+        "_unattested",
         "_wrap",
     )
 
@@ -169,11 +180,12 @@ class Participant:
         make: MakeReplica,
         wrap: type[InEpoch],
         export_state: ExportState,
+        application: ApplicationState | None = None,
     ) -> None:
         """Create the state machine of the host `me`."""
         # `committee` gives the voting power of each seat, which is the same in all epochs.
         self._me, self._membership, self._committee, self._rules = me, membership, committee, rules
-        self._make, self._wrap = make, wrap
+        self._make, self._wrap, self._application = make, wrap, application
         self._follows = me in membership.follower_set
         self._terms = membership.terms.get(me, [])
         self._stamps = membership.length_ns is not None
@@ -182,7 +194,7 @@ class Participant:
         self._closed = False
         """True if the host has committed the last block of its epoch, and waits for the proof."""
         self._instance: Instance | None = None
-        self._server = ChainServer(rules.retry_ns, export_state)
+        self._server = ChainServer(rules.retry_ns, export_state, RateLimit(rules.delta_ns, rules.answer_bytes_per_s))
         self._attestations: dict[int, dict[ReplicaId, Attestation]] = {}
         self._early: dict[ReplicaId, deque[InEpoch | Attestation]] = {}
         self._now_ns = 0
@@ -196,6 +208,11 @@ class Participant:
         """The time until which the host waits for the answer to its latest request."""
         self._asked_for_state: list[ReplicaId] = []
         """The receiver of each request for the state since the last snapshot arrived."""
+        self._asked: set[ReplicaId] = set()
+        """The peers that may answer with a snapshot."""
+        self._transfers: dict[ReplicaId, StateDownload] = {}
+        self._unattested: list[Attestation] = []
+        """The attestations of checkpoints that wait for the application to apply their blocks."""
         self._polled: ReplicaId | None = None
         """The host that the latest retry asked."""
         self._shown = 0
@@ -251,12 +268,18 @@ class Participant:
                 self._server.subscribers.pop(sender, None)
         elif isinstance(message, InEpoch | Attestation):
             self._on_voters_message(sender, message)
+        elif isinstance(message, StatePart):
+            self._on_state_part(sender, message)
         return self._drain()
 
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
         self._now_ns = now_ns
         if timer == _RETRY:
             self._retry()
+        elif timer == _ATTEST:
+            self._attest_checkpoints()
+        elif timer.startswith(_PART):
+            self._request_part(ReplicaId(int(timer.removeprefix(_PART))))
         elif self._instance is not None:
             self._take(self._instance, self._instance.fire(timer, now_ns))
         return self._drain()
@@ -326,11 +349,10 @@ class Participant:
         head = self._head
         if self._closed or (self._stamps and head.base + block.height <= head.position):
             return
-        previous_ns = timestamp_ns(head.block)
-        self._append(block, extend_digest(head.digest, block))
+        is_checkpoint = self._append(block, extend_digest(head.digest, block))
         self._persist_head()
-        if self._membership.followers or self._closed or self._is_for_incoming(previous_ns, timestamp_ns(block)):
-            self._attest()
+        if self._membership.followers or is_checkpoint:
+            self._attest(is_checkpoint)
 
     def _is_for_incoming(self, previous_ns: int, block_ns: int) -> bool:
         """Return True if a new block should be proven final, to help the next epoch's voters catch up.
@@ -353,10 +375,23 @@ class Participant:
             0 if end_ns is None else min(LEAD_STAGES, (self._rules.lead_ns // max(1, end_ns - stamp_ns)).bit_length())
         )
 
-    def _attest(self) -> None:
+    def _attest(self, is_checkpoint: bool) -> None:
         head = self._head
         attestation = Attestation(head.epoch, head.position, head.digest)
-        self._sends.append(Multicast(attestation, self._membership.committees[head.epoch]))
+        if is_checkpoint and self._application is not None:
+            # The application gets the block only after this event.
+            self._unattested.append(attestation)
+            self._effects.append(SetTimer(_ATTEST, 0))
+        else:
+            self._sends.append(Multicast(attestation, self._membership.committees[head.epoch]))
+
+    def _attest_checkpoints(self) -> None:
+        assert self._application is not None, "only its checkpoints wait"
+        for each in self._unattested:
+            hashes = each.digest + self._application.state_hash(each.position, self._now_ns)
+            voters = self._membership.committees[each.epoch]
+            self._sends.append(Multicast(Attestation(each.epoch, each.position, hashes), voters))
+        self._unattested.clear()
 
     def _on_attestation(self, sender: ReplicaId, attestation: Attestation) -> None:
         """Record a voter's signed statement of what it has committed in the current epoch."""
@@ -368,10 +403,12 @@ class Participant:
         entry = self._server.entries.get(position)
         if entry is None or (self._committee.stakes is None and len(received) <= self._committee.f):
             return
-        signers = tuple(sorted(host for host, each in received.items() if each.digest == entry.digest))
-        if self._is_enough(attestation.epoch, signers):
-            signatures = tuple(received[host].signature for host in signers)
-            self._on_proof(FinalityProof(attestation.epoch, position, entry.digest, signers, signatures))
+        for hashes in dict.fromkeys(each.hashes for each in received.values() if each.digest == entry.digest):
+            signers = tuple(sorted(host for host, each in received.items() if each.hashes == hashes))
+            if self._is_enough(attestation.epoch, signers):
+                signatures = tuple(received[host].signature for host in signers)
+                self._on_proof(FinalityProof(attestation.epoch, position, hashes, signers, signatures))
+                return
 
     def _is_enough(self, epoch: int, signers: tuple[ReplicaId, ...]) -> bool:
         """Return True if all `signers` are voters of `epoch`, and their voting power exceeds f."""
@@ -387,15 +424,22 @@ class Participant:
 
     # The chain
 
-    def _append(self, block: Block, digest: bytes) -> None:
-        """Commit the next block. `digest` is the hash of the whole chain including it."""
-        head = self._head
+    def _append(self, block: Block, digest: bytes) -> bool:
+        """Commit the next block, and return True if it is attested for incoming voters.
+
+        `digest` is the hash of the whole chain including the block.
+        """
+        head, previous_ns = self._head, timestamp_ns(self._head.block)
         if self._terms:
             self._effects.append(self._server.append(LogEntry(head.position + 1, block, head.digest, digest)))
         head.position, head.digest, head.block = head.position + 1, digest, block
         self._closed = self._stamps and self._membership.closes_epoch(block)
         self._grown_ns, self._attempts = self._now_ns, 0
         self._effects.append(Committed(block))
+        is_checkpoint = self._closed or self._is_for_incoming(previous_ns, timestamp_ns(block))
+        if is_checkpoint and self._application is not None and self._terms:
+            self._application.keep_state(head.position)
+        return is_checkpoint
 
     def _persist_head(self) -> None:
         self._effects.append(Persist("head", msgspec.structs.replace(self._head)))
@@ -445,6 +489,8 @@ class Participant:
             both = {*committees[proof.epoch], *committees[proof.epoch + 1]} - {self._me}
             self._sends.append(Multicast(Proven(proof), tuple(sorted(both))))
             return
+        if self._application is not None and not proof.state_hash:
+            return  # the new voter would ask for a state that may not exist yet
         # The pairing rotates, so that a voter that is down delays an incoming voter by one proof only.
         turn = self._lead_stage(timestamp_ns(self._server.entries[proof.position].block))
         host = committees[proof.epoch + 1][(self._seats[self._me] + turn) % len(self._seats)]
@@ -544,10 +590,50 @@ class Participant:
             self._on_blocks(sender, complete)
 
     def _on_snapshot(self, sender: ReplicaId, snapshot: StateSnapshot) -> None:
-        """Jump ahead to the state in `snapshot`. Its proof of finality must have been checked."""
-        head, proof, block = self._head, snapshot.proof, snapshot.blocks[-1]
-        if self._follows or len(snapshot.blocks) > 1:
+        """Take a requested snapshot, or its first part. Its proof of finality must have been checked."""
+        if self._follows or len(snapshot.blocks) > 1 or sender not in self._asked:
             self._effects.append(Rejected(sender, Reason.UNREQUESTED))
+            return
+        self._asked.remove(sender)
+        if snapshot.more:
+            turn_ns = (OVERDUE_RETRIES * self._rules.retry_ns + self._rules.transfer_ns) * (1 + len(self._transfers))
+            self._transfers[sender] = StateDownload(sender, snapshot, self._rules.delta_ns, self._now_ns + turn_ns)
+            self._request_part(sender)
+        else:
+            self._restore(sender, snapshot)
+
+    def _request_part(self, peer: ReplicaId) -> None:
+        """Ask `peer` for the next part of its state. While parts arrive, no other peer is asked until its turn ends."""
+        if not self._is_receiving_state(peer):
+            return
+        transfer, retry_ns = self._transfers[peer], self._rules.retry_ns
+        if not transfer.unanswered:
+            self._awaited_until_ns = max(self._awaited_until_ns, min(self._now_ns + retry_ns, transfer.turn_ends_ns))
+        self._sends.append(Send(peer, transfer.request(self._now_ns)))
+        self._effects.append(SetTimer(f"{_PART}{peer}", retry_ns))
+
+    def _is_receiving_state(self, peer: ReplicaId) -> bool:
+        transfer = self._transfers.get(peer)
+        return transfer is not None and transfer.position > self._head.position and transfer.unanswered < ROUNDS
+
+    def _on_state_part(self, sender: ReplicaId, part: StatePart) -> None:
+        transfer = self._transfers.get(sender)
+        if transfer is None or transfer.position <= self._head.position or not transfer.add(part, self._now_ns):
+            return  # an honest peer's part may be late, or arrive twice
+        if part.more:
+            self._request_part(sender)
+        else:
+            self._restore(sender, self._transfers.pop(sender).assemble())
+
+    def _restore(self, sender: ReplicaId, snapshot: StateSnapshot) -> None:
+        """Jump ahead to the state in a complete `snapshot`, if it is the state that the proof covers."""
+        head, proof, block = self._head, snapshot.proof, snapshot.blocks[-1]
+        if self._application is not None and not self._application.adopt(
+            snapshot.state, proof.state_hash, self._now_ns
+        ):
+            self._effects.append(Rejected(sender, Reason.WRONG_STATE))
+            if self._asked_for_state[-1:] == [sender]:
+                self._awaited_until_ns = 0
             return
         entering = proof.epoch != head.epoch
         if entering:
@@ -559,6 +645,7 @@ class Participant:
         self._persist_head()
         self._source, self._awaited_until_ns = sender, 0
         self._asked_for_state.clear()
+        self._transfers.clear()
         self._on_proof(proof)
         if head.epoch == proof.epoch:
             if entering:
@@ -593,10 +680,13 @@ class Participant:
         return early and head.has_state and self._instance is None and head.position >= self._shown
 
     def _request(self, peer: ReplicaId, wants: str) -> None:
+        if wants != "proof" and self._is_receiving_state(peer):
+            return  # a new snapshot would replace the parts that have arrived
         # A host without the proof of its last block asks for that block again, which brings the proof.
         position = self._head.position - self._closed
         self._sends.append(Send(peer, self._download.request(peer, position, wants, self._now_ns)))
         if wants != "proof":
+            self._asked.add(peer)
             self._awaited_until_ns = self._now_ns + self._rules.retry_ns
 
     def _retry(self) -> None:
@@ -609,7 +699,7 @@ class Participant:
             return
         # The attestation of the epoch's last block may have been lost, so repeat it.
         if self._closed and self._instance is not None:
-            self._attest()
+            self._attest(is_checkpoint=True)
         if self._follows or self._head.has_state or self._next_term is not None or self._instance is not None:
             self._polled = self._next_peer()
             self._request(self._polled, "proof" if self._needs_state else "blocks")
@@ -631,7 +721,10 @@ class Participant:
         peers = self._peers()
         self._overdue_asked_ns, self._overdue_requests = self._now_ns, self._overdue_requests + 1
         request = self._download.request_overdue(self._head.position - self._closed)
-        self._sends.append(Send(peers[self._overdue_requests % len(peers)], request))
+        peer = peers[self._overdue_requests % len(peers)]
+        if not self._is_receiving_state(peer):
+            self._asked.add(peer)
+            self._sends.append(Send(peer, request))
 
     def _next_peer(self) -> ReplicaId:
         """Choose the next peer to ask for missing blocks or state. Successive calls rotate through suitable voters."""

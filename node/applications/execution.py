@@ -7,7 +7,8 @@ A block passes three steps, in an order that makes a crash between any two harml
 3. The application commits.
 
 So the application is never ahead of the history, and after a restart the executor replays what the application lacks.
-A peer's snapshot passes the same steps, in place of the blocks that it includes.
+A peer's snapshot passes the same steps, in place of the blocks that it includes. The application restores it before
+step 1, because only its state root shows whether the snapshot is true.
 """
 
 from __future__ import annotations
@@ -16,15 +17,17 @@ import re
 import sys
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from hashlib import blake2b
 from traceback import FrameSummary, extract_tb
 from typing import Any, TypeVar
 
 import msgspec
 
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.applications.abci import AbciError, AbciParameters
-from quorbit.node.applications.history import AppliedBlock, History
+from quorbit.node.applications.history import AppliedBlock, History, StateTransfer
 from quorbit.node.applications.interface import Application, Context, FinalBlock, Reply
 from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, ProtocolError, describe_location, error_text, format_seconds
@@ -35,6 +38,8 @@ from quorbit.node.trace_observers import Execution, Trace
 
 Answer = TypeVar("Answer")
 _encode = msgspec.msgpack.Encoder().encode
+_KEPT_SNAPSHOTS = 8
+"""Number of the newest checkpoints whose snapshots are kept: those of one epoch, and the end of the one before."""
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 """The characters that UTF-8 cannot encode. Decoding a transaction with `surrogateescape` produces them."""
 
@@ -116,6 +121,9 @@ class Executor(ApplicationCaller):
         self._me, self._trace = me, trace
         self._context = Context(self.parameters, config.clients, me)
         self._instance: Application | None = None
+        self._snapshots = BoundedDict[int, bytes](_KEPT_SNAPSHOTS)
+        self._adopted = 0
+        """The position of a peer's snapshot that the application has restored, but not committed; otherwise 0."""
 
     def blame(self, event: Any, fault: str, frames: Sequence[FrameSummary] = (), verb: str = "") -> ApplicationError:
         if not isinstance(self.parameters, AbciParameters):
@@ -146,7 +154,8 @@ class Executor(ApplicationCaller):
 
     def stop(self) -> None:
         """Close the application. Any state that it has not stored itself is lost."""
-        instance, self._instance = self._instance, None
+        instance, self._instance, self._adopted = self._instance, None, 0
+        self._snapshots.clear()
         if instance is not None:
             self.call("close", instance.close)
 
@@ -176,26 +185,63 @@ class Executor(ApplicationCaller):
         except ApplicationError as error:
             return Reply(1, str(error))
 
-    def snapshot(self, position: int, now_ns: int) -> bytes | None:
-        """Encode the replica's newest state for a peer that needs the state at `position` or later.
+    def keep_state(self, position: int) -> None:
+        """Have a snapshot taken once the block at `position` is applied."""
+        self.history.mark_checkpoint(position)
 
-        Returns None if the history ends before `position`, as that of a Byzantine replica does.
-        """
-        if self._instance is None or self.history.length < position:
-            return None
+    def state_hash(self, position: int, now_ns: int) -> bytes:
+        """Return the hash of the state at `position`; empty if the history lacks it, as a Byzantine replica's does."""
+        if not self.history.base.position <= position <= self.history.length:
+            return b""
+        self.apply_through(position, now_ns)
+        return self.history.export(position).hash_with(self.history.root(position))
+
+    def adopt(self, state: bytes, state_hash: bytes, now_ns: int) -> bool:
+        """Restore a peer's encoded `state`, and return True if it has `state_hash`. Otherwise undo that."""
+        instance = self._instance
+        assert instance is not None, "the replica is up"
+        try:
+            transfer = msgspec.msgpack.decode(state, type=StateTransfer)
+        except (msgspec.DecodeError, RecursionError):
+            return False
         self.apply_through(self.history.length, now_ns)
-        snapshot: Any = self.call("snapshot", self._instance.snapshot)
-        state = self.history.export(self.expect("snapshot", snapshot, type(snapshot) is bytes, "bytes"))
+        own = self._take_snapshot(instance)
+        with suppress(ApplicationError):  # the bytes may be anything; a fault of `restore` itself shows again below
+            self.call("restore", instance.restore, transfer.snapshot, transfer.position)
+            if transfer.hash_with(self._state_root(instance)) == state_hash:
+                self._adopted = transfer.position
+                return True
+        self.call("restore", instance.restore, own, self.position)
+        return False
+
+    def snapshot(self, position: int, now_ns: int) -> bytes | None:
+        """Encode the state at the checkpoint `position` for a peer. Returns None if the replica does not have it."""
+        if self._instance is None or not self.history.base.position <= position <= self.history.length:
+            return None
+        self.apply_through(position, now_ns)
+        if position not in self._snapshots:
+            # An application that stores its own state does not replay the checkpoint after a restart.
+            if position != self.position or not self.history.is_checkpoint(position):
+                return None
+            self._snapshots.put(position, self._take_snapshot(self._instance))
+        state = _encode(msgspec.structs.replace(self.history.export(position), snapshot=self._snapshots[position]))
         if len(state) > self.max_state_bytes:
             fault = f"the state has {len(state):,} bytes, but real nodes send at most {self.max_state_bytes:,}"
             raise self.blame(["snapshot"], f"{fault}; run in virtual time, or with fewer transactions")
         return state
 
+    def _take_snapshot(self, instance: Application) -> bytes:
+        snapshot: Any = self.call("snapshot", instance.snapshot)
+        taken: bytes = self.expect("snapshot", snapshot, type(snapshot) is bytes, "bytes")
+        return taken
+
     def _restore(self, instance: Application) -> None:
         """Replace the application's state with the snapshot that the replica has received from a peer."""
         base = self.history.base
-        self.call("restore", instance.restore, base.snapshot, base.position)
-        self.position, self.root = base.position, self._state_root(instance)
+        if self._adopted != base.position:
+            self.call("restore", instance.restore, base.snapshot, base.position)
+        self.position, self.root, self._adopted = base.position, self._state_root(instance), 0
+        self._snapshots.put(base.position, base.snapshot)
         self._trace.applied(self.now_ns, self._me, Execution(base.position, base.block, self.root, restored=True))
         self.history.record_root(base.position, self.root)
         self.call("commit", instance.commit)
@@ -209,6 +255,8 @@ class Executor(ApplicationCaller):
             self.history.record(applied)
         self.call("commit", instance.commit)
         self.position, self.root = block.position, applied.root
+        if self.history.is_checkpoint(block.position):
+            self._snapshots.put(block.position, self._take_snapshot(instance))
         for listener in () if replayed else self.listeners:
             listener(applied)
 

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from hashlib import blake2b
+
 import msgspec
 
 from quorbit.consensus.messages import Block, content_of
 from quorbit.node.applications.interface import FinalBlock, Reply, transaction_hash
 from quorbit.node.store import Archive
 
-_LAST, _SNAPSHOT, _AHEAD = b"last", b"snapshot", b"ahead"
-_BLOCK, _OUTCOME, _TRANSACTION, _ID = b"b%d", b"o%d", b"t%b", b"i%b"
-"""Patterns of the archive's keys. The first two take a position, and the others a hash."""
+_LAST, _SNAPSHOT = b"last", b"snapshot"
+_BLOCK, _OUTCOME, _CHECKPOINT, _TRANSACTION, _ID = b"b%d", b"o%d", b"c%d", b"t%b", b"i%b"
+"""Patterns of the archive's keys. The first three take a position, and the others a hash."""
 _HASH_BYTES = len(transaction_hash(b""))
 _Pair = tuple[int, int]
 _StoredBlock = tuple[FinalBlock, int]
@@ -38,6 +40,10 @@ class StateTransfer(msgspec.Struct, frozen=True, array_like=True):
     snapshot: bytes = b""
     """The result of the application's `snapshot`."""
 
+    def hash_with(self, root: bytes) -> bytes:
+        """Return the hash that voters sign. The state `root` stands for the snapshot, whose bytes may differ."""
+        return blake2b(msgspec.msgpack.encode(msgspec.structs.replace(self, snapshot=root)), digest_size=32).digest()
+
 
 class History:
     """The numbered sequence of a replica's final blocks, in which each transaction occurs once.
@@ -52,16 +58,13 @@ class History:
         self.length, self._time_ns = last
         self.base: StateTransfer = archive.read(_SNAPSHOT, StateTransfer) or StateTransfer()
         """The newest state that was received from a peer; its position is 0 if there was none."""
-        self._ahead: int = archive.read(_AHEAD, int) or 0
-        """The number of blocks that `base` includes, but that the replica has yet to commit."""
+        self._exported = self.base
+        """The result of the latest `export`, whose hashes the next one extends."""
 
     def append(self, block: Block) -> None:
         """Give a new committed block the next position, without the transactions that were committed before."""
         archive = self._archive
         if archive.read(_ID % block.id, int) is not None:
-            return
-        if self._ahead:
-            self._pass_over(block, self._ahead - 1)
             return
         position, content = self.length + 1, content_of(block.payload)
         fresh: list[bytes] = []
@@ -77,33 +80,30 @@ class History:
         archive.write(_ID % block.id, position)
         archive.write(_LAST, (position, self._time_ns))
 
-    def export(self, snapshot: bytes) -> bytes:
-        """Encode the state at the end of the history for a peer. `snapshot` is the application's state there."""
-        base = self.base
-        blocks = [self.block(position)[0] for position in range(base.position + 1, self.length + 1)]
+    def mark_checkpoint(self, position: int) -> None:
+        self._archive.write(_CHECKPOINT % position, True)
+
+    def is_checkpoint(self, position: int) -> bool:
+        return bool(self._archive.read(_CHECKPOINT % position, bool))
+
+    def export(self, position: int) -> StateTransfer:
+        """Return what a peer needs beside the application's snapshot at `position`, from `base.position` on."""
+        known = self._exported if self.base.position <= self._exported.position <= position else self.base
+        blocks = [self.block(at)[0] for at in range(known.position + 1, position + 1)]
         hashes = b"".join(transaction_hash(each) for block in blocks for each in block.transactions)
-        last = blocks[-1].id if blocks else base.block
-        return msgspec.msgpack.encode(StateTransfer(self.length, last, self._time_ns, base.hashes + hashes, snapshot))
+        last, time_ns = (blocks[-1].id, blocks[-1].time_ns) if blocks else (known.block, known.time_ns)
+        self._exported = StateTransfer(position, last, time_ns, known.hashes + hashes)
+        return self._exported
 
-    def skip_to(self, position: int, block: Block, exported: bytes) -> None:
-        """Continue the history after `block`, which is at `position`, with the state that a peer has `exported`.
-
-        That state may include later blocks. They are not appended again when the replica commits them.
-        """
+    def skip_to(self, exported: bytes) -> None:
+        """Continue the history after the state that a peer has `exported`, which must have been verified."""
         archive, state = self._archive, msgspec.msgpack.decode(exported, type=StateTransfer)
-        if state.position > self.length:
-            self.base, self.length, self._time_ns = state, state.position, state.time_ns
-            archive.write(_SNAPSHOT, state)
-            archive.write(_LAST, (self.length, self._time_ns))
-            for begin in range(0, len(state.hashes), _HASH_BYTES):
-                archive.write(_TRANSACTION % state.hashes[begin : begin + _HASH_BYTES], (0, 0))
-        self._pass_over(block, self.length - position)
-
-    def _pass_over(self, block: Block, ahead: int) -> None:
-        """Record that a peer's state includes the committed `block`, and the next `ahead` blocks too."""
-        self._ahead = ahead
-        self._archive.write(_AHEAD, ahead)
-        self._archive.write(_ID % block.id, self.length - ahead)
+        self.base, self.length, self._time_ns = state, state.position, state.time_ns
+        archive.write(_SNAPSHOT, state)
+        archive.write(_LAST, (self.length, self._time_ns))
+        archive.write(_ID % state.block, state.position)
+        for begin in range(0, len(state.hashes), _HASH_BYTES):
+            archive.write(_TRANSACTION % state.hashes[begin : begin + _HASH_BYTES], (0, 0))
 
     def block(self, position: int) -> tuple[FinalBlock, int]:
         """Return the final block at `position`, and how many duplicate transactions were dropped from it.

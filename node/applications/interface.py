@@ -117,7 +117,8 @@ class Application(ABC):
     def restore(self, snapshot: bytes, position: int) -> None:
         """Replace the entire state with `snapshot`, which another replica took after the block at `position`.
 
-        The replica calls `commit` afterwards, and then applies the blocks that follow.
+        If `state_root` then gives the root that the voters have signed, the replica calls `commit` and applies the
+        blocks that follow. If it gives another, or if this method raises, the replica restores its own snapshot.
         """
         raise NotImplementedError
 

@@ -156,7 +156,6 @@ class ReplicaRunner:
         trace = self._trace
         payloads = shared.mempool.payloads(self.me)
         storage = self._paged or IN_MEMORY
-        snapshot = None if self.executor is None else self.executor.snapshot
         self._host = TimedHost(
             self.me,
             config.spawner(
@@ -165,7 +164,7 @@ class ReplicaRunner:
                 payloads,
                 self._misbehaviours,
                 storage=storage,
-                snapshot=snapshot,
+                executor=self.executor,
                 clock=clock,
                 valid=payload_judge(shared.mempool),
             ),

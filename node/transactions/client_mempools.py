@@ -324,7 +324,8 @@ class Lanes(Observer):
         for lane, known in self._known[me].items():
             first = begins.get(lane, 0)
             known.add(0, first)
-            ready[lane] = (first, known.end_from(first))
+            # An invalid block that was committed may have named transactions that do not exist.
+            ready[lane] = (first, min(known.end_from(first), len(self.lanes.get(lane, ()))))
         ends = self._oldest({lane: (first, end) for lane, (first, end) in ready.items() if first < end}, max_bytes)
         spans: list[Span] = []
         for lane in sorted(begins.keys() | ends.keys()):

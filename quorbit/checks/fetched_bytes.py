@@ -13,7 +13,7 @@ from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.node.wire import Envelope
-from quorbit.world.run_settings import Setup
+from quorbit.world.run_settings import Setup, slowest_bits_per_s
 
 FACTOR: Final = 3
 """Maximum ratio of fetched bytes to missed bytes."""
@@ -49,7 +49,7 @@ class FetchedBytes(Check):
         super().__init__()
         self._inapplicable_reason = _why_not_applicable(setup)
         self._delta_ns = round(setup.scenario.consensus.delta_ms * 1e6)
-        self._bytes_per_delta = _slowest_bits_per_s(setup) / 8 * self._delta_ns / 1e9
+        self._bytes_per_delta = slowest_bits_per_s(setup.scenario) / 8 * self._delta_ns / 1e9
         self._one_chain = not isinstance(setup.facts.shape, Dag | Lottery)
         self._heights: dict[ReplicaId, int] = {}
         self._down: set[ReplicaId] = set()
@@ -113,11 +113,3 @@ def _why_not_applicable(setup: Setup) -> str:
     if others := [fault.kind for fault in setup.scenario.fault if fault.kind not in ABSENCES]:
         return f"under {others[0]} faults, requests may have to be repeated"
     return "" if setup.world.network.contacts is None else "answers wait for contacts"
-
-
-def _slowest_bits_per_s(setup: Setup) -> float:
-    scenario, network = setup.scenario, setup.scenario.network
-    gbps = [network.terrestrial_rate_gbps, *map(network.isl_rate_of, scenario.shell)]
-    ground = [rates for each in scenario.ground_station for rates in (each.gsl_rate_mbps, network.gsl_rate_mbps)]
-    mbps = [rate for rates in ground if rates is not None for rate in (rates.up, rates.down) if rate is not None]
-    return min([1e9 * rate for rate in gbps] + [1e6 * rate for rate in mbps])

@@ -63,7 +63,7 @@ def cause_warnings(
     oversized = list(_oversized_block_warning(setup, metrics))
     timeouts = oversized or list(_slow_transport_warning(setup, metrics))
     yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
-    yield from _short_epoch_warning(setup, metrics)
+    yield from list(_short_epoch_warning(setup, metrics)) or _late_epoch_warning(setup, metrics)
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
     if workload.stable is False:
@@ -139,6 +139,23 @@ def _short_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
             f"consensus.epochs.length_s = {epochs.length_s:g} is shorter than a handover: epochs have one block each,"
             f" and the last one was {format_duration(round(last_ns / 1e9, 2))} late; no epoch is skipped, so the voters"
             " are not those that were chosen for that time"
+        )
+
+
+def _late_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
+    """Yield a warning if a committee still made blocks final when the following epoch should have been over too."""
+    membership = setup.config.membership
+    if membership is None or membership.length_ns is None:
+        return
+    finals = (
+        (membership.scheduled_epoch(at_ns), epoch_of(block), at_ns)
+        for block, _, at_ns in metrics.blocks(*metrics.final_ns)
+    )
+    due, epoch, at_ns = max(finals, key=lambda each: (each[0] - each[1], each[2]), default=(0, 0, 0))
+    if due - epoch > 1:
+        yield (
+            f"the chain fell {due - epoch} epochs behind its schedule: at {format_duration(round(at_ns / 1e9, 2))} it"
+            f" was in epoch {epoch}, not {due}; no epoch is skipped, so the voters are not those chosen for that time"
         )
 
 

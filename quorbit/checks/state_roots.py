@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from quorbit.checks.invariants import Check
+from quorbit.consensus.effects import Reason
+from quorbit.consensus.messages import Block
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.node.trace_observers import Execution
+
+_RESTORE = "restore() must rebuild all state, and snapshot() must save it"
 
 
 class StateRoots(Check):
     """Checks that the applications of all honest replicas have the same state hash and replies after each block.
 
     A replica that replays its blocks after a restart must also match its own earlier results. A replica that
-    restores a snapshot must reach the state root of those that applied the blocks.
+    restores a snapshot must reach the state root of those that applied the blocks, at the chain's position. It must not
+    reject the snapshot of an honest replica.
     """
 
     name = "state roots"
@@ -23,11 +28,28 @@ class StateRoots(Check):
         self._first: dict[int, tuple[ReplicaId, Execution]] = {}
         """For each position, the first replica that reached it, and that replica's results."""
         self._lowest_difference: int | None = None
+        self._positions: dict[bytes, int] = {}
+        """The position of each committed block in the chain."""
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        self._positions.setdefault(block.id, len(self._positions) + 1)
+
+    def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
+        if reason == Reason.WRONG_STATE.name.lower() and self._honest >= {replica, sender}:
+            self.seen += 1
+            sentence = f"replica {replica} did not get the root of honest replica {sender} from a snapshot"
+            self.violate(f"{sentence}; {_RESTORE}", now_ns, [replica, sender], ())
 
     def applied(self, now_ns: int, replica: ReplicaId, execution: Execution) -> None:
         if replica not in self._honest:
             return
         position = execution.position
+        if execution.restored and position != (in_chain := self._positions.get(execution.block)):
+            self.seen += 1
+            where = "is not in the chain" if in_chain is None else f"is at position {in_chain} of the chain"
+            sentence = f"replica {replica} restored a state at position {position}, but its block {where}"
+            self.violate(sentence, now_ns, [replica], ())
+            return
         if position not in self._first:
             self._first[position] = replica, execution
             return
@@ -57,7 +79,7 @@ def _describe_difference(first: ReplicaId, expected: Execution, second: ReplicaI
         return f"position {found.position}: {difference}, because they committed different blocks"
     where = f"position {found.position} (block {found.block.hex()[:8]})" if found.position else "before the first block"
     if found.restored:
-        return f"{where}: {difference} from a snapshot; restore() must rebuild all state, and snapshot() must save it"
+        return f"{where}: {difference} from a snapshot; {_RESTORE}"
     return f"{where}: {difference}; the application is not deterministic"
 
 

@@ -52,6 +52,7 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
         "aimed": (f"{campaign.seed}-aimed", "aimed schedule", campaign.aimed.failures),
         "drawn": (str(campaign.seed), "scenario", campaign.failures),
         "search": (f"{campaign.seed}-search", "run of the search", campaign.search.failures),
+        "attack": (f"{campaign.seed}-attack", "attack", campaign.attacks.failures),
     }
     if not campaign.failed:
         return None
@@ -60,8 +61,11 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
     kind, what, failures = kinds.get(campaign.first_kind) or next(each for each in kinds.values() if each[2])
     number = min(failures)
     first = failures[number]
-    print(f"{what} {number} fails; making it smaller …", file=sys.stderr)
-    if isinstance(first, Outcome):
+    is_attack = failures is campaign.attacks.failures
+    print(f"{what} {number} fails{'' if is_attack else '; making it smaller …'}", file=sys.stderr)
+    if is_attack:  # it is small already, and its verdict takes two runs
+        tables, trial = campaign.attacks.failures[number]
+    elif isinstance(first, Outcome):
         tables, trial = shrink_schedule(campaign.protocol, first)
     elif isinstance(first, Trial):
         tables, trial = shrink_scenario(campaign, number)
@@ -131,6 +135,7 @@ def protocol_report(campaign: Campaign) -> dict[str, object]:
         "twins": _of_schedules(campaign.twins, ROUNDS),
         "aimed": _of_schedules(campaign.aimed, AIMED_ROUNDS),
         "search": {"runs": campaign.search.runs, "slowest": campaign.search.slowest},
+        "attacks": campaign.attacks.runs,
         "not_applicable": _inapplicable(campaign.protocol),
     }
 
@@ -197,7 +202,7 @@ def _inapplicable(name: str) -> dict[str, str]:
 
 def _nothing_failed(campaign: Campaign, schedules: int) -> str:
     tried = [(campaign.steps.schedules, "step schedule"), (schedules, "Twins schedule")]
-    tried += [(campaign.search.runs, "short run"), (campaign.runs, "scenario")]
+    tried += [(campaign.search.runs, "short run"), (campaign.attacks.runs, "attack"), (campaign.runs, "scenario")]
     *others, last = (counted(number, what) for number, what in tried if number or what == "scenario")
     return f"Nothing failed in {' and '.join([*filter(None, [', '.join(others)]), last])}."
 

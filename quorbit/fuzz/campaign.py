@@ -18,6 +18,7 @@ from itertools import count
 from typing import NamedTuple
 
 from quorbit.fuzz.draw import Tables, draw_for_campaign, is_within_fault_bound
+from quorbit.fuzz.pauses import play_attack
 from quorbit.fuzz.search import Search, play_search
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.steps.scheduler import StepResults, play_steps
@@ -33,7 +34,7 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual.repeatability import find_nondeterminism
 
-TASK_SHARES = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "search": 1}
+TASK_SHARES = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "attack": 1, "search": 1}
 """The proportions in which the tasks of the strategies are interleaved. Every strategy has a task at the start. Step
 schedules get about 60 % of the time, because they find the most bugs."""
 STEPS_BATCH = 10
@@ -50,6 +51,8 @@ REPEATED_LINES = 2_000
 PROGRAM_HEAD_START = 10
 """Number of tasks of step schedules that a replica program gets before its first batch of Twins schedules. Such a batch
 takes many seconds, because a program's state cannot be copied, and a campaign that has failed must wait for it."""
+SCENARIOS_PER_ATTACK = 35
+"""Number of random scenarios for each attack of `fuzz.pauses`, so that the default campaign plays all four."""
 SEARCH_BATCH = 50
 """Number of runs of the liveness search in one task. Each run may build on the earlier runs of its task."""
 
@@ -75,6 +78,8 @@ class Campaign:
     """The results of the Twins schedules that are aimed at safety rules."""
     search: Search = field(default_factory=Search)
     """The results of the search for Byzantine behaviour that stalls honest replicas."""
+    attacks: Search = field(default_factory=Search)
+    """The results of the attacks that are judged by their longest pause."""
     interrupted: bool = False
     """True if Ctrl-C ended the campaign early."""
     first_task: int | None = None
@@ -101,7 +106,7 @@ class Campaign:
 
     def _count_failures(self) -> int:
         schedules = len(self.steps.failures) + len(self.twins.failures) + len(self.aimed.failures)
-        return schedules + len(self.failures) + len(self.search.failures)
+        return schedules + len(self.failures) + len(self.search.failures) + len(self.attacks.failures)
 
     @property
     def failed(self) -> bool:
@@ -191,6 +196,7 @@ def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, step
         _step_tasks(campaign, steps),
         _scenario_tasks(campaign, count() if runs is None else range(runs)),
         _aimed_tasks(campaign, schedules),
+        _attack_tasks(campaign, count() if runs is None else range(runs // SCENARIOS_PER_ATTACK)),
         _twins_tasks(campaign, schedules),
         _search_tasks(campaign) if schedules and runs is None else (),
     )
@@ -225,6 +231,11 @@ def _aimed_tasks(campaign: Campaign, schedules: int) -> Iterator[Task]:
 def _scenario_tasks(campaign: Campaign, numbers: count[int] | range) -> Iterator[Task]:
     for number in numbers:
         yield Task("drawn", partial(campaign.add, number), _attempt_drawn, (campaign.protocol, campaign.seed, number))
+
+
+def _attack_tasks(campaign: Campaign, numbers: Iterable[int]) -> Iterator[Task]:
+    for number in numbers:
+        yield Task("attack", campaign.attacks.add, play_attack, (campaign.protocol, campaign.seed, number))
 
 
 def _search_tasks(campaign: Campaign) -> Iterator[Task]:

@@ -25,9 +25,8 @@ from quorbit.virtual.simulation import simulate
 
 ATTACKS: Final = tuple(name for name, each in BEHAVIOURS.items() if each.by_pause)
 LONGEST_PAUSE: Final = "longest pause"
-DELTA_S: Final = 0.1
-FACTOR, ALLOWANCE_S = 2, 24 * DELTA_S
-"""An attack may cause a pause of `FACTOR` times that of a silent replica, plus `ALLOWANCE_S`."""
+FACTOR, ALLOWANCE_DELTAS = 2, 24
+"""An attack may cause a pause of `FACTOR` times that of a silent replica, plus `ALLOWANCE_DELTAS` times Δ."""
 _SHELL: Final = {"name": "s", "planes": 6, "satellites_per_plane": 11, "altitude_km": 780, "inclination_deg": 86.4}
 
 
@@ -45,25 +44,26 @@ class _LongestPause(Observer):
 
 
 def play_attack(name: str, seed: int, number: int) -> Search:
-    """Play attack `number` against the protocol `name`. A failure has the key -1 - `number`, unlike the search's."""
+    """Play attack `number` against the protocol `name`. The kinds of attack take turns."""
     protocol = load_protocol(name)
     if protocol.facts.crashes_only or isinstance(protocol.facts.shape, Lottery):
         return Search()
     tables = draw_attack(python_random(seed, f"fuzz/{name}/pauses/{number}"), name, ATTACKS[number % len(ATTACKS)])
     trial = judge_attack(tables, protocol)
-    return Search(failures={-1 - number: Stall(tables, trial)} if trial.failed else {})
+    return Search(runs=1, failures={number: Stall(tables, trial)} if trial.failed else {})
 
 
 def judge_attack(tables: Tables, protocol: type[Replica]) -> Trial:
     """Run a scenario whose first fault is an attack. Return the checks that fail, unless silence fails them too."""
     attack, *others = tables["fault"]
     pause_s, failed = _play(tables, protocol)
-    if not failed and pause_s <= ALLOWANCE_S:
+    allowance_s = ALLOWANCE_DELTAS * tables["consensus"]["delta_ms"] / 1e3
+    if not failed and pause_s <= allowance_s:
         return Trial((), ())
     silent = {key: value for key, value in attack.items() if key != "victims"} | {"behaviour": "silent"}
     silent_s, excused = _play(tables | {"fault": [silent, *others]}, protocol)
-    failed = {check: sentence for check, sentence in failed.items() if check not in excused}
-    if pause_s > FACTOR * silent_s + ALLOWANCE_S:
+    failed = {check: sentence for check, sentence in failed.items() if check not in excused or "error" in check}
+    if pause_s > FACTOR * silent_s + allowance_s:
         failed[LONGEST_PAUSE] = (
             f"{LONGEST_PAUSE}: no new transaction became final for {pause_s:.1f} s under {attack['behaviour']}, but for"
             f" only {silent_s:.1f} s if that replica is silent"
@@ -81,7 +81,7 @@ def draw_attack(rng: random.Random, name: str, behaviour: str) -> Tables:
         "title": f"fuzz {name}, {behaviour}",
         "seed": rng.randrange(2**31),
         "duration_s": 10.0,
-        "consensus": {"protocol": name, "delta_ms": 1e3 * DELTA_S},
+        "consensus": {"protocol": name, "delta_ms": 100.0},
         "committee": [{"on": "laboratory", "count": facts.resilience + 1}],
         "network": {"model": "fixed", "delay_ms": float(rng.randint(25, 40))},
         "workload": {"transactions_per_s": 20},
@@ -95,12 +95,13 @@ def draw_attack(rng: random.Random, name: str, behaviour: str) -> Tables:
         tables["fault"].append({"kind": "crash", "target": ["replica/3"], "window_s": [0.5, begin_s]})
         tables["duration_s"] = begin_s + 10
     elif behaviour == "ask_for_everything":
-        attack |= {"target": ["replica/2"], "window_s": [begin_s]}
+        attack |= {"target": ["replica/2"], "window_s": [begin_s + 5]}
+        tables["consensus"]["delta_ms"] = 200.0
         tables["committee"][0] |= {"on": "s", "select": "spread"}
         tables["shell"] = [_SHELL | {"pattern": "walker_star", "phasing": 2}]
         tables["network"] = {"model": "links", "isl_rate_gbps": 0.01}
-        tables["workload"] |= {"transaction_bytes": 10_000}
-        tables["duration_s"] = begin_s + 10
+        tables["workload"] |= {"transaction_bytes": 30_000 // (tables["committee"][0]["count"] - 1)}
+        tables["duration_s"] = begin_s + 17
     elif behaviour == "forge_content" and name in PROTOCOLS and not (isinstance(facts.shape, Dag) or facts.by_plane):
         count = tables["committee"][0]["count"]
         tables["consensus"]["epochs"] = {"length_s": 4, "lead_s": 2, "count": count}

@@ -40,6 +40,9 @@ class HandoverCost(ReportPart, frozen=True, kw_only=True):
     and sync_request."""
     discarded_blocks: int
     """Number of blocks that the previous epoch proposed after its last block."""
+    longest_pause_ms: Annotated[float | None, Unit("ms")] = None
+    """Longest time between the first commits of two blocks, from the start of the lead time to this epoch's first
+    block. Unlike `pause_ms`, it includes a stall that the transfer of the state causes."""
 
 
 class CommitteeEpoch(ReportPart, frozen=True, kw_only=True):
@@ -89,6 +92,9 @@ class EpochMetrics(ReportPart, frozen=True, kw_only=True):
     """Each epoch that was scheduled to start during the run."""
     exposure: Annotated[Exposure | None, LESS] = None
     """Exposure of the scheduled committees to eclipses and to the loss of planes; only if all voters are satellites."""
+    longest_pause_ms: Annotated[Summary | None, Unit("ms"), LESS] = None
+    """Longest time without a new commit in each handover, including its lead time. Without a handover, this time would
+    be one block interval."""
 
 
 class HandoverRecord(Observer):
@@ -99,6 +105,10 @@ class HandoverRecord(Observer):
         self._lead_ns = lead_ns
         self._began_ns = [0]
         self._first_commit_ns: dict[int, int] = {}
+        self._newest, self._newest_ns = (0, 0), 0
+        """The (epoch, height) of the newest committed block, and the time of its first commit."""
+        self._longest_ns = Counter[int]()
+        """The longest pause of the handover to each epoch."""
         self._joined_ns: list[dict[ReplicaId, int]] = [{} for _ in membership.committees]
         self._joining: dict[ReplicaId, int] = {}
         """The epoch of each host's next view."""
@@ -106,6 +116,12 @@ class HandoverRecord(Observer):
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         epoch, last = epoch_of(block), self._membership.closes_epoch(block)
+        if (epoch, block.height) > self._newest:
+            end_ns = self._membership.end_ns(self._newest[0])
+            if end_ns is not None and now_ns >= end_ns - self._lead_ns and self._first_commit_ns:
+                coming = self._newest[0] + 1
+                self._longest_ns[coming] = max(self._longest_ns[coming], now_ns - self._newest_ns)
+            self._newest, self._newest_ns = (epoch, block.height), now_ns
         self._first_commit_ns.setdefault(epoch, now_ns)
         self._joining[replica] = epoch + last
         if last and epoch + 1 == len(self._began_ns):
@@ -172,6 +188,7 @@ class HandoverRecord(Observer):
             handover_bytes=summary(np.array([each.bytes for each in done], dtype=np.float64)),
             new_voters=sum(each.new_voters for each in done) / len(done) if done else None,
             schedule=schedule,
+            longest_pause_ms=summary(np.array([each.longest_pause_ms for each in done], dtype=np.float64)),
         )
 
     def _cost(self, epoch: int, honest: frozenset[int], discarded: int) -> HandoverCost:
@@ -186,4 +203,5 @@ class HandoverRecord(Observer):
             bytes=self._bytes[epoch].total(),
             by_kind=dict(sorted(self._bytes[epoch].items())),
             discarded_blocks=discarded,
+            longest_pause_ms=None if first_ns is None else self._longest_ns[epoch] / MS,
         )

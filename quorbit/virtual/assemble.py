@@ -91,7 +91,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
                 misbehaviours,
                 Tally if ballots is None else ballots.tally(i),
                 brought_one_by_one if ballots is None else ballots.ballots(i),
-                snapshot=None if executor is None else executor.snapshot,
+                executor=executor,
                 valid=valid,
                 clock=clock,
             ),

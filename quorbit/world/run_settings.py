@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -37,6 +38,10 @@ if TYPE_CHECKING:
     from quorbit.scenario import Fault, Scenario
     from quorbit.world.build import World
 
+MAX_ANSWER_SHARES = 8
+"""A replica serves one peer at 1/n of a link, so that all answers together fit, but at no less than 1 in this many."""
+SYNC_SHARES = 3
+"""A new voter or a follower depends on a single source, which serves it at 1 in this many parts of a link."""
 SLOWEST_TRANSFER_BITS_PER_S = 100e6
 """A new voter asks another host for the state if the transfer is slower than this. Each further attempt gets longer."""
 
@@ -117,12 +122,13 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
     scenario = world.scenario
     timeout_ms, folder = scenario.consensus.timeout_ms, scenario.consensus.protocol_folder
     crashes = any(FAULTS[fault.kind].stops_nodes for fault in scenario.fault)
+    committee = committee_of(world, protocol)
     return RunConfig(
         protocol=str(scenario.consensus.protocol),
         command=command_of(scenario.consensus.protocol),
         protocol_folder=None if folder is None else str(folder),
         parameters=scenario.consensus.parameters,
-        committee=committee_of(world, protocol),
+        committee=committee,
         delta_ns=milliseconds(scenario.consensus.delta_ms),
         timeout_ns=None if timeout_ms is None else milliseconds(timeout_ms),
         first_leader=scenario.consensus.first_leader,
@@ -140,8 +146,28 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         membership=world.membership,
         sync=None if world.membership is None else _sync_rules_of(scenario, protocol),
         application=application_config_of(scenario),
+        answer_bytes_per_s=_share_of_link(scenario, min(committee.n, MAX_ANSWER_SHARES)),
         downtimes=tuple(_downtimes(world)) if crashes else (),
     )
+
+
+def slowest_bits_per_s(scenario: Scenario, *, ground: bool = True) -> float:
+    """Return the lowest bit rate of the scenario's links; with `ground` False, of its inter-satellite links only."""
+    network = scenario.network
+    gbps = [network.terrestrial_rate_gbps] * ground + [*map(network.isl_rate_of, scenario.shell)]
+    gsl = [rates for each in scenario.ground_station for rates in (each.gsl_rate_mbps, network.gsl_rate_mbps) if ground]
+    mbps = [rate for rates in gsl if rates is not None for rate in (rates.up, rates.down) if rate is not None]
+    return min([1e9 * rate for rate in gbps] + [1e6 * rate for rate in mbps], default=math.inf)
+
+
+def _share_of_link(scenario: Scenario, parts: int) -> int | None:
+    """Return one of `parts` equal shares of the hosts' slowest link, in bytes per second; None without queues."""
+    if scenario.network.model != "links":
+        return None
+    shells = {each.name for each in scenario.shell}
+    in_orbit = all(each.on in shells for each in (*scenario.committee, *scenario.follower))
+    bits_per_s = slowest_bits_per_s(scenario, ground=not in_orbit)
+    return None if math.isinf(bits_per_s) else max(1, round(bits_per_s / 8 / parts))
 
 
 def _sync_rules_of(scenario: Scenario, protocol: type[Replica]) -> SyncRules:
@@ -151,11 +177,12 @@ def _sync_rules_of(scenario: Scenario, protocol: type[Replica]) -> SyncRules:
     # A healthy chain grows at least once per block interval and view timeout, and a proof takes 2 Δ to arrive.
     retry_ns = milliseconds(interval_ms) + view_ns_of(scenario, protocol.facts) + 2 * delta_ns
     epochs = scenario.consensus.epochs
+    rules = SyncRules(retry_ns=retry_ns, delta_ns=delta_ns, answer_bytes_per_s=_share_of_link(scenario, SYNC_SHARES))
     if epochs is None:
-        return SyncRules(retry_ns=retry_ns)
+        return rules
     lead_ns, state_bytes = seconds(min(epochs.lead_s, epochs.length_s)), epochs.state_bytes or 0
-    return SyncRules(
-        retry_ns=retry_ns,
+    return msgspec.structs.replace(
+        rules,
         lead_ns=lead_ns,
         state_bytes=epochs.state_bytes,
         transfer_ns=8 * delta_ns * bool(state_bytes or scenario.application)

@@ -670,3 +670,27 @@ def test_a_restarted_member_contradicts_nothing_and_commits_nothing_twice() -> N
     assert tell(again, 2, other) == [Rejected(ReplicaId(2), Reason.EQUIVOCATION)]
     effects = tell(again, 2, Commit(second, votes(CONFIRM, second)))
     assert [effect.block.proposer for effect in effects if isinstance(effect, Committed)] == [3]
+
+
+def lane_of_cars(length):
+    blocks = [GENESIS]
+    for height in range(1, length + 1):
+        blocks.append(Block(blocks[-1].id, height, height, 1, Payload(0, 0, 0)))
+    proofs = [None, *(Availability(Tip(each.height, each.id), (1, 2), (b"", b"")) for each in blocks[1:-1])]
+    return [Car(block, proof) for block, proof in zip(blocks[1:], proofs, strict=True)]
+
+
+def test_an_author_that_drips_its_cars_does_not_stay_the_only_source():
+    replica, asked = member(), []
+    for step, car in enumerate(reversed(lane_of_cars(9)[4:])):
+        effects = [*tell(replica, 1, car, 90 * step), *replica.fire("fetch", 90 * step + 1)]
+        asked += [each.to for each in effects if isinstance(each, Send) and isinstance(each.message, FetchBatches)]
+    assert asked == [1, 2]
+
+
+def test_an_invalid_batch_is_not_acknowledged():
+    replica = Autobahn(seat(0, AutobahnParameters(), valid=lambda block, parent, now_ns: block.proposer != 1))
+    replica.start({}, 0)
+    effects = tell(replica, 1, lane_of_cars(1)[0])
+    assert Rejected(1, Reason.INVALID_TRANSACTIONS) in effects
+    assert not any(isinstance(each, Send) and isinstance(each.message, Acknowledge) for each in effects)

@@ -92,3 +92,14 @@ def test_an_answer_has_at_least_one_item_and_a_largest_size():
     quota.held_bytes = 10**9
     assert quota.take(1, 0, [10**6] * 64, int, -1) == (10**6,)
     assert sum(quota.take(1, 0, [10**6] * 64, int, 10**9)) == MAX_ANSWER_BYTES
+
+
+def test_a_long_chain_is_served_no_faster_than_the_rate():
+    quota = AnswerQuota(10**8, bytes_per_s=10**6)
+    quota.held_bytes = 10**9
+
+    def served(peer, now_ns):
+        return sum(sum(quota.take(peer, now_ns, [1000] * 8000, int, 10**9)) for _ in range(16))
+
+    assert [served(1, 0), served(1, 10**8), served(1, 10**12)] == [400_000, 100_000, 400_000]
+    assert served(2, 10**12) == 400_000

@@ -435,3 +435,16 @@ def test_a_peer_that_keeps_asking_is_served_the_graph_twice(by_name):
     served = sum(answer.payload_bytes for _ in range(100) for answer in sent(tell(source, 0, request)))
     assert 1_200_000 < served < 1_260_000
     assert tell(source, 2, FetchRounds((), 1)) == [Rejected(2, Reason.MALFORMED)]
+
+
+def test_an_author_that_drips_its_history_does_not_stay_the_only_source():
+    history, below = [], []
+    for number in range(1, 9):
+        below = [vertex(number, author, below) for author in range(4)]
+        history.append(below[1])
+    replica, asked = Mysticeti(seat(0, DagParameters())), set()
+    replica.start({}, 0)
+    for now_ns, each in enumerate(reversed(history[2:])):
+        effects = [*tell(replica, 1, each, 2 * now_ns), *replica.fire("fetch", 2 * now_ns + 1)]
+        asked |= {effect.to for effect in effects if isinstance(effect, Send)}
+    assert asked - {1}

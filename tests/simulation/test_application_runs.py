@@ -125,6 +125,9 @@ def test_a_full_mempool_refuses_transactions(tmp_path):
 class Forger(Pbft):
     """A leader that adds garbage, a transfer with a changed amount, and a repeated transfer to its blocks."""
 
+    def has_valid_payload(self, block, parent):  # and voters that do not check
+        return True
+
     def payload_for(self, parent):
         payload = super().payload_for(parent)
         honest = content_of(payload).transactions

@@ -119,9 +119,11 @@ def test_new_voters_get_the_state_once_and_the_pause_is_two_delays_longer_than_a
     assert handover.pause_ms == (2 + 3) * DELAY_MS  # attestations, the last block with its proof, and PBFT's phases
 
 
-def test_without_a_lead_time_the_state_transfer_adds_a_round_trip_to_the_pause(tmp_path):
-    handover = run(from_file(tmp_path, range(4), range(4, 8), lead_s=0)).epochs.schedule[1].handover
-    assert handover.pause_ms == (4 + 3) * DELAY_MS
+@pytest.mark.parametrize(("state_bytes", "parts"), [(32_000, 1), (128_000, 3)])
+def test_without_a_lead_time_each_part_of_the_state_adds_a_round_trip_to_the_pause(tmp_path, state_bytes, parts):
+    changes = from_file(tmp_path, range(4), range(4, 8), lead_s=0, state_bytes=state_bytes)
+    handover = run(changes | {"duration_s": 1.3}).epochs.schedule[1].handover
+    assert handover.pause_ms == handover.longest_pause_ms == (2 + 2 * parts + 3) * DELAY_MS
 
 
 def test_no_transaction_of_a_client_is_lost_in_a_backlog(tmp_path):
@@ -168,7 +170,7 @@ def test_new_voters_reach_the_state_of_the_application_and_its_snapshot_is_the_s
 
 
 def test_starting_without_the_proof_fails_a_check(monkeypatch):
-    def attest(self):  # a voter takes its own commit for a proof
+    def attest(self, is_checkpoint):  # a voter takes its own commit for a proof
         if self._closed:
             self._head.epoch, self._head.base, self._head.anchor = (
                 self._head.epoch + 1,

@@ -10,7 +10,7 @@ import pytest
 from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.consensus.epochs.chain_server import ChainServer
-from quorbit.consensus.epochs.messages import StateSnapshot
+from quorbit.consensus.epochs.messages import StatePart, StateSnapshot
 from quorbit.consensus.epochs.participant import Participant
 from quorbit.consensus.messages import MIN_ANSWER_BYTES
 from quorbit.fuzz.trial import attempt
@@ -127,7 +127,7 @@ def test_an_incoming_voter_gets_each_block_of_the_lead_time_once(tmp_path):
 
 
 def test_an_incoming_voter_whose_source_crashes_gets_the_blocks_from_another(tmp_path):
-    result = run(tmp_path, [OLD, NEW], {"duration_s": 1.3, "fault": [crash([3], 0.68)]})
+    result = run(tmp_path, [OLD, NEW], {"duration_s": 1.3, "fault": [crash([3], 0.68)]}, state_bytes=MIN_ANSWER_BYTES)
     assert result.epochs.schedule[1].handover.joined_ms < 400
 
 
@@ -183,7 +183,8 @@ def test_a_follower_leaves_a_voter_that_sends_its_blocks_too_slowly(monkeypatch,
 
 @pytest.mark.parametrize("protocol", ["pbft", "raft"])
 def test_epochs_that_are_shorter_than_a_timeout_follow_each_other_without_one(tmp_path, protocol):
-    result = run(tmp_path, [OLD, NEW] * 5, {"duration_s": 1.5, "consensus.protocol": protocol}, length_s=0.1)
+    changes = {"duration_s": 1.5, "consensus.protocol": protocol}
+    result = run(tmp_path, [OLD, NEW] * 5, changes, length_s=0.1, state_bytes=MIN_ANSWER_BYTES)
     assert result.epochs.handovers >= 8
     assert result.epochs.pause_ms.max <= 7 * 20
     assert any("consensus.epochs.length_s = 0.1" in each for each in result.warnings) == (protocol == "pbft")
@@ -235,3 +236,36 @@ def test_a_file_of_committees_may_have_a_title_and_numbered_rows(tmp_path, text)
 def test_a_file_of_committees_that_skips_an_epoch_is_refused(tmp_path):
     with pytest.raises(ScenarioError, match=r"committees.csv:2: is numbered 2 instead of 1"):
         committees_in(tmp_path, "0,lab/3,lab/1\n2,lab/5,lab/7\n")
+
+
+def test_a_state_whose_source_crashes_between_two_parts_comes_from_another(tmp_path):
+    result = run(tmp_path, [OLD, NEW], {"duration_s": 1.9, "fault": [crash([3], 0.68)]} | PACED, state_bytes=10**6)
+    assert result.epochs.schedule[1].handover.joined_ms is not None
+
+
+def test_a_lost_part_of_the_state_is_requested_again(tmp_path, monkeypatch):
+    receive, lost = Participant.receive, set()
+
+    def lose_the_first_part(self, sender, message, now_ns):
+        if isinstance(message, StatePart) and self._me not in lost:
+            lost.add(self._me)
+            return []
+        return receive(self, sender, message, now_ns)
+
+    monkeypatch.setattr(Participant, "receive", lose_the_first_part)
+    result = run(tmp_path, [OLD, NEW], {"duration_s": 1.5} | PACED, state_bytes=64_000)
+    assert result.epochs.schedule[1].handover.by_kind["state_snapshot"] == pytest.approx(4 * 96_000, rel=0.02)
+
+
+def test_the_longest_pause_of_a_handover_includes_its_lead_time(tmp_path):
+    faults = {"fault": [crash([1, 2], 0.5, 0.7)], "duration_s": 2.3} | PACED
+    result = run(tmp_path, [OLD, NEW], faults, length_s=2, lead_s=1.8)
+    assert result.epochs.longest_pause_ms.max == pytest.approx(result.consensus.longest_pause_ms)
+    assert result.epochs.longest_pause_ms.max > 2 * result.epochs.pause_ms.max
+
+
+def test_a_chain_that_is_epochs_behind_its_schedule_warns(tmp_path, monkeypatch):
+    monkeypatch.setattr(Participant, "_is_backdated", lambda *_: False)
+    liar = {"kind": "byzantine", "behaviour": "stale_certificate", "target": "replica/0"}
+    result = run_unchecked(tmp_path, [OLD, NEW], {"fault": [liar], "duration_s": 1.15} | PACED, length_s=0.3)
+    assert any(each.startswith("the chain fell 3 epochs behind its schedule") for each in result.warnings)

@@ -227,14 +227,21 @@ def test_a_wrong_leader_trips_validity(protocol: str, mutant: type[Replica]) -> 
     assert run(protocol, mutant) == {"validity"}
 
 
-class Inventing(Pbft):
+class Trusting(Pbft):
+    """Votes for any transactions."""
+
+    def has_valid_payload(self, block, parent):
+        return True
+
+
+class Inventing(Trusting):
     """Proposes transactions that nobody submitted."""
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(replace(seat, payloads=lambda now_ns, most, parent: Payload(parent.payload.end, 9, 9 * 512)))
 
 
-class Repeating(Pbft):
+class Repeating(Trusting):
     """Proposes the same transactions again and again."""
 
     def __init__(self, seat: Seat) -> None:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.application import Application, Reply
-from quorbit.node.applications.execution import ApplicationError
+from quorbit.consensus.epochs.participant import Participant
+from quorbit.node.applications.execution import ApplicationError, Executor
+from quorbit.node.applications.history import StateTransfer
 from quorbit.node.applications.ledger import Ledger
 from tests.simulation.test_epochs import LABORATORY, crash, from_file, run
 
@@ -27,6 +30,16 @@ class WithoutSnapshots(Application):
 class ReturnsText(Ledger):
     def snapshot(self):
         return "state"
+
+
+class InOwnOrder(Ledger):
+    """Its snapshots differ between replicas."""
+
+    def snapshot(self):
+        return bytes([self.context.replica]) + super().snapshot()
+
+    def restore(self, snapshot, position):
+        super().restore(snapshot[1:], position)
 
 
 class Repeating(Ledger):
@@ -104,3 +117,56 @@ def test_every_voter_reaches_the_state_despite_faults(tmp_path, monkeypatch, fau
     assert all(reached[host] >= result.application.position - 3 for host in range(4, 8))
     assert result.application.position == result.consensus.committed_blocks
     assert not result.application.failed
+
+
+@pytest.mark.parametrize("changes", [{}, {"follower": [{"on": "laboratory", "count": 1}]}], ids=["alone", "followers"])
+def test_snapshots_need_not_have_equal_bytes(tmp_path, changes):
+    result = run(two_committees(tmp_path, "InOwnOrder") | changes)
+    assert result.epochs.handovers == 1
+
+
+def test_false_states_are_rejected_whether_requested_or_not(tmp_path, monkeypatch):
+    receive, reasons = Participant.receive, set()
+
+    def spy(self, *event):
+        effects = receive(self, *event)
+        reasons.update(each.reason.name for each in effects if hasattr(each, "reason"))
+        return effects
+
+    monkeypatch.setattr(Participant, "receive", spy)
+    result = run(two_committees(tmp_path) | {"fault": [LIAR | {"behaviour": "forge_content"}], "duration_s": 1.5})
+    assert reasons == {"UNREQUESTED", "WRONG_STATE"}
+    assert result.epochs.handovers == 1
+    assert result.application.position == result.consensus.committed_blocks
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"position": 10**9}, {"hashes": b""}, {"time_ns": 1}, {"snapshot": b"\x80"}, {"snapshot": b"\xc1"}, None],
+    ids=str,
+)
+def test_a_changed_state_is_refused_and_leaves_the_application_as_it_was(tmp_path, monkeypatch, change):
+    adopt, outcomes = Executor.adopt, []
+
+    def forge_first(self, state, state_hash, now_ns):
+        true, root = msgspec.msgpack.decode(state, type=StateTransfer), self._instance.state_root()
+        forged = b"\xc1" if change is None else msgspec.msgpack.encode(msgspec.structs.replace(true, **change))
+        outcomes.append((adopt(self, forged, state_hash, now_ns), self._instance.state_root() == root))
+        return adopt(self, state, state_hash, now_ns)
+
+    monkeypatch.setattr(Executor, "adopt", forge_first)
+    run(two_committees(tmp_path) | {"duration_s": 0.8})
+    assert set(outcomes) == {(False, True)}
+
+
+def test_a_state_at_another_position_than_the_chains_fails_the_check_of_state_roots(tmp_path, monkeypatch):
+    export = Executor.snapshot
+
+    def claim_later_blocks(self, position, now_ns):
+        state = msgspec.msgpack.decode(export(self, position, now_ns), type=StateTransfer)
+        return msgspec.msgpack.encode(msgspec.structs.replace(state, position=10**9))
+
+    monkeypatch.setattr(Executor, "snapshot", claim_later_blocks)
+    monkeypatch.setattr(Executor, "adopt", lambda *_: True)
+    result = simulate(make_scenario(LABORATORY, set=two_committees(tmp_path) | {"duration_s": 0.8}))
+    assert "restored a state at position 1000000000, but its block is at position" in result.safety.violations[0]

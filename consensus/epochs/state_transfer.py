@@ -1,0 +1,66 @@
+"""The transfer of a state to a new voter: in parts, one at a time, so that it does not fill the queues of the votes."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from quorbit.consensus.epochs.download import Download
+from quorbit.consensus.epochs.messages import StatePart, StateSnapshot, SyncRequest
+from quorbit.consensus.types import ReplicaId
+
+
+class ApplicationState(Protocol):
+    """A host's access to its application's state at the checkpoints."""
+
+    def keep_state(self, position: int) -> None:
+        """Make `position` a checkpoint. Call this before the block at that position is reported as committed."""
+
+    def state_hash(self, position: int, now_ns: int) -> bytes:
+        """Return the hash of the state at a checkpoint, which is the same at all hosts; empty if the host lacks it."""
+
+    def snapshot(self, position: int, now_ns: int) -> bytes | None:
+        """Return the encoded state at a checkpoint, which may differ between hosts; None if the host lacks it."""
+
+    def adopt(self, state: bytes, state_hash: bytes, now_ns: int) -> bool:
+        """Return True if a peer's encoded `state` has this hash. The host must then report it as `Restored`."""
+
+
+def part_of(position: int, size_bytes: int, state: bytes, offset: int, max_bytes: int) -> StatePart:
+    """Cut the part at `offset` from the `state` at `position`, which has `size_bytes` on the modelled network."""
+    end = min(offset + max_bytes, size_bytes)
+    data = state[offset * len(state) // size_bytes : end * len(state) // size_bytes] if size_bytes else state
+    return StatePart(position, offset, end < size_bytes, end - offset, data)
+
+
+class StateDownload:
+    """Collects the parts of one peer's snapshot. Those of different peers need not fit together."""
+
+    def __init__(self, peer: ReplicaId, first: StateSnapshot, delta_ns: int, turn_ends_ns: int) -> None:
+        self.position = first.proof.position
+        self.turn_ends_ns = turn_ends_ns
+        """The time from which other peers are asked too, even if this one keeps sending."""
+        self.unanswered = 0
+        """The number of requests since the last part arrived."""
+        self._peer, self._first = peer, first
+        self._offset, self._parts = first.state_bytes, [first.state]
+        self._flow = Download(delta_ns // 4)
+
+    def request(self, now_ns: int) -> SyncRequest:
+        """Build the request for the next part."""
+        self.unanswered += 1
+        return replace(self._flow.request(self._peer, self.position, "part", now_ns), until=self._offset)
+
+    def add(self, part: StatePart, now_ns: int) -> bool:
+        """Store `part` and return True, if it is the next one."""
+        if (part.position, part.offset) != (self.position, self._offset) or part.state_bytes <= 0:
+            return False
+        self._offset, self.unanswered = self._offset + part.state_bytes, 0
+        self._parts.append(part.state)
+        self._flow.adapt(self._peer, now_ns, more=True)
+        return True
+
+    def assemble(self) -> StateSnapshot:
+        """Return the snapshot with all parts that have arrived."""
+        return replace(self._first, more=False, state_bytes=self._offset, state=b"".join(self._parts))

@@ -1,0 +1,95 @@
+"""Attacks with well-formed messages: each finds the fault for which it was written, and spares the mended protocol."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from quorbit import make_scenario, simulate
+from quorbit.commands.fuzz_findings import first_failure
+from quorbit.consensus.chain import ChainReplica
+from quorbit.consensus.protocols import pbft
+from quorbit.fuzz.campaign import Campaign, _interleave_tasks
+from quorbit.fuzz.pauses import ATTACKS, LONGEST_PAUSE, draw_attack, judge_attack
+from tests.simulation.runs import failed
+from tests.simulation.test_epochs import LABORATORY
+
+
+class Trusting(pbft.Pbft):
+    def has_valid_payload(self, block, parent):
+        return True
+
+
+class Patient(pbft.Pbft):
+    """Gives each missing parent a new request, unless its child's was under way."""
+
+    def _fetch_rest(self, sender, answer, kept):
+        if kept[0].request.in_flight:
+            ChainReplica._fetch_rest(self, sender, answer, kept)
+
+
+class Generous(pbft.Pbft):
+    def __init__(self, seat):
+        super().__init__(replace(seat, answer_bytes_per_s=None))
+
+
+def judged(behaviour, protocol):
+    return judge_attack(draw_attack(random.Random(1), "pbft", behaviour), protocol).failed
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("behaviour", "mutant", "check"),
+    [
+        ("drip", Patient, LONGEST_PAUSE),
+        ("ask_for_everything", Generous, LONGEST_PAUSE),
+        ("forge_content", Trusting, "validity"),
+    ],
+)
+def test_an_attack_finds_the_missing_rule(behaviour, mutant, check):
+    assert check in judged(behaviour, mutant)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("behaviour", ATTACKS)
+def test_pbft_withstands(behaviour):
+    assert not judged(behaviour, pbft.Pbft)
+
+
+@pytest.mark.validate
+def test_the_default_campaign_finds_a_missing_watermark_and_writes_its_scenario(monkeypatch, tmp_path):
+    monkeypatch.setattr(pbft, "WATERMARK_WINDOWS", 10**6)
+    campaign = Campaign("pbft", 1)
+    tasks = [task for task in _interleave_tasks(campaign, 0, 150, 0) if task.kind == "attack"]
+    assert len(tasks) == len(ATTACKS)
+    task = tasks[ATTACKS.index("propose_in_advance")]
+    campaign.take(0, task, task.do(*task.arguments))
+    found = first_failure(campaign, tmp_path)
+    assert found["checks"] == [LONGEST_PAUSE]
+    assert 'behaviour = "propose_in_advance"' in (tmp_path / found["scenario"]).read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("protocol", [pbft.Pbft, Trusting])
+def test_forged_transactions_never_count_as_final(protocol):
+    forger = {"kind": "byzantine", "behaviour": "forge_content", "target": "replica/0", "window_s": [0.2, 0.39]}
+    changes = {"committee.0.count": 4, "client": [{"at": "lab/1", "transactions_per_s": 50}], "fault": [forger]}
+    result = simulate(make_scenario(LABORATORY, set=changes | {"duration_s": 0.9}), protocol=protocol)
+    assert failed(result) == ({"validity"} if protocol is Trusting else set())
+    assert 0 < result.workload.final <= result.workload.submitted
+
+
+@pytest.mark.validate
+def test_a_large_state_on_thin_links_does_not_stop_the_chain():
+    tables = draw_attack(random.Random(1), "pbft", "ask_for_everything") | {
+        "fault": [],
+        "workload": {},
+        "duration_s": 22,
+    }
+    tables["committee"] = [{"on": "s", "select": "all"}]
+    tables["consensus"] |= {"parameters": {"block_interval_ms": 500}}
+    tables["consensus"]["epochs"] = {"length_s": 20, "lead_s": 18, "count": 4, "state_bytes": 4_000_000}
+    result = simulate(make_scenario(tables))
+    assert result.epochs.handovers == 1
+    assert result.epochs.longest_pause_ms.max < 1000  # in one message, the state would occupy a link for 3.2 s
