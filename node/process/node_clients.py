@@ -93,6 +93,9 @@ class ReplicatedLanes(Lanes):
         """Check only the offsets, because the copies of remote queues lag and are pruned."""
         return continues(payload, parent.payload)
 
+    def _known_end(self, replica: int, lane: int, first: int) -> int:
+        return self._known[replica][lane].end_from(first)  # the copy of a remote queue may be shorter than the queue
+
     def unpublished(self, replica: int) -> Iterator[LaneEntries]:
         """Yield updates that tell the other processes which transactions `replica` has accepted since the last call."""
         for number in self._lanes_at[replica]:

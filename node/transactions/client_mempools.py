@@ -286,9 +286,14 @@ class Lanes(Observer):
         """Yield the uncommitted transactions of `replica` as (lane, first index, index after the last)."""
         for lane in (*self._lanes_at[replica], *self._known[replica]):
             first, own = end_of(self._final[replica], lane), lane in self._lanes_at[replica]
-            end = self.lanes[lane].entered_by(now_ns) if own else self._known[replica][lane].end_from(first)
+            end = self.lanes[lane].entered_by(now_ns) if own else self._known_end(replica, lane, first)
             if first < end:
                 yield lane, first, end
+
+    def _known_end(self, replica: int, lane: int, first: int) -> int:
+        """Return the end of the run of transactions from `first` on that `replica` has received from `lane`."""
+        # An invalid block that was committed may have named transactions that do not exist.
+        return min(self._known[replica][lane].end_from(first), len(self.lanes.get(lane, ())))
 
     def committed_end(self, replica: int, lane: int) -> int:
         """Return how many transactions of the mempool queue `lane` are in blocks that `replica` has committed."""
@@ -324,8 +329,7 @@ class Lanes(Observer):
         for lane, known in self._known[me].items():
             first = begins.get(lane, 0)
             known.add(0, first)
-            # An invalid block that was committed may have named transactions that do not exist.
-            ready[lane] = (first, min(known.end_from(first), len(self.lanes.get(lane, ()))))
+            ready[lane] = (first, self._known_end(me, lane, first))
         ends = self._oldest({lane: (first, end) for lane, (first, end) in ready.items() if first < end}, max_bytes)
         spans: list[Span] = []
         for lane in sorted(begins.keys() | ends.keys()):

@@ -84,7 +84,7 @@ def test_forged_transactions_never_count_as_final(protocol):
 def test_a_large_state_on_thin_links_does_not_stop_the_chain():
     tables = draw_attack(random.Random(1), "pbft", "ask_for_everything") | {
         "fault": [],
-        "workload": {},
+        "workload": {"transactions_per_s": 10},
         "duration_s": 22,
     }
     tables["committee"] = [{"on": "s", "select": "all"}]

@@ -155,7 +155,7 @@ def test_a_changed_state_is_refused_and_leaves_the_application_as_it_was(tmp_pat
         return adopt(self, state, state_hash, now_ns)
 
     monkeypatch.setattr(Executor, "adopt", forge_first)
-    run(two_committees(tmp_path) | {"duration_s": 0.8})
+    run(two_committees(tmp_path) | {"duration_s": 0.85})
     assert set(outcomes) == {(False, True)}
 
 
@@ -168,5 +168,5 @@ def test_a_state_at_another_position_than_the_chains_fails_the_check_of_state_ro
 
     monkeypatch.setattr(Executor, "snapshot", claim_later_blocks)
     monkeypatch.setattr(Executor, "adopt", lambda *_: True)
-    result = simulate(make_scenario(LABORATORY, set=two_committees(tmp_path) | {"duration_s": 0.8}))
+    result = simulate(make_scenario(LABORATORY, set=two_committees(tmp_path) | {"duration_s": 0.85}))
     assert "restored a state at position 1000000000, but its block is at position" in result.safety.violations[0]
