@@ -7,10 +7,12 @@ and never tests its class. A model holds no state of a run, so several runs can 
 from __future__ import annotations
 
 import random
+import zlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
+from itertools import zip_longest
 from math import inf
 from typing import ClassVar, Final, Literal, NamedTuple
 
@@ -22,6 +24,7 @@ from quorbit.network.delay_map import DelayMap, MatrixDelays, Outage, Snapshot, 
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.delay_models import MODELS, Draws
+from quorbit.network.delivery.faults import Blackhole, NetworkFault, Strike, Window
 from quorbit.network.delivery.forwarding import Count, Direct, Forwarding, HopByHop
 from quorbit.network.delivery.in_flight import ignore_drop
 from quorbit.network.delivery.internet import InternetRules
@@ -31,6 +34,7 @@ from quorbit.network.delivery.store_and_forward import IdleRoutes, StoreAndForwa
 from quorbit.network.delivery.traffic import window_ns
 from quorbit.network.routes.contact_graph import ContactDelays
 from quorbit.network.routes.contacts import ContactPlan, links_in_contact
+from quorbit.network.routes.crossings import count_crossings
 from quorbit.network.routes.listed_contacts import ListedContacts
 from quorbit.network.routes.mesh import LinkClass, MeshSource, PrivateLinks
 from quorbit.network.routes.orbit_delays import OrbitDelays
@@ -77,6 +81,7 @@ class DeliveryParts:
     """Called for each copy that is dropped after it has left; see `Fabric`."""
     connections: Connections | None = None
     """The connections of the transport, if there is one."""
+    faults: Collection[NetworkFault] = ()
 
 
 class Delivery(NamedTuple):
@@ -123,6 +128,21 @@ class NetworkModel(ABC):
         """
         since_ns, until_ns = period_ns or (0, self.duration_ns)
         return Timetable.of(self.delays, source, until_ns, since_ns)
+
+    def by_routes(self, strikes: Sequence[Strike], receivers: int) -> tuple[Strike, ...]:
+        """Cut a blackhole's strikes wherever routes change, and note how many of its places each route then crosses."""
+        if self.hop_by_hop:
+            return tuple(strikes)
+        mesh, found = self.mesh(), []
+        edges_ns = {edge_ns for each in strikes for edge_ns in (each.begin_ns, each.end_ns) if edge_ns is not None}
+        edges_ns.update(self.delays.link_changes_ns(self.duration_ns))
+        begins_ns = sorted(edge_ns for edge_ns in edges_ns if edge_ns <= self.duration_ns)
+        for begin_ns, end_ns in zip_longest(begins_ns, begins_ns[1:]):
+            if active := [each for each in strikes if begin_ns in Window(each.begin_ns, each.end_ns)]:
+                relays = {relay for each in active for relay in each.relays}
+                count = count_crossings(mesh, begin_ns, receivers, relays, {a for each in active for a in each.links})
+                found.append(Strike(begin_ns, end_ns, (), crossings=zlib.compress(count.tobytes())))
+        return tuple(found)
 
     def counter(self, channel: Channel) -> RouteCounter:
         return RouteCounter(self.delays, self.duration_ns)
@@ -343,6 +363,7 @@ class QueuedLinks(NetworkModel):
             rng=parts.rng,
             meter=parts.meter,
             lost=lost,
+            blackholes=[fault.drops for fault in parts.faults if isinstance(fault, Blackhole)],
         )
 
 

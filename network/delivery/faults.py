@@ -8,12 +8,14 @@ without effect can be reported.
 from __future__ import annotations
 
 import random
+import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.clock import Actions, Cargo
@@ -39,6 +41,7 @@ class Window:
 _NEVER = Window(0, 0)
 
 
+Harms = Literal["messages", "replicas", "places", "relays"]
 FuzzStream = Literal["with the others", "alone", "never"]
 
 
@@ -52,7 +55,7 @@ class FaultKind:
     """The value of `fault.kind` that selects this fault."""
     does: ClassVar[str]
     """Short description of the fault's effect for the reference page."""
-    harms: ClassVar[Literal["messages", "replicas", "places"]]
+    harms: ClassVar[Harms]
     """The part of a run that the fault affects."""
     on_clients: ClassVar[bool] = False
     """True if the fault also affects clients at the target's endpoints."""
@@ -127,6 +130,11 @@ class Strike:
     """Endpoints whose incoming and outgoing messages are affected."""
     pairs: tuple[tuple[int, int], ...] = ()
     """Pairs of endpoints whose messages to each other are affected."""
+    relays: tuple[str, ...] = ()
+    """For a blackhole, the names of its satellites and stations."""
+    links: tuple[tuple[str, str], ...] = ()
+    crossings: bytes = b""
+    """How many of those each route crosses, as a compressed matrix; empty if messages cross links one by one."""
 
 
 @dataclass(frozen=True)
@@ -174,6 +182,8 @@ class Impairment(NamedTuple):
     touched: AffectedPairs
     loss: float
     delay_ns: int
+    counts: bool = True
+    """False if another impairment of the same fault already counts these messages."""
 
 
 class NetworkFault(FaultKind, ABC):
@@ -182,7 +192,7 @@ class NetworkFault(FaultKind, ABC):
     `touched` says which (source, target) pairs of endpoints are affected. It is an `AffectedPairs` or a boolean matrix.
     """
 
-    harms = "messages"
+    harms: ClassVar[Harms] = "messages"
     on_clients = True
 
     def __init__(self, window: Window, touched: AffectedPairs | BoolArray | None) -> None:
@@ -260,12 +270,12 @@ class NetworkFault(FaultKind, ABC):
         """The share of affected packets that the fault drops, and the delay in ns that it adds to the rest."""
         return float(self.divides), 0
 
-    def impairment(self, now_ns: int) -> Impairment | None:
-        """Return the loss and delay that the fault applies to packets at `now_ns`, or None if it applies neither."""
+    def impairments(self, now_ns: int) -> Sequence[Impairment]:
+        """Return the loss and delay that the fault applies to packets at `now_ns`."""
         if not any(self.on_packets) or not self.on(now_ns):
-            return None
+            return ()
         assert isinstance(self._touched, AffectedPairs), "the faults of a run are made by `of`"
-        return Impairment(self, self._touched, *self.on_packets)
+        return [Impairment(self, self._touched, *self.on_packets)]
 
     def strike(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> None:
         """Apply the fault to a message, by changing its arrival times `due_ns` in place."""
@@ -473,6 +483,82 @@ class Duplicate(RandomFault):
         return 0
 
 
+class _Crossed(AffectedPairs):
+    """What a blackhole covers in one phase: its relays and links, and how many of them each route crosses."""
+
+    def __init__(self, count: NDArray[np.uint8], strikes: Sequence[Strike] = ()) -> None:
+        self.count = count
+        self.relays = {relay for strike in strikes for relay in strike.relays}
+        self.links = {pair for strike in strikes for link in strike.links for pair in (link, link[::-1])}
+
+    def __getitem__(self, source: int) -> BoolArray:
+        return np.greater(self.count[source, :], 0)
+
+    def to(self, target: int) -> BoolArray:
+        return np.greater(self.count[:, target], 0)
+
+
+class Blackhole(RandomFault):
+    """A fault that drops traffic in transit. Each of its relays and links on a route drops independently."""
+
+    name = "blackhole"
+    does = "satellites, stations or links drop the traffic that passes through them, and routing does not notice"
+    harms = "relays"
+    keys = (
+        Key(
+            "rate",
+            "positive share",
+            "Share of the passing traffic that each of them drops. When left out, all of it.",
+            needed=False,
+            label="Messages affected",
+        ),
+    )
+    on_links = True
+    on_clients = False
+    drawn = "never"
+
+    @classmethod
+    def of(cls, spec: FaultSpec, count: int, make_rng: RngFactory) -> NetworkFault:
+        def touching(strikes: Sequence[Strike]) -> AffectedPairs:
+            if not strikes[0].crossings:
+                return _Crossed(np.broadcast_to(np.uint8(0), (count, count)), strikes)
+            matrix = np.frombuffer(zlib.decompress(strikes[0].crossings), np.uint8)
+            return _Crossed(matrix.reshape(count, count))
+
+        fault = cls(_NEVER, None, spec.values.get("rate", 1.0), make_rng(f"fault/{spec.number}"))
+        fault._phases = Phases(spec.strikes, touching)
+        return fault
+
+    def _crossed(self, now_ns: int) -> _Crossed | None:
+        return self._touched if self.on(now_ns) and isinstance(self._touched, _Crossed) else None
+
+    def strike(self, source: int, targets: IntArray, due_ns: IntArray, now_ns: int) -> None:
+        if (crossed := self._crossed(now_ns)) is not None:
+            survival = (1 - self._probability) ** crossed.count[source].take(targets)
+            self.affected += self._change(due_ns, (due_ns >= 0) & (self._rng.random(len(targets)) >= survival))
+
+    def _change(self, due_ns: IntArray, hit: BoolArray) -> int:
+        due_ns[hit] = Drop.FAULT_LOSS
+        return int(hit.sum())
+
+    def impairments(self, now_ns: int) -> Sequence[Impairment]:
+        """Return one impairment for the routes with at least one crossing, one for those with two, and so on."""
+        if (crossed := self._crossed(now_ns)) is None:
+            return ()
+        most = min(int(crossed.count.max()), 1 if self._probability == 1 else 255)
+        layers = (_Crossed((crossed.count > below).astype(np.uint8)) for below in range(most))
+        return [Impairment(self, layer, self._probability, 0, counts=not below) for below, layer in enumerate(layers)]
+
+    def drops(self, place: str | tuple[str, str], now_ns: int) -> bool:
+        """Decide the fate of one message that passes the relay or link `place`, where links are crossed one by one."""
+        crossed = self._crossed(now_ns)
+        if crossed is None or place not in (crossed.relays if isinstance(place, str) else crossed.links):
+            return False
+        dropped = self._rng.random() < self._probability
+        self.affected += dropped
+        return dropped
+
+
 class FaultyChannel(Channel):
     """A channel that applies all active faults in order, from one list, because there may be thousands."""
 
@@ -528,7 +614,8 @@ class DuplicatingForwarding(Forwarding):
 
 
 NETWORK_FAULTS: dict[str, type[NetworkFault]] = {
-    fault.name: fault for fault in (Partition, OneWayPartition, Losing, LosingSent, LosingReceived, Slow, Duplicate)
+    fault.name: fault
+    for fault in (Partition, OneWayPartition, Losing, LosingSent, LosingReceived, Slow, Duplicate, Blackhole)
 }
 
 

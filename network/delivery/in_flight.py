@@ -215,12 +215,14 @@ class MessageInFlight:
 class Packets:
     """The reassembly of a message: how many packets each receiver still lacks, and who has lost one."""
 
-    __slots__ = ("count", "lost", "missing")
+    __slots__ = ("count", "fates", "lost", "missing")
 
     def __init__(self, count: int) -> None:
         self.count = count
         self.missing: dict[int, int] = {}
         self.lost: set[int] = set()
+        self.fates: dict[int | Link, bool] = {}
+        """Whether a blackhole at a node or on a link drops this message, so that all its packets fare alike."""
 
     def completed_by(self, member: int) -> bool:
         """Record that a packet has reached `member`. Return True if that completes its message."""

@@ -64,14 +64,16 @@ class Fabric:
         rng: random.Random | None = None,
         meter: Meter | None = None,
         lost: Callable[[object, str, int], None] = ignore_drop,
+        blackholes: Sequence[Callable[[str | tuple[str, str], int], bool]] = (),
     ) -> None:
         """Set up the simulated links. `plan` says which links exist at each time until `until_ns`.
 
         `vanished` says what happens to messages on a link that disappears. The callback `lost(message, reason, time)`
-        is told of every message that is dropped in flight.
+        is told of every message that is dropped in flight. Each of `blackholes` is a `Blackhole.drops`.
         """
         # After `until_ns`, the links stop changing.
         self._lost = lost
+        self.blackholes = blackholes
         self.account = FabricAccount()
         self.wiring = LinkTable(plan, buffer_bytes)
         self._meter = meter
@@ -283,11 +285,16 @@ class Fabric:
         flight.propagation_ns += flight.delay_ns
         flight.queueing_ns += link.others_ns
         flight.hops += 1
+        if self.blackholes and self.swallows(link, now_ns, flight.message):
+            self._drop(flight, Drop.FAULT_LOSS, flight.bound_for())
+            return
         node = link.head
         branches = flight.branches
         if branches is None:
             if node == flight.target:
                 self._complete(flight, now_ns)
+            elif self.blackholes and self.swallows(node, now_ns, flight.message):
+                self._drop(flight, Drop.FAULT_LOSS, flight.bound_for())
             else:
                 self._route(flight, node, now_ns)
             return
@@ -298,7 +305,19 @@ class Fabric:
             rest_ns = round((flight.size - self._mtu) * flight.feed) if flight.size > self._mtu else 0
             copy.trail, copy.begin_ns = flight.still_coming(now_ns, now_ns + rest_ns), now_ns
             self._clock.at(now_ns + rest_ns, self._complete, copy)
-        self._branch(flight, node, now_ns)
+        if self.blackholes and node in branches.links and self.swallows(node, now_ns, flight.message):
+            beyond = [member for onward in branches.links[node] for member in branches.below(onward)]
+            self._drop(flight, Drop.FAULT_LOSS, beyond)
+        else:
+            self._branch(flight, node, now_ns)
+
+    def swallows(self, place: int | Link, now_ns: int, message: Packets | None = None) -> bool:
+        """Decide whether a blackhole drops a message that passes through the node or over the link `place`."""
+        fates, names = {} if message is None else message.fates, self.wiring.node_names
+        if place not in fates:
+            name = (names[place.tail], names[place.head]) if isinstance(place, Link) else names[place]
+            fates[place] = any(drops(name, now_ns) for drops in self.blackholes)
+        return fates[place]
 
     def _complete(self, flight: MessageInFlight, now_ns: int) -> None:
         """Deliver a message to its receiver, unless some of its packets are still missing."""

@@ -259,7 +259,8 @@ class Flood(Dissemination):
     def _accept(self, copy: tuple[FloodedMessage, Link], now_ns: int) -> None:
         wave, link = copy
         members = self._members.get(link.head, ())
-        self._pass_on(wave, link.head, link.tail, members[0] if members else NOWHERE, now_ns)
+        if not (self._fabric.blackholes and self._fabric.swallows(link.head, now_ns)):
+            self._pass_on(wave, link.head, link.tail, members[0] if members else NOWHERE, now_ns)
         for member in members:
             self._hand_over(wave, member, now_ns)
 

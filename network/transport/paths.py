@@ -58,8 +58,8 @@ class Paths:
             index = max(1, bisect_right(self._edges_ns, at_ns))
             if index not in self._phases:
                 begin_ns, until_ns = self._edges_ns[index - 1 : index + 1]
-                found = [fault.impairment(int(begin_ns)) for fault in self._faults]
-                self._phases.put(index, Phase(begin_ns, until_ns, [each for each in found if each is not None]))
+                found = [each for fault in self._faults for each in fault.impairments(int(begin_ns))]
+                self._phases.put(index, Phase(begin_ns, until_ns, found))
             phase = self._phase = self._phases[index]
         return phase
 
@@ -126,7 +126,7 @@ class Paths:
             hit = each.touched[source][targets]
             if each.loss >= 1:
                 hit = hit | each.touched.to(source)[targets]
-            each.fault.affected += int(np.count_nonzero(hit))
+            each.fault.affected += each.counts * int(np.count_nonzero(hit))
 
     def why_down(self, source: int, target: int, at_ns: int) -> Drop:
         """Return why a message sent at `at_ns` was not delivered: a partition, packet loss or a missing route."""

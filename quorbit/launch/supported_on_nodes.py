@@ -20,7 +20,7 @@ SUPPORTS: Final = frozenset(
         *(Feature.CLIENTS, Feature.APPLICATION, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
         *(Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
-        *(Feature.EPOCHS, Feature.FOLLOWERS),
+        *(Feature.EPOCHS, Feature.FOLLOWERS, Feature.BLACKHOLES),
     }
 )
 """The features that real nodes support. A node must compute a message's due time when sending, from its own traffic
@@ -44,11 +44,11 @@ def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
     if not served:
         refuse_external_application(scenario)
     mistakes = []
-    for use in features_of(scenario).outside(SUPPORTS):
+    # The crossings of a blackhole are computed in advance, and a served chain has no end.
+    for use in features_of(scenario).outside(SUPPORTS - {Feature.BLACKHOLES} if served else SUPPORTS):
         remedy = _REMEDIES.get(use.name, "remove this key")
-        mistakes.append(
-            use.refusal(f"exists in virtual time only; {'' if served else 'leave out --bus mqtt, or '}{remedy}")
-        )
+        where = "cannot be served" if use.feature in SUPPORTS else "exists in virtual time only"
+        mistakes.append(use.refusal(f"{where}; {'' if served else 'leave out --bus mqtt, or '}{remedy}"))
     if (scenario.consensus.epochs or scenario.follower) and served:
         key = ("consensus", "epochs") if scenario.consensus.epochs else ("follower",)
         text = "cannot be served, because each served replica must vote all the time; remove it, or use quorbit run"

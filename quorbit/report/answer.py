@@ -80,11 +80,20 @@ def answer(result: Result) -> Answer:
 
     If the scenario lists external programs, a sentence points out that the simulation did not run those programs.
     """
-    found = _describe_run(result)
+    found = _describe_run(result).with_details(_describe_relaying(result))
     if not result.scenario.program:
         return found
     simulated = f"This is simulated {result.scenario.consensus.protocol}: the scenario's programs did not run."
     return found._replace(details=(simulated, *found.details))
+
+
+def _describe_relaying(result: Result) -> str:
+    """Say so if Byzantine satellites forwarded the messages of others faithfully."""
+    if not result.scenario.byzantine_relays:
+        return ""
+    endpoints, honest = (result.replicas[name].to_pylist() for name in ("endpoint", "honest"))
+    in_orbit = any(endpoint.startswith("sat/") and not each for endpoint, each in zip(endpoints, honest, strict=True))
+    return "Byzantine satellites still relay the messages of others; fault.relay_loss drops them." * in_orbit
 
 
 def _describe_run(result: Result) -> Answer:

@@ -9,6 +9,7 @@ from itertools import pairwise
 from typing import Final
 
 from quorbit.measure.statistics import Rate
+from quorbit.scenario.quantities import in_short
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, format_duration, three_digits, unit_of
 
 _SMALLEST_SHOWN: Final = 0.0005
@@ -110,11 +111,8 @@ def megabytes(size_bytes: float) -> str:
 
 
 def format_targets(targets: Sequence[str], during: str | None) -> str:
-    """Format the names of the nodes or links that a fault affects, as a comma-separated list.
-
-    `during` optionally names a part of the orbit. For example, "shadow" appends ", in the shadow".
-    """
-    return ", ".join((*targets, *(() if during is None else (f"in the {during}",))))
+    """List a fault's targets, or the first few of many. A `during` of "shadow" appends ", in the shadow"."""
+    return ", ".join((in_short(targets, 12), *(() if during is None else (f"in the {during}",))))
 
 
 def format_percent(value: float | None) -> str:

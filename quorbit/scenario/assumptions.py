@@ -6,7 +6,6 @@ alternatives for `quorbit sweep --sensitivity`, or None if it does not apply to 
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
@@ -182,15 +181,11 @@ def _phasing(scenario: Scenario) -> Assumption | None:
 
 
 def _byzantine_relays(scenario: Scenario) -> Assumption | None:
-    outages = [
-        f"fault.{index}={{kind='outage',target={json.dumps(fault.targets, separators=(',', ':'), ensure_ascii=False)},"
-        f"window_s=[{','.join(map(str, fault.window_s))}]{f',count={fault.count}' if fault.count else ''}}}"
-        for index, fault in enumerate(scenario.fault)
-        if fault.kind == "byzantine" and fault.during is None and _is_in_orbit(scenario)
-    ]
-    drop = Alternative("Byzantine satellites that drop everything", outages, "An attacker may control the router too.")
-    text = "Byzantine satellites still relay the messages of others."
-    return Assumption(text, "fault.kind", [drop]) if outages else None
+    if not (scenario.byzantine_relays and _is_in_orbit(scenario)):
+        return None
+    settings = [f"fault.{at}.relay_loss=1" for at, fault in enumerate(scenario.fault) if fault.kind == "byzantine"]
+    drop = Alternative("Byzantine satellites that drop everything", settings, "An attacker may control the router too.")
+    return Assumption("Byzantine satellites still relay the messages of others.", "fault.relay_loss", [drop])
 
 
 # The replicas

@@ -61,6 +61,7 @@ class Feature(Enum):
 
     CRASHES = "crashes"
     NETWORK_FAULTS = "network faults"
+    BLACKHOLES = "traffic dropped in transit"
     DUPLICATES = "duplicated messages"
     BYZANTINE = "Byzantine replicas"
     TWINS_SCHEDULE = "Twins schedules"
@@ -166,6 +167,12 @@ EXCLUSIONS: Final = (
         "a longest chain can take commits back, and an application cannot undo a block",
         "use a protocol with final commits",
     ),
+    Exclusion(
+        (Feature.BLACKHOLES,),
+        (Feature.CONTACT_PLAN, Feature.STORE_AND_FORWARD),
+        "a relay that drops stored messages is not modelled",
+        'use kind = "outage", which routes over contacts do not foresee either',
+    ),
     Exclusion((Feature.RECENT_VOTERS,), (Feature.TWINS_SCHEDULE,), "a schedule names the leaders"),
     Exclusion((Feature.TWINS_SCHEDULE,), (Trait.NO_VIEWS,), "the rounds of a schedule are views"),
 )
@@ -231,9 +238,11 @@ SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     "fault.kind": {
         "crash": Feature.CRASHES,
         "duplicate": Feature.DUPLICATES,
+        "blackhole": Feature.BLACKHOLES,
         "byzantine": Feature.BYZANTINE,
         **dict.fromkeys(_FAULTS_OF_NETWORK, Feature.NETWORK_FAULTS),
     },
+    "fault.relay_loss": Switch(Feature.BLACKHOLES),
     "fault.leaders": Switch(Feature.TWINS_SCHEDULE, within=Feature.BYZANTINE),
 }
 """Keys that turn features on."""
@@ -261,7 +270,7 @@ DETAILS: Final = (
     | _keys("network.compact", "reference_bytes misses missing request_bytes")
     | _keys("network.compact.receiver", "name misses missing")
     | _keys("fault", "target count window_s during after_s crashes_per_day reboot_s rate delay_ms protons_per_cm2_s")
-    | _keys("fault", "behaviour victims habits partitions votes_reach")
+    | _keys("fault", "behaviour victims habits partitions votes_reach share among avoid_after_s")
 )
 """Keys that only have an effect within a feature. An engine that supports the feature must implement them all."""
 

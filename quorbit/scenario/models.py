@@ -41,7 +41,9 @@ from quorbit.scenario.quantities import (
     Milliseconds,
     NonNegativeInteger,
     Positive,
+    PositiveShare,
     Seed,
+    Share,
     Text,
     TimeoutMs,
     TimeScale,
@@ -187,8 +189,14 @@ class FaultChoice(Table):
     """Target of the fault: replica/3, an endpoint such as gs/tokyo, plane/s1/4, shell/s1, operator/NAME, link/A~B,
     ground for all ground stations, all, or a list of these. Each end of a link is an endpoint or a plane. A plane
     stands for all of its satellites."""
-    count: Annotated[Count | None, Label("Faulty replicas", counts="faulty replicas")] = None
-    """Number of affected replicas, chosen at random from the target. When left out, all are affected."""
+    count: Annotated[NonNegativeInteger | None, Label("Faulty replicas", counts="faulty replicas")] = None
+    """Number of affected replicas, or of what `among` names, drawn at random from the target. With the same seed, a
+    larger count includes a smaller one. Without `count` and `share`, the whole target is affected."""
+    share: Annotated[Share | None, Label("Faulty share")] = None
+    """The same as a share, in place of `count`. It is rounded to the nearest number."""
+    among: Annotated[Literal["replicas", "satellites", "links"] | None, Choice(), Label("Drawn among")] = None
+    """What `count` or `share` draws from. replicas, the default: the target's replicas. satellites: all its satellites,
+    with or without a replica. links: the links between its satellites at the start."""
     window_s: Annotated[Window, Label("Fault window")] = (0.0,)
     """Begin and end of the fault in seconds after the start. [begin] alone lasts until the end of the run."""
     during: Annotated[
@@ -233,6 +241,12 @@ class Fault(_WithDeclared):
     victims: Annotated[Names | None, Label("Victims")] = None
     """kind = "byzantine": Replicas that the behaviour attacks, in the syntax of `target`. When left out, some
     behaviours choose their own victims. behaviour = "censor": Endpoints of clients, such as gs/tokyo."""
+    relay_loss: Annotated[PositiveShare | None, Label("Relayed traffic dropped")] = None
+    """kind = "byzantine": Share of the others' traffic that the target's satellites drop, as in a blackhole. When left
+    out, they relay faithfully."""
+    avoid_after_s: Annotated[Instant | None, Label("Time until rerouting")] = None
+    """kind = "blackhole", or with `relay_loss`: Time in seconds after which routing notices. From then on the target is
+    in an outage, which also cuts off a replica there. When left out, routing never notices."""
     habits: Annotated[Habits | None, Label("Message rules")] = None
     """behaviour = "assembler": Rules for sending messages, as `quorbit fuzz` writes them. Each rule names a message
     type of the protocol and how the replica sends it, such as "Timeout to=leader late=0.5 copies=100". When left out,
@@ -396,6 +410,12 @@ class Scenario(Table):
 
     _sources: Sources = PrivateAttr(default_factory=lambda: Sources("scenario"))
     _duration_blocks: object = PrivateAttr(default=None)
+
+    @property
+    def byzantine_relays(self) -> bool:
+        """True if the scenario has satellites and Byzantine replicas, but nothing drops traffic in transit."""
+        kinds = {"blackhole" if fault.relay_loss else fault.kind for fault in self.fault}
+        return bool(self.shell) and "byzantine" in kinds and "blackhole" not in kinds
 
     def error(self, mistakes: Iterable[Mistake]) -> ScenarioError:
         """Build a ScenarioError for mistakes found after loading, with the file and line of each key."""

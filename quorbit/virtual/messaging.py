@@ -113,9 +113,10 @@ def build_messaging(
         return Direct(clock, stack.channel, meter=meter, idle_below_bytes=network.idle_below_bytes)
 
     lost = ignore_drop if intake is None else intake.lost
-    parts = DeliveryParts(clock, stack.channel, direct, python_random(seed, "jitter"), meter, lost, stack.connections)
+    rng, faults = python_random(seed, "jitter"), stack.faults.values()
+    parts = DeliveryParts(clock, stack.channel, direct, rng, meter, lost, stack.connections, faults)
     delivery = network.delivery(parts)
-    between = with_duplicates(delivery.forwarding, stack.faults.values())
+    between = with_duplicates(delivery.forwarding, faults)
     if stack.connections is not None and stack.connections.rules.lanes == "by_type":
         between = ByLane(between, stack.connections, lane_of)
     compact = None if rules.compact is None else _build_compact(rules.compact, seed, between, hosts)

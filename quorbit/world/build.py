@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import chain
 from math import ceil
 from pathlib import Path
@@ -13,7 +13,7 @@ import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.membership import Membership
-from quorbit.network.arrays import SECOND_NS, UNREACHABLE
+from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.delay_map import Among, DelayMap, Outage
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
@@ -25,7 +25,6 @@ from quorbit.network.spreading import delays_needed
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.tables.table_files import TableError
-from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Network, Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.fault_kinds import FAULTS
@@ -36,6 +35,7 @@ from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.quantities import unknown_name_message
 from quorbit.world.bookings import booking_warnings
 from quorbit.world.committee_schedule import Placement, place_hosts
+from quorbit.world.fault_draws import draw_mistakes, draw_warnings, with_drawn_targets
 from quorbit.world.fault_targets import Directory, Target, victims_of
 from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of
 from quorbit.world.file_warnings import file_warnings
@@ -286,7 +286,12 @@ def build_world(
         check_needs(scenario, to_run=to_run, membership=placement.membership)
     members, tables = placement.hosts, tuple(placement.tables)
     directory = _build_directory(scenario, members, constellation)
-    scenario = with_drawn_targets(scenario, directory)
+    if constellation is not None and topology is None and not mistakes:
+        topology = Topology(constellation, stations_of(scenario), rules_of(scenario))
+    isls = partial(_isls_at_start, topology)
+    mistakes += () if mistakes else draw_mistakes(scenario, directory, isls)
+    warnings = list(draw_warnings(scenario, directory))
+    scenario = with_drawn_targets(scenario, directory, isls)
     mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation), *_fault_mistakes(scenario, directory)]
     mistakes += peer_mistakes(scenario, len(members))
     if mistakes:
@@ -295,14 +300,12 @@ def build_world(
     outages = outages_of(scenario, episodes)
     begin("linking satellites")
     places = [client.at for client in scenario.client]
-    if constellation is not None and topology is None:
-        topology = Topology(constellation, stations_of(scenario), rules_of(scenario))
     # A flood goes over all links, also those that lead to clients.
     receivers = None if scenario.network.dissemination == Flood.name else len(members)
     whole_plan = build_delay_map(scenario, [*members, *places], topology, outages, receivers)
     plan = Among(whole_plan, len(tables)) if len(tables) < len(whole_plan.endpoints) else whole_plan
     begin("finding routes")
-    warnings = [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
+    warnings += [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += (*topology.warnings, *_unused_mask_warning(scenario)) if topology else ()
     network = network_model_of(scenario, whole_plan)
     warnings += booking_warnings(scenario, network.orbits) if warn else ()
@@ -317,6 +320,10 @@ def build_world(
         scenario = scenario.model_copy(update={"start": constellation.start})
     found = tables, tuple(warnings), directory, episodes, placement.membership
     return World(scenario, constellation, topology, plan, whole_plan, *found)
+
+
+def _isls_at_start(topology: Topology | None) -> IntArray:
+    return np.empty((0, 2), dtype=np.int64) if topology is None else topology.links_at(0.0).isl
 
 
 def _checked_placement(
@@ -366,7 +373,8 @@ def world_for(scenario: Scenario, world: World) -> World:
     load_scenario_protocol(scenario)  # as `build_world` does; the world of a stored run was built without it
     built = world.scenario
     start = built.start if scenario.start is None else scenario.start
-    wanted = with_drawn_targets(scenario.model_copy(update={"start": start}), world.directory)
+    dated = scenario.model_copy(update={"start": start})
+    wanted = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
     if wanted == built:
         return world
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
@@ -405,24 +413,6 @@ def _reusable_parts(scenario: Scenario, before: World) -> tuple[Constellation | 
         return None, None
     same = (scenario.network, scenario.ground_station) == (built.network, built.ground_station)
     return before.constellation, before.topology if same else None
-
-
-def with_drawn_targets(scenario: Scenario, directory: Directory) -> Scenario:
-    """Return a copy of the scenario in which each fault with a `count` targets that many randomly chosen replicas.
-
-    The replicas are drawn from the fault's original target. If that target has too few replicas, the fault is left
-    unchanged for a later check to report.
-    """
-    if all(fault.count is None for fault in scenario.fault):
-        return scenario
-    faults = []
-    for number, fault in enumerate(scenario.fault):
-        there = sorted(directory.resolve(fault.targets).replicas)
-        if fault.count is not None and fault.count <= len(there):
-            chosen = sample_indices(scenario.seed, f"fault/{number}", fault.count, len(there))
-            fault = fault.model_copy(update={"target": tuple(f"replica/{there[place]}" for place in chosen)})
-        faults.append(fault)
-    return scenario.model_copy(update={"fault": tuple(faults)})
 
 
 def start_of(scenario: Scenario) -> datetime | None:
@@ -507,22 +497,18 @@ def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake
 
 
 def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistake]:
-    """Yield a mistake for each fault that cannot affect its target or victims, or whose `count` is too large."""
+    """Yield a mistake for each fault that cannot affect its target or victims."""
     for number, fault in enumerate(scenario.fault):
-        replicas = len(directory.resolve(fault.targets).replicas)
-        if fault.count is not None and fault.count > replicas:
-            yield Mistake(
-                ("fault", number, "count"), f"must be at most {replicas}, the replicas of its target", fault.count
-            )
         for victim in fault.victim_names or ():
             if fault.behaviour is not None and not victims_of(fault.behaviour, directory.resolve([victim])):
                 text = f"names no {BEHAVIOURS[fault.behaviour].aims_at.removesuffix('s')}"
                 yield Mistake(("fault", number, "victims"), text, victim)
         for target in fault.targets:
             there, kind = directory.resolve([target]), FAULTS[fault.kind]
-            if kind.harms == "places" and not (there.endpoints or there.links):
+            of_places = kind.harms in ("places", "relays")
+            if of_places and not (there.endpoints or there.links):
                 text = "affects nothing: it has no replica and relays no traffic"
-            elif kind.harms != "places" and not (there.replicas or there.pairs or (kind.on_clients and there.clients)):
+            elif not of_places and not (there.replicas or there.pairs or (kind.on_clients and there.clients)):
                 text = f"affects no replica, and {fault.kind} needs one"
             elif fault.during is not None and not any(place.startswith("sat/") for place in there.endpoints):
                 text = f"has no satellite, and only satellites can be in the {fault.during}"

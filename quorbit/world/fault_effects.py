@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from quorbit.network.delivery.faults import Window
 from quorbit.scenario.fault_kinds import FAULTS, OutageFault
-from quorbit.scenario.quantities import seconds
+from quorbit.scenario.quantities import in_short, seconds
 from quorbit.world.fault_windows import active_intervals, merge_intervals
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class FaultEffect:
         """The fault's name in messages, such as "crash of replica/3"."""
         kind = self.kind if self.behaviour is None else f"{self.kind} ({self.behaviour})"
         when = "" if self.during is None else f" during {self.during}"
-        return f"{kind} of {', '.join(self.target)}{when}"
+        return f"{kind} of {in_short(self.target, 12)}{when}"
 
 
 def crashes_of(world: World) -> Crashes:

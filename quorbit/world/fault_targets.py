@@ -81,7 +81,7 @@ class Directory:
         self._clients: dict[str, set[int]] = {}
         for client, place in enumerate(self._sites[len(members) :], start=len(members)):
             self._clients.setdefault(place, set()).add(client)
-        self._satellites: Sequence[str] = constellation.endpoints if constellation is not None else ()
+        self.satellites: Sequence[str] = constellation.endpoints if constellation is not None else ()
         grounds = [f"{kind}/{name}" for kind in ("gs", "net") for name in stations]
         self._resolved: dict[str, Target] = {}
         """Cache of resolved names, because a lookup among a million satellites takes seconds."""
@@ -131,7 +131,7 @@ class Directory:
         or a link.
         """
         if kind == "all":
-            return frozenset((*self._satellites, *self._others))
+            return frozenset((*self.satellites, *self._others))
         if kind == "ground":
             return frozenset(place for place in self._others if place.startswith(("gs/", "net/")))
         if kind == "operator":
@@ -142,7 +142,7 @@ class Directory:
             shell, _, plane = rest.partition("/")
             return self._satellite_endpoints(shell, int(plane))
         place = self._place(target)
-        return frozenset({place} if place in self._others or place in self._satellites else ())
+        return frozenset({place} if place in self._others or place in self.satellites else ())
 
     def _satellite_endpoints(self, shell: str, plane: int | None = None) -> frozenset[str]:
         if self._constellation is None:

@@ -7,7 +7,7 @@ not the fault's own window or target.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
@@ -109,10 +109,10 @@ def _target_by_satellite(
 ) -> dict[str, Target]:
     """Split a fault's target into one target per satellite, keyed by the satellite's endpoint name.
 
-    Satellites that host no replica or client are included only if the fault is an outage.
+    Satellites that host no replica or client are included only in an outage or a blackhole.
     """
     wanted = target.endpoints
-    if FAULTS[fault.kind].harms != "places":
+    if FAULTS[fault.kind].harms not in ("places", "relays"):
         wanted = directory.places_of(target.replicas | target.clients)
     parts = {
         endpoint: directory.resolve([endpoint]) for endpoint in sorted(wanted) if endpoint in constellation.endpoints
@@ -150,13 +150,14 @@ def outage_in(episode: Episode) -> Outage:
 
 
 def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | None = None) -> list[Outage]:
-    """Return the outages of all faults in a scenario, except those of the fault with index `without`."""
-    return [
-        outage_in(each)
-        for number, (fault, some) in enumerate(zip(scenario.fault, episodes, strict=True))
-        if FAULTS[fault.kind].harms == "places" and number != without
-        for each in some
-    ]
+    """Return the outages of all faults, except the one with index `without`. A noticed blackhole is an outage too."""
+    found: list[Outage] = []
+    for number, (fault, some) in enumerate(zip(scenario.fault, episodes, strict=True)):
+        after_s = 0.0 if FAULTS[fault.kind].harms == "places" else fault.avoid_after_s
+        if after_s is not None and number != without:
+            later = (replace(each, begin_ns=each.begin_ns + seconds(after_s)) for each in map(outage_in, some))
+            found += (each for each in later if not after_s or each.end_ns is None or each.begin_ns < each.end_ns)
+    return found
 
 
 def active_intervals(episodes: Episodes, end_ns: int) -> tuple[tuple[int, int], ...]:

@@ -24,7 +24,7 @@ ARRIVALS_KNOWN: Final = frozenset(
         *(Feature.STORE_AND_FORWARD, Feature.STORAGE_LIMIT, Feature.MESSAGE_LOSS, Feature.TRANSPORT, Feature.LANES),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.DUPLICATES, Feature.BYZANTINE, Feature.TWINS_SCHEDULE),
-        *(Feature.EPOCHS, Feature.FOLLOWERS),
+        *(Feature.EPOCHS, Feature.FOLLOWERS, Feature.BLACKHOLES),
     }
 )
 """Features with which a sender can compute when each copy arrives. With any other, arrivals are recorded one by one."""

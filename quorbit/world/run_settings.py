@@ -17,7 +17,7 @@ from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica
 from quorbit.consensus.types import Committee, Planes, ReplicaId
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delivery.channel_stack import ChannelConfig
-from quorbit.network.delivery.faults import NETWORK_FAULTS, FaultSpec, Strike
+from quorbit.network.delivery.faults import NETWORK_FAULTS, Blackhole, FaultSpec, Strike
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
@@ -352,6 +352,12 @@ def _adversaries(world: World, number: int, fault: Fault, round_ns: int) -> Iter
 
 
 def _fault_spec(world: World, number: int, fault: Fault) -> FaultSpec:
+    if fault.kind == Blackhole.name:
+        places = [
+            Strike(window.begin_ns, window.end_ns, (), (), tuple(sorted(at.endpoints)), tuple(sorted(at.links)))
+            for window, at in ((each.window, each.target) for each in world.episodes[number])
+        ]
+        return FaultSpec(number, fault.kind, world.network.by_routes(places, len(world.hosts)), fault.values)
     return FaultSpec(
         number=number,
         kind=fault.kind,

@@ -88,6 +88,7 @@ _USES = (
             (ORBIT, _fault('kind="crash",during="belt",crashes_per_day=1e3,reboot_s=1e-9', "all")),
         ],
     ),
+    (r"fault\.0\.(relay_loss|avoid.*)", [(ORBIT, _fault('kind="byzantine",behaviour="silent",relay_loss=0.5'))]),
     (r"fault\.0\.rate", [(LABORATORY, _fault('kind="loss",rate=0.1'))]),
     (
         r"fault\.0\.delay_ms",

@@ -66,6 +66,7 @@ def examples(place):
         Feature.MESSAGE_LOSS: {"network.loss": 0.02},
         Feature.TRANSPORT: tcp,
         Feature.LANES: tcp | {"network.transport.lanes": "by_type"},
+        Feature.BLACKHOLES: {"fault": [{"kind": "blackhole", "target": "replica/2", "rate": 0.1}]},
         Feature.MULTICAST: {"network.dissemination": "multicast"},
         Feature.FLOODING: {"network.dissemination": "flood"},
         Feature.GOSSIP: gossip,

@@ -18,7 +18,9 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 _BYZANTINE = Misbehaviour.name
 _SCHEDULE = ("leaders", "partitions", "votes_reach")
 _BEHAVIOUR_KEYS = ("victims", "delay_ms", "habits", *_SCHEDULE)
-_KINDS_BY_KEY: dict[str, list[str]] = {key: [_BYZANTINE] for key in ("behaviour", "victims", "habits", *_SCHEDULE)}
+_KINDS_BY_KEY: dict[str, list[str]] = {
+    key: [_BYZANTINE] for key in ("behaviour", "victims", "habits", "relay_loss", *_SCHEDULE)
+}
 """For each optional fault key, the kinds of fault that accept it."""
 for _kind in FAULTS.values():
     for _key in _kind.keys:
@@ -28,6 +30,7 @@ for _kind in FAULTS.values():
 def check_fault(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     """Run all checks on one `[[fault]]` table, such as those of its keys, targets and time window."""
     yield from until_unreadable(_check_keys(fault, path))
+    yield from until_unreadable(_check_draw(fault, path))
     yield from until_unreadable(_check_behaviour(places, fault, path))
     yield from until_unreadable(_check_targets(places, fault, path))
     yield from until_unreadable(_check_window(places, fault, path))
@@ -46,6 +49,17 @@ def _check_keys(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
         value = getattr(fault, key)
         if value is not None and fault.kind not in kinds:
             yield Mistake((*path, key), f'belongs to kind = "{kinds[0]}", not to kind = "{fault.kind}"', value)
+
+
+def _check_draw(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
+    if fault.count is not None and fault.share is not None:
+        yield Mistake((*path, "share"), "cannot be given together with count; remove one of them", fault.share)
+    if fault.among is not None and fault.count is None and fault.share is None:
+        yield Mistake((*path, "among"), "needs count or share", fault.among)
+    elif fault.among == "links" and FAULTS[fault.kind].harms not in ("places", "relays"):
+        yield Mistake((*path, "among"), f'needs kind = "outage" or "blackhole", not "{fault.kind}"', fault.among)
+    if fault.avoid_after_s is not None and FAULTS[fault.kind].harms != "relays" and fault.relay_loss is None:
+        yield Mistake((*path, "avoid_after_s"), 'needs kind = "blackhole", or relay_loss', fault.avoid_after_s)
 
 
 def _check_behaviour(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
@@ -95,10 +109,10 @@ def _check_habits(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mista
 
 
 def _check_targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
-    single = isinstance(fault.target, str)
+    single, drawn = isinstance(fault.target, str), fault.count is not None or fault.share is not None
     if not fault.targets:
         yield Mistake((*path, "target"), "needs at least one target", [])
-    if FAULTS[fault.kind].divides and "all" in fault.targets and fault.during is None and fault.count is None:
+    if FAULTS[fault.kind].divides and "all" in fault.targets and fault.during is None and not drawn:
         yield Mistake((*path, "target"), "leaves no replica on the other side of the partition", fault.target)
     for index, target in enumerate(fault.targets):
         where = (*path, "target") if single else (*path, "target", index)
