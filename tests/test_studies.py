@@ -9,7 +9,7 @@ import pytest
 from benchmarks.studies import BLOCK, PAGES
 from quorbit import load_scenario
 from quorbit.example_menu import STUDIES
-from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, PROTOCOLS, load_protocol
 from quorbit.protocol import Committee, Lottery
 from quorbit.scenario.models import label_of
 from quorbit.study.comparison import Comparison
@@ -32,7 +32,9 @@ def tables(study: str) -> list[list[list[str]]]:
 def assert_rows(study: str, protocols: set[str]) -> None:
     assert tables(study)
     for table in tables(study):
-        assert {row[0] for row in table[2:]} == {label_of("consensus.protocol").value(name) for name in protocols}
+        label = label_of("consensus.protocol").value
+        variants = set(map(label, BUILT_IN.keys() - PROTOCOLS.keys()))  # which need no row
+        assert {row[0] for row in table[2:]} - variants == set(map(label, protocols))
 
 
 @pytest.mark.parametrize(("study", "silent"), [("protocols", 0), ("silent_replicas", 16), ("contact_gaps", 0)])
