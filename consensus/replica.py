@@ -20,7 +20,7 @@ from quorbit.consensus.messages import AnyPayload, Block, Message
 from quorbit.consensus.recent_voters import Elect
 from quorbit.consensus.storage import IN_MEMORY, Storage
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
-from quorbit.consensus.types import Committee, Leaders, ReplicaId, View, round_robin
+from quorbit.consensus.types import BlockId, Committee, Leaders, ReplicaId, View, round_robin
 
 NOTHING: Sequence[Effect] = ()
 """The shared result of an event without effects. Most votes have none, so sharing it saves an allocation per
@@ -344,6 +344,15 @@ class Replica(ABC):
         `lead(committee, view)` gives the leader of a view in this run.
         """
         return (lead(committee, View(view)),)
+
+    @classmethod
+    def decision_in(cls, persisted: msgspec.Struct) -> tuple[int, BlockId] | None:
+        """Return the slot and the hash of its value if persisting `persisted` records a decision; otherwise None.
+
+        Override it if replicas agree on something other than blocks. The fuzzer then compares these decisions too,
+        because different ones often commit the same blocks.
+        """
+        return None
 
     def leader(self, view: int) -> ReplicaId:
         """Return the leader of `view`."""

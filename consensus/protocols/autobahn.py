@@ -278,6 +278,10 @@ class Autobahn(LaneReplica):
         slot, number = divmod(view, _stride(committee))
         return f"slot {slot}, view {number}"
 
+    @classmethod
+    def decision_in(cls, persisted: msgspec.Struct) -> tuple[int, BlockId] | None:
+        return (persisted.cut.slot, persisted.cut.name) if type(persisted) is Proven else None
+
     # Events
 
     def on_start(self, recovered: Recovered) -> None:

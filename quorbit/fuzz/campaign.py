@@ -35,8 +35,11 @@ from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.virtual.repeatability import find_nondeterminism
 
 TASK_SHARES = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "attack": 1, "search": 1}
-"""The proportions in which the tasks of the strategies are interleaved. Every strategy has a task at the start. Step
-schedules get about 60 % of the time, because they find the most bugs."""
+"""The proportions in which the tasks of the strategies are interleaved. Step schedules get about 60 % of the time,
+because they find the most bugs."""
+TWINS_START = 4
+"""Number of cycles of `TASK_SHARES` before the first enumerated Twins schedule, which is after all other tasks of the
+default campaign. They find the fewest bugs. Every other strategy has a task at the start."""
 STEPS_BATCH = 10
 """Number of step schedules in one task of a worker process."""
 STEPS_PER_SCENARIO = 20
@@ -49,12 +52,14 @@ REPEATED_SCENARIOS = 4
 REPEATED_LINES = 2_000
 """Number of lines after which each of those scenarios may stop."""
 PROGRAM_HEAD_START = 10
-"""Number of tasks of step schedules that a replica program gets before its first batch of Twins schedules. Such a batch
+"""Number of tasks of step schedules that a replica program gets before its first batch of aimed schedules. Such a batch
 takes many seconds, because a program's state cannot be copied, and a campaign that has failed must wait for it."""
 SCENARIOS_PER_ATTACK = 35
 """Number of random scenarios for each attack of `fuzz.pauses`, so that the default campaign plays all four."""
 SEARCH_BATCH = 50
 """Number of runs of the liveness search in one task. Each run may build on the earlier runs of its task."""
+SCENARIOS_PER_SEARCH_RUN = 3
+"""Number of random scenarios for each run of the liveness search, so that the default campaign has one batch."""
 
 
 @dataclass
@@ -146,7 +151,7 @@ def run_campaign(
     Ctrl-C returns the results so far. Raises `ProtocolError` if the protocol ends a worker process.
     """
     # The strategies are interleaved, so that an early stop has tried them all. The slow search for stalls
-    # (`fuzz.search`) runs only if `schedules` is positive and `runs` is None.
+    # (`fuzz.search`) runs only if `schedules` is positive.
     campaign = Campaign(protocol, seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
     tasks = enumerate(_interleave_tasks(campaign, schedules, runs, steps))
@@ -198,13 +203,13 @@ def _interleave_tasks(campaign: Campaign, schedules: int, runs: int | None, step
         _aimed_tasks(campaign, schedules),
         _attack_tasks(campaign, count() if runs is None else range(runs // SCENARIOS_PER_ATTACK)),
         _twins_tasks(campaign, schedules),
-        _search_tasks(campaign) if schedules and runs is None else (),
+        _search_tasks(campaign, runs) if schedules else (),
     )
     delay = 0 if command_of(campaign.protocol) is None else PROGRAM_HEAD_START / TASK_SHARES["steps"]
 
     def position(numbered: tuple[int, Task]) -> float:
         number, task = numbered
-        return number / TASK_SHARES[task.kind] + (0 if task.kind in ("steps", "drawn") else delay)
+        return number / TASK_SHARES[task.kind] + {"steps": 0, "drawn": 0, "twins": TWINS_START}.get(task.kind, delay)
 
     for _, task in merge(*map(enumerate, strategies), key=position):
         yield task
@@ -238,9 +243,10 @@ def _attack_tasks(campaign: Campaign, numbers: Iterable[int]) -> Iterator[Task]:
         yield Task("attack", campaign.attacks.add, play_attack, (campaign.protocol, campaign.seed, number))
 
 
-def _search_tasks(campaign: Campaign) -> Iterator[Task]:
-    for number in count():
-        stretch = number * SEARCH_BATCH, (number + 1) * SEARCH_BATCH
+def _search_tasks(campaign: Campaign, scenarios: int | None) -> Iterator[Task]:
+    runs = sys.maxsize if scenarios is None else scenarios // SCENARIOS_PER_SEARCH_RUN
+    for begin in range(0, runs, SEARCH_BATCH):
+        stretch = begin, min(begin + SEARCH_BATCH, runs)
         yield Task("search", campaign.search.add, play_search, (campaign.protocol, campaign.seed, *stretch))
 
 

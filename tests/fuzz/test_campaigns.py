@@ -184,7 +184,7 @@ def test_a_campaign_says_what_came_of_it_and_nothing_of_what_it_did_not_try(
     assert main(["fuzz", "pbft", "--runs", "2", "--twins", "40"]) == 0
     text = capsys.readouterr().out
     assert text.splitlines()[1].strip() == "Nothing failed in 40 step schedules, 80 Twins schedules and 2 scenarios."
-    assert "search" not in text, "only campaigns with --minutes have one"
+    assert "search" not in text, "it has one run for three scenarios"
 
 
 @contextmanager

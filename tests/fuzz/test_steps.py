@@ -7,6 +7,7 @@ import os
 import random
 import subprocess
 import sys
+from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -19,10 +20,11 @@ from quorbit.fuzz.campaign import TASK_SHARES, Campaign, _interleave_tasks
 from quorbit.fuzz.steps.mutations import draw_changes, mutate
 from quorbit.fuzz.steps.replay import describe, replay, shrink_script
 from quorbit.fuzz.steps.run import Run
-from quorbit.fuzz.steps.scheduler import Ambush, Scheduler, draw_script, play_steps
+from quorbit.fuzz.steps.scheduler import Ambush, Bluff, Scheduler, draw_script, play_steps
 from quorbit.fuzz.steps.script import Script, Step, format_script, read_script
 from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.protocol import GENESIS, Block, Payload, Persist, QuorumCertificate, Vote
+from tests.mutants import certificate_rules
 
 MUTANTS = "tests.fuzz.mutants"
 ALL = [*PROTOCOLS, "quorbit.starter.my_protocol:MyProtocol"]
@@ -74,11 +76,11 @@ def test_schedules_are_the_same_in_any_process():
     assert int(other) == play_steps("monadbft", 4, 0, 12).events
 
 
-@pytest.mark.parametrize("kind", [Scheduler, Ambush])
+@pytest.mark.parametrize("kind", [Scheduler, Ambush, Bluff])
 @pytest.mark.parametrize("seed", range(4))
 def test_the_script_of_a_run_repeats_it_from_its_file(seed, kind, tmp_path):
     rng = random.Random(seed)
-    run = Run(draw_script(rng, "tendermint", ambush=kind is Ambush))
+    run = Run(draw_script(rng, "tendermint", ambush=kind is not Scheduler))
     scheduler = kind(run, rng)
     trial = run.play(scheduler)
     (tmp_path / "run.steps.toml").write_text(format_script(replace(run.script, steps=tuple(scheduler.steps)), "a\nb"))
@@ -190,6 +192,28 @@ def test_random_schedules_find_a_broken_rule(protocol, check):
     assert check in trial.failed
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("mutant", certificate_rules.KNOWN + certificate_rules.HELD_OUT)
+def test_a_wrong_size_or_phase_of_a_certificate_is_found(mutant):
+    ((found, trial),) = play_steps(f"{mutant.__module__}:{mutant.__name__}", 2, 0, 300).failures.values()
+    assert {"agreement", "certificate soundness"} & set(trial.failed)
+    assert not replay(replace(found, protocol=mutant.facts.name)).failed
+
+
+@pytest.mark.parametrize(
+    ("protocol", "height"), [("pbft", 0), (f"{certificate_rules.__name__}:PbftTakesPreparedAsCommitted", 1)]
+)
+def test_a_certificate_of_true_votes_goes_into_a_message_that_was_never_sent(protocol, height):
+    steps = ["deliver pre_prepare from 0 to 1", "certify StableCheckpoint.committed from 1 to 1", "fire 1"]
+    run = Run(script(protocol, steps, byzantine=3))
+
+    def take_steps():
+        yield from run.script.steps
+        assert ("forgeries" in run.features, run.progress.height) == (True, height)
+
+    run.play(take_steps())
+
+
 def test_fuzz_writes_a_script_that_run_and_trace_play(tmp_path, capsys):
     assert main(["fuzz", f"{MUTANTS}:ForgetfulRaft", "--runs", "1", "--out", str(tmp_path), "--json"]) == 1
     report = json.loads(capsys.readouterr().out)
@@ -211,6 +235,8 @@ def test_fuzz_writes_a_script_that_run_and_trace_play(tmp_path, capsys):
         ('steps = ["fire 4"]', "there is no replica 4"),
         ('steps = ["forge vote from 0 to 1 with view +1"]', "need a Byzantine replica"),
         ('steps = ["echo vote from 0 to 1"]', "need a Byzantine replica"),
+        ('steps = ["certify StableCheckpoint.committed from 0 to 1"]', "need a Byzantine replica"),
+        ('byzantine = 0\nsteps = ["certify Vote.block from 2 to 1"]', "the protocol has ViewChange.committed"),
         ('steps = ["stop 1", "stop 2"]', "at most one replica"),
         ('byzantine = 0\nsteps = ["rewind 1 by 2"]', "only the Byzantine replica can rewind"),
         ('byzantine = 0\nbehaviours = ["rude"]', '"rude" is not allowed'),
@@ -226,9 +252,18 @@ def test_a_wrong_script_is_one_sentence(text, sentence, tmp_path, capsys):
     assert sentence in line
 
 
-def test_every_strategy_has_a_task_at_the_start():
-    tasks = _interleave_tasks(Campaign("pbft", 1), 2600, None, None)
-    assert {next(tasks).kind for _ in TASK_SHARES} == set(TASK_SHARES)
+@pytest.mark.parametrize(("runs", "steps"), [(None, None), (150, 3000)])
+def test_every_strategy_but_the_enumeration_has_a_task_at_the_start(runs, steps):
+    tasks = _interleave_tasks(Campaign("pbft", 1), 2600, runs, steps)
+    assert {next(tasks).kind for _ in range(len(TASK_SHARES) - 1)} == TASK_SHARES.keys() - {"twins"}
+    assert any(task.kind == "twins" for task in islice(tasks, 2000))
+
+
+def test_the_default_campaign_has_one_batch_of_the_search_and_ends_with_the_enumeration():
+    tasks = [*_interleave_tasks(Campaign("pbft", 1), 2600, 150, 3000)]
+    assert [task.arguments for task in tasks if task.kind == "search"] == [("pbft", 1, 0, 50)]
+    kinds = [task.kind for task in tasks]
+    assert set(kinds[kinds.index("twins") :]) == {"twins"}
 
 
 @pytest.mark.parametrize(("verb", "views"), [("duplicate", {1}), ("echo", {1, 2})])

@@ -30,6 +30,7 @@ from quorbit.consensus.messages import GENESIS, Block, Message, Payload
 from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
+from quorbit.fuzz.steps.certificates import certificate_fields
 from quorbit.fuzz.steps.script import Script
 from quorbit.measure.dag_as_chain import as_child_of
 from quorbit.network.arrays import IntArray
@@ -74,9 +75,14 @@ def check_script(script: Script) -> None:
     if unknown := [name for name in script.behaviours if name not in ADVERSARIES]:
         raise ValueError(f'behaviours: "{unknown[0]}" is not allowed in a script; use {", ".join(ADVERSARIES)}')
     if script.byzantine is None and (
-        script.behaviours or any(step.change or step.verb == "echo" for step in script.steps)
+        script.behaviours or any(step.change or step.verb in ("echo", "certify") for step in script.steps)
     ):
-        raise ValueError("behaviours, echoes and changed fields need a Byzantine replica; add e.g. byzantine = 0")
+        raise ValueError(
+            "behaviours, echoes, certificates and changed fields need a Byzantine replica; add e.g. byzantine = 0"
+        )
+    places = certificate_fields(protocol.messages)
+    if unknown := [step.kind for step in script.steps if step.verb == "certify" and step.kind not in places]:
+        raise ValueError(f'steps: "{unknown[0]}" holds no certificate; the protocol has {", ".join(places) or "none"}')
     if any(step.verb == "rewind" and step.replica != script.byzantine for step in script.steps):
         raise ValueError("only the Byzantine replica can rewind; name it in byzantine, or use restart")
     if len({script.byzantine, *(step.replica for step in script.steps if step.verb == "stop")} - {None}) > 1:
@@ -101,6 +107,7 @@ class Cluster:
         self.outbox: list[tuple[int, Envelope]] = []
         """Messages that were sent, each with its receiver."""
         self.notary = Notary(Modelled(self.n, b"steps"), b"steps")
+        self.decisions = Decisions()
         self.checks = self._make_checks()
         self.progress = Progress(self.n, self.checks, isinstance(self.facts.shape, Dag))
         self.trace = Trace([self.progress, *observers])
@@ -121,6 +128,7 @@ class Cluster:
 
         return [
             *order,
+            self.decisions,
             Validity(facts, committee, self.notary, cast(Pool, _AnyPayload()), entitled, name),
             NoDoubleVote(facts, honest, name),
             CertificateSoundness(facts, committee, self.notary, honest, name),
@@ -159,6 +167,23 @@ class Cluster:
     def broadcast(self, source: int, size_bytes: int, parcel: Envelope, now_ns: int) -> IntArray:
         self.outbox += [(target, parcel) for target in range(self.n) if target != source]
         return NO_TIMES
+
+
+class Decisions(Check):
+    """Checks that honest replicas decide the same for each slot, in protocols that declare `Replica.decision_in`."""
+
+    name = Agreement.name
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.slots: dict[int, tuple[BlockId, ReplicaId]] = {}
+        """The first decision of each slot, and the replica that made it."""
+
+    def add(self, now_ns: int, replica: ReplicaId, slot: int, value: BlockId) -> None:
+        first, by = self.slots.setdefault(slot, (value, replica))
+        if first != value:
+            sentence = f"slot {slot}: replica {by} decided {first.hex()[:8]}, replica {replica} {value.hex()[:8]}"
+            self.violate(sentence, now_ns, [by, replica], [first, value])
 
 
 class _AnyPayload:
@@ -250,7 +275,10 @@ class Node:
                 return NOTHING
             self.writes += [action for action in actions if isinstance(action, Persist)]
             return actions
-        effects = handler(*event)
+        effects, cluster = handler(*event), self._cluster
+        for effect in effects:
+            if type(effect) is Persist and (decision := cluster.protocol.decision_in(effect.value)):
+                cluster.decisions.add(cluster.now_ns, self.me, *decision)
         # A commit is reported before it is durable, so a crash in between would look like a second commit.
         if self.crashing and not any(type(effect) in (Committed, Settled) for effect in effects):
             for index, effect in enumerate(effects):

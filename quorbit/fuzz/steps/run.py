@@ -15,10 +15,11 @@ from typing import Final
 
 import msgspec
 
-from quorbit.consensus.messages import Message
+from quorbit.consensus.messages import Message, QuorumCertificate, Vote
 from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import ReplicaId
 from quorbit.fuzz.draw import must_recover
+from quorbit.fuzz.steps.certificates import Wrapping, certificate_fields
 from quorbit.fuzz.steps.cluster import DELTA_NS, NO_TIMES, Cluster, scenario_tables
 from quorbit.fuzz.steps.mutations import mutate
 from quorbit.fuzz.steps.script import Script, Step
@@ -66,6 +67,8 @@ class Run(Cluster):
         """The messages in transit that the scheduler has not seen yet."""
         self.known: dict[tuple[int, str], deque[Message]] = {}
         """The latest messages from and to the Byzantine replica, by sender and kind, oldest first."""
+        self.votes: dict[tuple[int, Vote], None] = {}
+        """The signed votes that were sent, each with its sender, oldest first."""
         self.stopped: set[int] = set()
         self.events = 0
         self.features: set[str] = set()
@@ -133,6 +136,8 @@ class Run(Cluster):
             self.in_transit = {link: waiting for link, waiting in self.in_transit.items() if link[0] != me}
         elif verb == "corrupt":
             self._rules[me, step.kind] = step
+        elif verb == "certify":
+            self._certify(step)
         elif (forged := self.forge(step)) is not None:
             self._forged.append((me, forged))
             self._send_forged(me, forged)
@@ -160,6 +165,8 @@ class Run(Cluster):
             link = envelope.sender, to, envelope.message.kind
             self.in_transit.setdefault(link, []).append(envelope)
             self.fresh.append((link, envelope))
+            if type(envelope.message) is Vote:
+                self.votes[envelope.sender, envelope.message] = None
             if self.script.byzantine in link[:2]:
                 known = self.known.setdefault(link[0::2], deque(maxlen=KNOWN))
                 if not known or known[-1] != envelope.message:
@@ -214,6 +221,25 @@ class Run(Cluster):
         if not found or step.replica == self.script.byzantine:
             return None
         return self._sign_changed(found[max(0, len(found) - 1 - step.age)], step)
+
+    def _certify(self, step: Step) -> None:
+        """Send a certificate of the votes that equal the one that `step` selects, if its message can be built."""
+        theirs = [vote for sender, vote in self.votes if sender == step.sender]
+        kind, me = certificate_fields(self.protocol.messages).get(step.kind), self.script.byzantine
+        if not theirs or kind is None or me is None or me == step.replica:
+            return
+        said = theirs[max(0, len(theirs) - 1 - step.age)]
+        same = {who: vote.signature for who, vote in self.votes if vote.statement() == said.statement()}
+        same[me] = self.notary.sign(ReplicaId(me), said.statement())
+        signers, signatures = zip(*sorted(same.items()), strict=True)
+        certificate = QuorumCertificate(said.view, signers, signatures, said.phase, said.height, said.block)
+        try:
+            wrapping = Wrapping(certificate, ReplicaId(me), [*chain(*self.known.values())])
+            message = wrapping.build(kind, step.kind.split(".")[1:])
+        except (LookupError, TypeError, ValueError):  # also from a struct that validates its fields
+            return
+        if (forged := self._sign_changed(message, step)) is not None:
+            self._send_forged(step.replica, forged)
 
     def _sign_changed(self, message: Message, step: Step) -> Envelope | None:
         """Mutate `message` and sign it with the Byzantine key; None if that fails or the result is invalid."""

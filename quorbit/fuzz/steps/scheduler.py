@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import Chained, Dag, Lottery
 from quorbit.fuzz.draw import draw_parameters
+from quorbit.fuzz.steps.certificates import certificate_fields
 from quorbit.fuzz.steps.cluster import ADVERSARIES, DELTA_NS
 from quorbit.fuzz.steps.mutations import draw_changes
 from quorbit.fuzz.steps.run import Link, Run
@@ -50,8 +51,12 @@ FORKING: Final = (
     *("stale_certificate", "weak_certificate", "borrowed_certificate", "old_certificate", "old_timeout", "out_of_turn"),
 )
 """The Byzantine behaviours that can produce conflicting blocks."""
+BLUFF_EVERY: Final = 5
+"""One run in this many is a `Bluff`. The others alternate between `Scheduler` and `Ambush`."""
 MOST_FORGERIES: Final = 60
 """The approximate limit on forged messages per run, which cost more than other steps."""
+MOST_LATE_TIMERS: Final = 8
+"""The limit on the timers that fire while a `Bluff` holds back one proposal."""
 
 
 @dataclass
@@ -75,10 +80,11 @@ def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
     """Fuzz with random orders of deliveries, timers and restarts: runs `begin` to `end` - 1, until one fails."""
     results = StepResults()
     for number in range(begin, end):
-        rng = python_random(seed, f"fuzz/steps/{number}")
-        ambush = number % 2 == 1
-        run = Run(draw_script(rng, protocol, ambush=ambush))
-        scheduler = (Ambush if ambush else Scheduler)(run, rng)
+        bluffs, place = divmod(number, BLUFF_EVERY)
+        kind = Bluff if place == BLUFF_EVERY - 1 else (Scheduler, Ambush)[(number - bluffs) % 2]
+        rng = python_random(seed, f"fuzz/bluffs/{bluffs}" if kind is Bluff else f"fuzz/steps/{number - bluffs}")
+        run = Run(draw_script(rng, protocol, ambush=kind is not Scheduler))
+        scheduler = kind(run, rng)
         with gc_disabled():
             trial = run.play(scheduler)
         results.add(StepResults(1, trial.deliveries, Counter(trial.features)))
@@ -135,6 +141,8 @@ class Scheduler:
         self._liar = None if run.script.byzantine is None else Liar(run, rng)
         # Probabilities for each step. `_early` is that of a timer which fires although messages are waiting.
         self._early = rng.choice([0, 0.01, 0.03, 0.1])
+        self._prompt = 0.5
+        """The probability that a timer which is due fires before the next message arrives."""
         self._lies = rng.choice([0, 0.01, 0.03, 0.1]) if self._liar else 0
         self._duplicates = rng.choice([0, 0, 0.1])
         self._reorders = rng.choice([0, 0.1, 1])
@@ -218,11 +226,11 @@ class Scheduler:
                 else:
                     self._free.add(link, envelope, self._by_view)
             run.fresh.clear()
-            height, views = progress.height, len(progress.views)
+            decided, views = self._decided(), len(progress.views)
             step = yield from self._take_next()
             if self._rewinds and step.replica == run.script.byzantine and run.fresh and rng.random() < self._rewinds:
                 yield Step("rewind", step.replica, age=rng.choice([1, 1, 2, 4]))
-            if progress.height > height and rng.random() < strikes:
+            if self._decided() > decided and rng.random() < strikes:
                 return step.replica
             if self._cuts and (first := self._find_first_of_kind()) and rng.random() < self._cuts:
                 yield from self._interrupt(first)
@@ -238,6 +246,10 @@ class Scheduler:
                 self._release()
         return None
 
+    def _decided(self) -> int:
+        """Return a count that grows whenever a replica is the first to commit a block."""
+        return self._run.progress.height
+
     def _release(self) -> None:
         """Schedule all queued and held-back messages anew. Held-back ones may be dropped instead."""
         # Only the latest held-back messages are kept, and none if this run is set to lose them.
@@ -248,7 +260,7 @@ class Scheduler:
         """Yield the next step, which delivers a message or fires a timer, possibly early. Then return it too."""
         run, rng = self._run, self._rng
         due_ns, owner = run.first_timer(self._frozen) or (0, 0)
-        if due_ns <= run.now_ns and rng.random() < 0.5:
+        if due_ns <= run.now_ns and rng.random() < self._prompt:
             step = Step("fire", owner)
         elif rng.random() < self._free.timer_probability(self._early):
             step = Step("fire", owner if rng.random() < 0.7 else rng.randrange(run.n))
@@ -256,6 +268,7 @@ class Scheduler:
             link, envelope = self._free.pop(at_random=rng.random() < self._reorders)
             age = next(age for age, each in enumerate(reversed(run.in_transit[link])) if each is envelope)
             step = Step("deliver", link[1], link[2], link[0], age)
+            yield from self._before(step, envelope.message)
             if self._liar is not None and rng.random() < self._echoes:
                 yield from self._liar.echo(step, envelope.message)
             if rng.random() < self._duplicates:
@@ -263,6 +276,10 @@ class Scheduler:
                 step = step._replace(verb="duplicate")
         yield step
         return step
+
+    def _before(self, delivery: Step, message: Message) -> Iterator[Step]:
+        """Yield the steps that directly precede the `delivery` of `message`: by default, none."""
+        yield from ()
 
     def _find_first_of_kind(self) -> Link | None:
         """Return (sender, receiver, type) of a new message that is the first of its type in its view, or None."""
@@ -418,6 +435,68 @@ class Ambush(Scheduler):
         self._run.fresh.clear()
         self._free.drain()
         yield from self._restart_several(0.15)
+
+
+class Bluff(Ambush):
+    """An ambush that tries to make the first decision rest on too little.
+
+    After each vote, the Byzantine replica shows a certificate of the votes so far in every field that holds one. In
+    some runs, one replica also times out just before each proposal reaches it.
+    """
+
+    def __init__(self, run: Run, rng: random.Random) -> None:
+        super().__init__(run, rng)
+        self._early = self._cuts = self._restarts = self._triggers = self._rewinds = self._lies = 0
+        self._late = rng.choice([None, rng.choice([me for me in range(run.n) if me != run.script.byzantine])])
+        """The replica that times out before proposals reach it."""
+        if self._late is not None:
+            self._echoes, self._free = 1, Queue(rng)
+        places = [] if self._liar is None else certificate_fields(run.protocol.messages)
+        self._places = [place for place in places if rng.random() < (0.8 if self._late is None else 0.2)]
+        self._bluffs: list[Step] = []
+        self._votes_seen, self._left = 0, MOST_FORGERIES
+
+    def _periods(self) -> Iterator[Step]:
+        run, rng, byzantine = self._run, self._rng, self._run.script.byzantine
+        self._steer(None, rng.choice([0, 0, 1, 3]))
+        ignorant = {rng.randrange(run.n)} - {byzantine} if self._late is None and rng.random() < 0.3 else set()
+        if (struck := (yield from self._period(ignorant, 0, 8, 1))) is None:
+            return
+        self._late, self._left, self._bluffs, self._prompt = None, 0, [], 0.5
+        self._free.drain()
+        self._steer(struck, rng.choice([0, 1, 3]))
+        if byzantine is not None:
+            yield Step("rewind", byzantine, age=len(run.nodes[byzantine].writes))
+        yield from self._period({struck}, 0, 12, 1)
+
+    def _decided(self) -> int:
+        """Count decisions too, which may reach all replicas before any commits a block."""
+        return super()._decided() + len(self._run.decisions.slots)
+
+    def _take_next(self) -> Generator[Step, None, Step]:
+        run, rng = self._run, self._rng
+        for voter, _ in islice(run.votes, self._votes_seen, None):
+            if voter != run.script.byzantine and self._left > 0:
+                # The voter has the block, so it can commit at once.
+                to = voter if rng.random() < 0.7 else rng.randrange(run.n)
+                self._bluffs += [Step("certify", to, place, voter) for place in self._places]
+                self._left -= len(self._places)
+        self._votes_seen = len(run.votes)
+        if not self._bluffs:
+            return (yield from super()._take_next())
+        step = self._bluffs.pop()
+        yield step
+        return step
+
+    def _before(self, delivery: Step, message: Message) -> Iterator[Step]:
+        run, me = self._run, delivery.replica
+        is_proposal = message.kind == "proposal" or (message.proposes() and not isinstance(run.facts.shape, Dag))
+        if me == self._late and is_proposal:
+            self._prompt = 0  # the timers of the others are now overdue too
+            until_ns, timers = run.now_ns + DELTA_NS * (run.facts.timeout_deltas or 0), run.nodes[me].timers
+            for _ in range(MOST_LATE_TIMERS):
+                if any(timer[0] <= until_ns for timer in timers.values()):
+                    yield Step("fire", me)
 
 
 class Liar:

@@ -16,7 +16,8 @@ from quorbit.scenario.command_keys import resolve_command
 _STEP: Final = re.compile(
     r"(?P<verb>fire|restart|crash|stop|lead) (?P<replica>\d{1,6})"
     r"|rewind (?P<rewound>\d{1,6}) by (?P<writes>\d{1,6})"
-    r"|(?P<carry>deliver|duplicate|echo|forge|corrupt) (?P<kind>.+?) from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
+    r"|(?P<carry>deliver|duplicate|echo|forge|corrupt|certify) (?P<kind>.+?)"
+    r" from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
     rf"(?: age (?P<age>\d{{1,6}}))?(?: with (?P<field>\S+) (?P<change>{CHANGE}))?"
 )
 
@@ -29,6 +30,8 @@ class Step(NamedTuple):
     - `forge`: the Byzantine replica changes one field of a message that it has sent or received, and sends the result.
     - `echo`: the Byzantine replica copies a message in transit, and sends it to `replica` under its own signature.
     - `corrupt`: like `forge`, but the change applies to all later messages of that kind to `replica`.
+    - `certify`: the Byzantine replica makes a certificate of a vote by `sender`, all equal votes so far and its own.
+      It sends that in the field `kind`, such as `Commit.certificate`.
     - `lead`: `replica` takes the next turn as leader that is still unassigned.
     - `fire`: the earliest timer of `replica` fires.
     - `restart`: `replica` starts again from its store.
