@@ -114,7 +114,7 @@ def _parse_file(file: Path) -> tuple[ParsedElements, Sequence[str]]:
         return read_omm(csv_records(table)), table.all_warnings()
     else:
         found = read_tle(content.text)
-    return found, [] if content.warning is None else [content.warning]
+    return found, content.warnings
 
 
 def _warnings(file: Path, found: ParsedElements, names: Iterable[str]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.network.arrays import FloatArray, IntArray, dots
+from quorbit.network.arrays import BoolArray, FloatArray, IntArray, dots
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM, EARTH_FLATTENING
 
 LONGEST_ACCESS_MS: Final = 10_000.0
@@ -48,7 +48,7 @@ class GroundStation:
             "latitude_deg": (-90.0, 90.0),
             "longitude_deg": (-180.0, 360.0),
             "altitude_m": (-500.0, 100_000.0),
-            "elevation_mask_deg": (0.0, 90.0),
+            "elevation_mask_deg": (-90.0 if self.horizon_deg else 0.0, 90.0),
             "access_delay_ms": (0.0, LONGEST_ACCESS_MS),
             "access_jitter_ms": (0.0, LONGEST_ACCESS_MS),
         }
@@ -100,13 +100,15 @@ def skyline_sine(station: GroundStation, line_km: FloatArray) -> FloatArray:
     return np.asarray(np.sin(np.radians(np.interp(azimuth_deg, *around.T))))
 
 
-def above_horizon(station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray) -> IntArray:
+def above_horizon(
+    station_itrs_km: FloatArray, up: FloatArray, satellite_itrs_km: FloatArray, sees_below: BoolArray | bool = False
+) -> IntArray:
     """Return the (station, satellite) index pairs in which the satellite is above the station's horizon, to within 1 m.
 
     `up` has each station's vertical unit vector. This is a cheap prefilter over all pairs. Use `range_and_sine` for the
-    exact range and elevation.
+    exact range and elevation. The stations that are marked in `sees_below` keep all their pairs.
     """
-    horizon_km = dots(up, station_itrs_km) - 0.001
+    horizon_km = np.where(sees_below, -np.inf, dots(up, station_itrs_km) - 0.001)
     return np.argwhere(up @ satellite_itrs_km.T > horizon_km[:, None])
 
 

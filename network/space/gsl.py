@@ -157,6 +157,8 @@ class GroundSegment:
         # These are lower bounds: a satellite that is high enough may still be out of view.
         if self._policy.max_range_km is not None:
             return np.zeros(len(radius_km))
+        if self._lowest_sine[station] < 0:
+            return np.full(len(radius_km), -np.inf)
         # The horizontal plane of the ellipsoid is tilted by up to 0.2 degrees from that of a sphere.
         sine = max(0.0, float(self._lowest_sine[station]) - 0.005)
         here_km = float(np.linalg.norm(self.position_km[station]))
@@ -215,7 +217,7 @@ class GroundSegment:
 
     def _visible(self, block: IntArray, satellite_km: FloatArray) -> tuple[IntArray, FloatArray, FloatArray]:
         """Return the visible (station, satellite) pairs of `block`, their km, and the sines of their elevations."""
-        pairs = above_horizon(self.position_km[block], self.up[block], satellite_km)
+        pairs = above_horizon(self.position_km[block], self.up[block], satellite_km, self._lowest_sine[block] < 0)
         pairs[:, 0] = block[pairs[:, 0]]
         pairs = pairs[~self._customer[pairs[:, 0]]]
         station, satellite = pairs.T

@@ -33,6 +33,13 @@ _WITHOUT_EFFECT: Final = frozenset(
     """.split()  # noqa: SIM905
 )
 """Columns of CelesTrak and Space-Track that have no effect on an orbit in SGP4, and need no warning."""
+_IF_EMPTY: Final = {
+    "NORAD_CAT_ID": "the catalogue number is 0",
+    **dict.fromkeys(
+        ("EPHEMERIS_TYPE", "MEAN_ELEMENT_THEORY", "CENTER_NAME", "REF_FRAME", "TIME_SYSTEM"),
+        "the elements are taken to be those of SGP4",
+    ),
+}
 
 
 def json_records(text: str) -> Iterator[tuple[str, Record | None]]:
@@ -80,9 +87,12 @@ def csv_records(table: TableFile) -> Iterator[tuple[str, Record | None]]:
     header = table.header(_COLUMNS)
     for line, cells in table.below(header):
         record: dict[str, object] = {}
+        has_orbit = any(cells[header.places["MEAN_MOTION"] :][:1])  # `read_omm` warns of the other rows
         for name, place in header.places.items():
             cell = cells[place] if place < len(cells) else ""
             record[name] = cell
+            if not cell and name in _IF_EMPTY and has_orbit:
+                table.note_empty(line, header.names[place], _IF_EMPTY[name])
             if name in NUMBERS:
                 with suppress(ValueError):  # `read_omm` reports the text
                     record[name] = table.quantity(cell, header.columns[name].units)

@@ -18,7 +18,7 @@ from typing import Final
 from quorbit.network.tables.table_columns import Column, Header, Layout, Match, Units, name_key
 from quorbit.network.tables.table_formats import FORMATS, FormatError, convert_table
 from quorbit.network.tables.table_formats import Row as Row
-from quorbit.network.tables.text_files import read_text
+from quorbit.network.tables.text_files import CONTROLS_DROPPED, read_text, warning_on_lines, without_controls
 from quorbit.network.tables.written_numbers import UnclearNumberError, WrittenNumbers
 
 _SEPARATORS: Final = "\t;,|"
@@ -36,6 +36,7 @@ _COMMENT: Final = re.compile(rf"(?!{_ERROR.pattern}([\s,;\"]|$))#.*")
 _WITH_UNIT: Final = re.compile(r"(.*[\d.]) *+([a-zA-Zµμ°][a-zA-Z°/ ]*+)")
 _ROUNDING: Final = 1e-3
 """Relative difference that rounding may cause between two columns that give one value in different units."""
+_JSON_ESCAPE: Final = re.compile(r"\\[ubf]")
 _END: Final = "\0"
 """A line that is fed to the CSV reader after the text. It ends up inside a cell if a quote is never closed."""
 
@@ -72,12 +73,15 @@ class TableFile:
             raise TableError(file, 1, f"cannot be read as a table: {error.strerror}") from error
         except ValueError as error:
             raise TableError(file, 1, f"cannot be read as a table: it {error}; {FORMATS}") from error
-        self.warnings = [] if read.warning is None else [read.warning]
+        self.warnings = read.warnings
+        self._notes: dict[str, list[int]] = {}
         self.unread: dict[str, str] = {}
         self.is_cloudping = self._converted is not None and self._converted.is_cloudping
         if self._converted is not None:
             self.warnings += [f"{file}:{line}: {text}" for line, text in self._converted.warnings]
             self.unread = dict.fromkeys(self._converted.unread_keys, "")
+            if self._converted.is_json and _JSON_ESCAPE.search(read.text):
+                self._drop_escaped_controls(self._converted.rows)
             # JSON has no decimal commas.
             rows = [] if self._converted.is_json else self._converted.rows
             self._text, self._separator = "\n".join("\t".join(cells) for _, cells in rows), "\t"
@@ -90,13 +94,30 @@ class TableFile:
             self._separator = self._likeliest_separator() if said is None else said[1]
         self.number = WrittenNumbers(self._text, self._separator).read
 
+    def _drop_escaped_controls(self, rows: list[Row]) -> None:
+        for line, cells in rows:
+            if (plain := list(map(without_controls, cells))) != cells:
+                cells[:] = plain
+                self.note(line, CONTROLS_DROPPED)
+
+    def note(self, line: int, text: str) -> None:
+        """Add a warning about one line. Equal texts become one warning that lists their lines."""
+        lines = self._notes.setdefault(text, [])
+        if not lines or lines[-1] != line:
+            lines.append(line)
+
+    def note_empty(self, line: int, column: str, meaning: str) -> None:
+        """Warn that an empty cell gets a default. `meaning` completes the phrase "is empty, so …"."""
+        self.note(line, f'"{column}" is empty, so {meaning}')
+
     def all_warnings(self) -> tuple[str, ...]:
         """Return all warnings about the file. If any columns were ignored, a final warning lists them."""
+        warnings = (*self.warnings, *(warning_on_lines(self.file, lines, text) for text, lines in self._notes.items()))
         if not self.unread:
-            return tuple(self.warnings)
+            return warnings
         names = ", ".join(f'"{name}" ({hint})' if hint else f'"{name}"' for name, hint in self.unread.items())
         these = "this column is" if len(self.unread) == 1 else "these columns are"
-        return (*self.warnings, f"{self.file}: {these} not read: {names}")
+        return (*warnings, f"{self.file}: {these} not read: {names}")
 
     def rows(self, *, comments: bool = False) -> Iterator[Row]:
         """Yield (line number, cells) for each non-empty row. Comment rows are included only with `comments`."""
@@ -136,13 +157,13 @@ class TableFile:
         divided = any(alike[separator] for separator in _SEPARATORS)
         return max(_SEPARATORS, key=alike.__getitem__) if divided else " " if alike[" "] else ","
 
-    def find(self, columns: Sequence[Column], layouts: Sequence[Layout] = ()) -> Header | None:
+    def find(self, columns: Sequence[Column], layouts: Sequence[Layout] = (), titles: int = 0) -> Header | None:
         """Find the table's header: the first row that names all the required `columns`. Returns None if there is none.
 
         If no ordinary row qualifies, the comments above the table are tried. The last resort is `layouts`, a list of
-        known file formats that have no header row.
+        known file formats that have no header row. `titles` is the number of leading rows that are known to be titles.
         """
-        above = list(islice(self.rows(comments=True), _HEADER_SEARCH_ROWS))
+        above = list(islice(self.rows(comments=True), titles + _HEADER_SEARCH_ROWS))
         is_comment = _is_comment if self._converted is None else lambda _: False
         rows = [row for row in above if not is_comment(row[1])]
         comments = takewhile(lambda row: is_comment(row[1]), above)
@@ -185,8 +206,8 @@ class TableFile:
         there = f"it has {', '.join(filter(None, best.names))}" if best.places else FORMATS
         raise TableError(self.file, best.line, f"needs {needs}; {there}")
 
-    def below(self, header: Header) -> Iterator[Row]:
-        """Yield (line number, cells) for each data row below `header`.
+    def below(self, header: Header, skip: Callable[[list[str]], bool] | None = None) -> Iterator[Row]:
+        """Yield (line number, cells) for each data row below `header`, except those for which `skip` is true.
 
         If a heading states a unit other than the default, the cells get that unit: "12" under `altitude_km` becomes "12
         km". Raises TableError if a row has too many cells, or if duplicate columns disagree.
@@ -202,6 +223,8 @@ class TableFile:
             if len(matches) > 1 or header.columns[name].units.get(matches[0].unit, 1) != 1
         ]
         for line, cells in islice(self.rows(), header.rows_above, None):
+            if skip is not None and skip(cells):
+                continue
             if len(cells) > width and any(cells[width:]):
                 raise TableError(self.file, line, f"has {len(cells)} cells under {width} column names")
             for place in unnamed:

@@ -1,4 +1,4 @@
-"""Tables that are not delimited text: JSON, GeoJSON (RFC 7946) and Markdown, converted to rows of cells.
+"""Tables that are not delimited text, converted to rows of cells: JSON, GeoJSON, Markdown and aligned pass reports.
 
 The content of a file decides its format, not its name.
 """
@@ -22,6 +22,9 @@ Row: TypeAlias = tuple[int, list[str]]
 """A line number, from 1, and the cells on that line without surrounding spaces."""
 
 FORMATS: Final = "tables are read from CSV, TSV, Markdown, JSON and GeoJSON"
+PLAN_FORMATS: Final = (
+    "a contact plan is read from ION's commands, HDTN's JSON, or a table of source, target, start, end"
+)
 
 JSON_START: Final = re.compile(r'\s*+(//.*+\s*+)*+(\{\s*["}]|\[\s*[\[{\]])')
 _JSON_STRING: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"')
@@ -31,6 +34,22 @@ ION_COMMAND: Final = re.compile(r"^[ \t]*+a[ \t]+(contact|range)[ \t]+[-+\d]\S*[
 _MARKDOWN_RULE: Final = re.compile(r"^(?=.*\|)[ \t]*+\|?+(?:[ \t]*+:?-++:?[ \t]*+(?:\||$))++[ \t]*+$", re.MULTILINE)
 """The line of dashes under the header row of a Markdown table."""
 _EMPHASIS: Final = re.compile(r"(\*{1,3}|_{1,3}|`)(.+)\1|\[(.+)\]\(\S*\)")
+_ALIGNED_HEADER: Final = re.compile(
+    r"^(?=[^,;|\t\n]*+$)(?: *+AOS  ++TCA  |.*Start Time \(\w+\)  ++Stop Time)", re.MULTILINE
+)
+"""Matches the column names in a text report of gpredict, STK or GMAT."""
+_NOT_READ: Final = {
+    r"\A\s*+Pass details for .* \(orbit": 'is one pass of gpredict, which is not read; save "Future passes"',
+    r"\A\s*+Target: .*+\s++(Pass Number  +)?Observer  ": (
+        "is a contact report of GMAT in a layout that is not read; set the locator's ReportFormat to Legacy"
+    ),
+    r'^[ "]*+Time \(UTCG\)[ ",]++Azimuth \(deg\)': "is an AER report of STK; export its Access report instead",
+    r"^node \d++ \S++ *+$(?s:.){,2000}?^contact( \d++){2} ": f"is a plan of A-SABR, which is not read; {PLAN_FORMATS}",
+    r'\A\s*+\{\s*+"(vertices":\s*+\{|edges":\s*+\[\s*+\{\s*+"vertices")': (
+        f"is a time-varying graph of dtn-tvg-util, which is not read; {PLAN_FORMATS}"
+    ),
+}
+"""Patterns of formats that are recognised but not read, each with its error message."""
 _NESTED_PLACES: Final = ("location", "position", "coordinates", "coords", "geo")
 """Keys of a JSON record whose nested object is flattened into the record's own columns."""
 
@@ -45,7 +64,7 @@ class FormatError(ValueError):
 
 @dataclass
 class ConvertedTable:
-    """The rows of a JSON or Markdown table, including any header row, and metadata about the file."""
+    """The rows of a converted table, including any header row, and metadata about the file."""
 
     rows: list[Row] = field(default_factory=list)
     is_json: bool = True
@@ -58,7 +77,10 @@ class ConvertedTable:
 
 
 def convert_table(text: str) -> ConvertedTable | None:
-    """Convert JSON or Markdown to rows; None for delimited text. Raises FormatError if invalid or unsupported."""
+    """Convert a table to rows; None for delimited text. Raises FormatError if it is invalid or unsupported."""
+    for pattern, why in _NOT_READ.items():
+        if re.search(pattern, text[:100_000], re.MULTILINE):
+            raise FormatError(1, why)
     if JSON_START.match(text):
         return _json_table(text)
     if "|" in text and _MARKDOWN_RULE.search(text):
@@ -69,7 +91,14 @@ def convert_table(text: str) -> ConvertedTable | None:
     if plan := ION_COMMAND.search(text, 0, 100_000):
         why = 'is a contact plan of ION, which only network.file with model = "contacts" reads'
         raise FormatError(text.count("\n", 0, plan.start()) + 1, f"{why}; {FORMATS}")
-    return None
+    return _aligned_table(text) if _ALIGNED_HEADER.search(text, 0, 100_000) else None
+
+
+def _aligned_table(text: str) -> ConvertedTable:
+    """Split a report's lines at two or more spaces. Rules are dropped, and a title such as "Target: X" stays whole."""
+    lines = ((number, line.strip()) for number, line in enumerate(text.split("\n"), start=1) if line.strip("-= \t"))
+    rows = [(number, [line] if ": " in line else re.split(r"\s{2,}", line)) for number, line in lines if line[0] != "#"]
+    return ConvertedTable(rows, is_json=False)
 
 
 def _markdown_table(text: str) -> ConvertedTable:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, BOM_UTF32_BE, BOM_UTF32_LE
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, wraps
 from pathlib import Path
@@ -32,6 +32,12 @@ _NO_TEXT: Final = {
 """Magic numbers of binary formats that users mistake for text, each with its error message."""
 _BLANKS: Final = dict.fromkeys("\u00a0\u2007\u202f", " ") | dict.fromkeys("\u200b\u2060\ufeff", "")
 """Non-breaking and zero-width spaces, as pasted from web pages and documents, and their replacements."""
+CONTROL_CHARACTERS: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+"""Matches terminal control characters and Unicode characters that override the text direction."""
+_UNPRINTABLE: Final = re.compile(rf"\x1b\[[\d;]*m|{CONTROL_CHARACTERS.pattern}|[\ufffe\uffff]")
+"""Matches a terminal's colour code, a control character, or another character that XML, and so SVG, forbids."""
+_PRINTABLE_ASCII: Final = bytes(range(32, 127)) + b"\t\n\r"
+CONTROLS_DROPPED: Final = "has control characters, which are left out"
 _CODE_FENCE: Final = re.compile(r"\s*(```\w*)[ \t]*\n")
 """The first line of a text that was copied from a Markdown page together with its code fence."""
 _LEAST_SHARE: Final = 4
@@ -39,6 +45,8 @@ _LEAST_SHARE: Final = 4
 
 _SHOWN: Final = 60
 """Number of characters of a line that a warning quotes."""
+_MOST_LINES: Final = 10
+"""Number of further line numbers that a warning lists; the rest are counted."""
 _FILES_KEPT: Final = 4
 """Number of files that each parser caches. A catalogue of 10,000 satellites takes about 10 MB."""
 
@@ -55,13 +63,18 @@ class Text:
     """A warning, beginning with the file name, if the encoding had to be guessed."""
     guessed_line: int | None = None
     """The number of the first line that is not valid UTF-8, if the encoding had to be guessed."""
+    controls_warning: str | None = None
+
+    @property
+    def warnings(self) -> list[str]:
+        return list(filter(None, (self.warning, self.controls_warning)))
 
 
 def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
     """Read a text file, detecting its encoding: UTF-8, UTF-16, UTF-32 or Windows-1252.
 
-    Special spaces and combining accents are normalised unless `keep_blanks` is set. Raises OSError if the file cannot
-    be read, and ValueError if it is not text.
+    Unless `keep_blanks` is set, special spaces and combining accents are normalised, and control characters are
+    dropped, so that no name has any. Raises OSError if the file cannot be read, and ValueError if it is not text.
     """
     # A byte-order mark is optional. `keep_blanks` is for formats with string literals. The text of a ValueError is
     # worded to follow the file's name.
@@ -82,13 +95,32 @@ def read_text(file: Path, *, keep_blanks: bool = False) -> Text:
         text = data[len(mark) :].decode(_LEGACY, errors="replace")
         line = _normalise_line_ends(text[: error.start]).count("\n") + 1
         shown = _normalise_line_ends(text).split("\n", line)[line - 1].strip()
-        warning = f'{file}:{line}: is not UTF-8; read as Windows-1252: "{shown[:_SHOWN]}"'
+        warning = f'{file}:{line}: is not UTF-8; read as Windows-1252: "{without_controls(shown)[:_SHOWN]}"'
     text = _normalise_line_ends(text)
-    if not keep_blanks and not text.isascii():
+    if keep_blanks:
+        return Text(text, warning, line)
+    if not text.isascii():
         for blank, seen in _BLANKS.items():
             text = text.replace(blank, seen)
         text = normalize("NFC", text)
-    return Text(text if keep_blanks else _without_code_fence(text), warning, line)
+    dropped = None
+    if data.translate(None, _PRINTABLE_ASCII) and _UNPRINTABLE.search(text):  # the first test is much faster
+        lines = [number for number, each in enumerate(text.split("\n"), start=1) if _UNPRINTABLE.search(each)]
+        text, dropped = without_controls(text), warning_on_lines(file, lines, CONTROLS_DROPPED)
+    return Text(_without_code_fence(text), warning, line, dropped)
+
+
+def without_controls(text: str) -> str:
+    """Remove colour codes and control characters, other than tabs and line ends."""
+    return _UNPRINTABLE.sub("", text)
+
+
+def warning_on_lines(file: Path, lines: Sequence[int], text: str) -> str:
+    """Format one warning that applies to several lines of a file: `plan.csv:3: TEXT (also lines 5, 8)`."""
+    first, *others = lines
+    more = f" and {len(others) - _MOST_LINES:,} more" if len(others) > _MOST_LINES else ""
+    likewise = f" (also line{'s' * (len(others) > 1)} {', '.join(map(str, others[:_MOST_LINES]))}{more})"
+    return f"{file}:{first}: {text}{likewise if others else ''}"
 
 
 def _without_code_fence(text: str) -> str:

@@ -6,7 +6,7 @@ from typing import TextIO
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from quorbit.scenario.quantities import CONTROL_CHARACTERS
+from quorbit.network.tables.text_files import CONTROL_CHARACTERS
 
 
 class LiteralConsole(Console):

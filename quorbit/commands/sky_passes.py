@@ -45,7 +45,8 @@ def write_passes(file: Path, scenario: Scenario, at_s: Sequence[float]) -> None:
         line.begin("finding passes")
         until_s = max(at_s, default=0.0) or needed_s
         plan, table = (_ion_plan(world, until_s), []) if as_ion else (None, _table(world, until_s))
-    warn(world.warnings)
+    commands, changes = ([], []) if plan is None else ion_commands(plan, world.scenario.start)
+    warn([*world.warnings, *(f"{file}: {change}" for change in changes)])
     with (
         report_write_errors(file, "--passes"),
         atomic_file(file) as unfinished,
@@ -54,10 +55,9 @@ def write_passes(file: Path, scenario: Scenario, at_s: Sequence[float]) -> None:
         if plan is None:
             write_csv(stream, table)
         else:
-            stream.writelines(f"{command}\n" for command in ion_commands(plan, world.scenario.start))
-    count, one, many = (
-        (len(table) - 1, "pass", "passes") if plan is None else (len(plan.contacts), "contact", "contacts")
-    )
+            stream.writelines(f"{command}\n" for command in commands)
+    contacts = sum(command.startswith("a contact +") for command in commands)
+    count, one, many = (len(table) - 1, "pass", "passes") if plan is None else (contacts, "contact", "contacts")
     print_line(f"{count:,} {one if count == 1 else many} in {format_duration(until_s)} written to {file}")
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TextIO
 
 import typer
 
+from quorbit.network.tables.text_files import without_controls
 from quorbit.node.signal_handlers import handling
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ def exit_code(*, partial: bool, ok: bool, invalid: str | None) -> int:
 def warn(sentences: Iterable[str]) -> None:
     """Print warnings on stderr: wrapped between words on a terminal, otherwise one per line."""
     for sentence in sentences:
-        line = f"warning: {sentence}"
+        line = f"warning: {without_controls(sentence)}"
         if sys.stderr.isatty():
             width = min(WIDE, shutil.get_terminal_size().columns)
             line = textwrap.fill(line, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)

@@ -261,7 +261,7 @@ DETAILS: Final = (
     | _keys("follower", "on select count")
     | _keys("committee", "region receiver")
     | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
-    | _keys("", "network.nodes network.bookings network.bookings_start ground_station.setup_s")
+    | _keys("", "network.nodes network.bookings network.bookings_start network.satellite_names ground_station.setup_s")
     | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")
     | _keys("network", "regions_file uplink small_below_bytes small_message_ms")
     | _keys("network.gossip", "peers peers_file lazy announcement_bytes request_bytes round_ms")

@@ -1,6 +1,7 @@
 """Loading of a `Scenario` from a TOML file or from dictionaries. All mistakes are reported together."""
 
 import re
+import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
@@ -8,6 +9,7 @@ from pathlib import Path
 from typing import Final, TypeGuard
 
 import msgspec
+from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.replica import Replica
 from quorbit.example_menu import Example, example_names, shipped_study
@@ -33,7 +35,7 @@ from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
 from quorbit.scenario.overrides import Setting, apply_overrides, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.programs import expand_scenario_folder
-from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, did_you_mean, existing_file
+from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
@@ -282,10 +284,15 @@ def _unused_station_columns(tables: dict[str, object]) -> tuple[str, ...]:
 
 
 def _fill_in_masks(tables: dict[str, object]) -> None:
-    """Default the minimum elevation to 0 degrees for ground stations that describe their skyline in `horizon_deg`."""
+    """Default the elevation mask of a station with `horizon_deg` to 0 degrees, or to the skyline's lowest point."""
     for station in _tables(tables, "ground_station"):
         if "horizon_deg" in station:
-            station.setdefault("elevation_mask_deg", 0.0)
+            lowest_deg = 0.0
+            with suppress(ValidationError):  # `Reader` reports it
+                lowest_deg = min(
+                    0.0, *(height for _, height in TypeAdapter(Horizon).validate_python(station["horizon_deg"]))
+                )
+            station.setdefault("elevation_mask_deg", lowest_deg)
 
 
 def _add_named_cities(tables: dict[str, object]) -> None:
@@ -376,7 +383,22 @@ def _syntax_error_message(path: Path, text: str, error: ValueError) -> str:
     found = re.search(r"at line (\d+), column (\d+)", str(error))
     line, column = found.groups() if found else (str(text.count("\n") + 1), "")
     where = f" (column {column})" if column else " (at the end of the file)"
-    return f"{path}:{line}: not TOML: {why[:1].lower()}{why[1:]}{where}"
+    return (
+        f"{path}:{line}: not TOML: {why[:1].lower()}{why[1:]}{where}{_odd_character(text, int(line), int(column or 1))}"
+    )
+
+
+def _odd_character(text: str, line: int, column: int) -> str:
+    """Name the character that probably causes a TOML syntax error, if it is invisible or only looks like ASCII."""
+    written = text.split("\n")[line - 1]
+    rest = written[column - 1 :].partition("#")[0]
+    found = [sign for sign in rest[:1] if not sign.isascii() and not sign.isalnum()]
+    found += [sign for sign in rest if not sign.isprintable() and sign != "\t"]
+    if not found:
+        return ""
+    name = unicodedata.name(found[0], "control character").lower()
+    remedy = "type the plain character instead" if found[0].isprintable() else "delete it, or type a plain space"
+    return f"; the line has the character U+{ord(found[0]):04X} ({name}): {remedy}"
 
 
 def drop_replaced_keys(tables: dict[str, object], overridden: Sequence[KeyPath]) -> None:

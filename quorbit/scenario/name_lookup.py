@@ -242,7 +242,8 @@ class Places:
         """The names of the nodes in the scenario's contact plan. The list is empty without a plan."""
         network = self.draft.network
         try:
-            return [] if network.contact_file is None else read_contacts(network.contact_file).ordered(network.nodes)
+            file = network.contact_file
+            return [] if file is None else read_contacts(file, self.draft.start).ordered(network.nodes)
         except TableError:
             raise UnreadableError("file") from None  # the file has its own check
 

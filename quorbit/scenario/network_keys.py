@@ -53,6 +53,7 @@ from quorbit.scenario.quantities import (
     Name,
     NodeNames,
     NonNegativeInteger,
+    OtherNames,
     PathOr,
     PlaceName,
     PolarCutoff,
@@ -267,10 +268,12 @@ class GroundStationTable(Table):
     altitude_m: Annotated[StationAltitude, Label("Station altitude")] = 0.0
     """Height in metres above the ellipsoid."""
     elevation_mask_deg: Annotated[Elevation, Label("Elevation mask")] = 25.0
-    """Minimum elevation in degrees above the horizon at which the station uses a satellite."""
+    """Minimum elevation in degrees above the horizon at which the station uses a satellite. It can be negative
+    only with `horizon_deg`."""
     horizon_deg: Annotated[Horizon | None, Label("Horizon")] = None
     """Skyline as [azimuth, elevation] pairs in degrees, clockwise from north, with straight lines between them. It
-    replaces the default of `elevation_mask_deg`; if both are given, a satellite must be above both."""
+    replaces the default of `elevation_mask_deg`; if both are given, a satellite must be above both. Elevations may be
+    negative, as on a mountain."""
     antennas: Annotated[Count | None, Label("Antennas", counts="antennas")] = None
     """Number of satellites that the station links to at once; unlimited when left out. With `store_and_forward`, an
     antenna serves passes first come, first served, and stays with a satellite until its pass ends. Otherwise the
@@ -442,6 +445,9 @@ class Network(_WithDeclared):
     bookings_start: Annotated[DateTime | None, Label("Start of the bookings")] = None
     """Time from which `bookings` count if they are in seconds. When left out, it is `start`. A study sets it to the
     scenario's own start, so that the passes stay in place when a repetition starts later."""
+    satellite_names: Annotated[OtherNames | None, Label("Satellite names in the bookings")] = None
+    """Further names by which `bookings` refer to satellites, each with the satellite's endpoint, catalogue number or
+    name: { "Lark One" = "fleet/00/00" }. For AWS Ground Station, give the `satelliteArn` or the ID at its end."""
     storage_mb: Annotated[Megabytes, Label("Relay storage")] = inf
     """Storage in MB at each satellite or station for messages that wait under `store_and_forward`. A message that does
     not fit is dropped. inf means no limit."""

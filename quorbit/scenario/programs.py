@@ -31,7 +31,9 @@ Remedies = Annotated[Mapping[str, Text], Allowed("", kind='a table of texts, suc
 def _validate_pattern(text: str) -> str:
     try:
         re.compile(text)
-    except re.error as error:
+    except RecursionError:
+        raise mistake("is not a regular expression: its brackets are nested too deeply") from None
+    except (re.error, OverflowError, ValueError, MemoryError) as error:  # such as a{9999999999}, or (?a)(?u)
         raise mistake(f"is not a regular expression: {error}") from None
     return text
 

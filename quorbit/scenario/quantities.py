@@ -27,6 +27,7 @@ from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from quorbit.network.key_declarations import Values
 from quorbit.network.space.ground import LONGEST_ACCESS_MS
+from quorbit.network.tables.text_files import CONTROL_CHARACTERS
 from quorbit.scenario.value_lists import values_of
 
 MISTAKE = "scenario_mistake"
@@ -63,8 +64,6 @@ def unknown_name_message(name: str, kind: str, known: Sequence[str]) -> str:
     return f'no {kind} is called "{name}"{hint}'
 
 
-CONTROL_CHARACTERS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
-"""Matches terminal control characters and Unicode characters that override the text direction."""
 _SURROGATES = re.compile("[\ud800-\udfff]")
 """Matches the surrogates that Python substitutes for command-line bytes that are not valid UTF-8."""
 _LONGEST_TEXT = 4_000
@@ -231,8 +230,14 @@ PlaceName = Annotated[
     Field(pattern=r"^[^\s/~]+( [^\s/~]+)*$"),
     Allowed("a name without slashes or tildes, such as New York", kind="text in quotes"),
 ]
+_NameOrNumber = Annotated[str, Strict(), BeforeValidator(lambda name: str(name) if type(name) is int else name)]
+OtherNames = Annotated[
+    Mapping[str, _NameOrNumber],
+    Allowed("", kind='a table of names, such as { "Lark One" = "fleet/00/00" }'),
+    WithJsonSchema({"type": "object", "additionalProperties": {"type": ["string", "integer"]}}),
+]
 NodeNames = Annotated[
-    tuple[Annotated[str, Strict(), BeforeValidator(lambda name: str(name) if type(name) is int else name)], ...],
+    tuple[_NameOrNumber, ...],
     Allowed("", kind='a list of node names or numbers, such as ["mars", "earth"] or [1, 2]'),
     WithJsonSchema({"type": "array", "items": {"anyOf": [{"type": "string"}, {"type": "integer"}]}}),
 ]
@@ -342,7 +347,7 @@ Longitude = Annotated[
     Allowed("between -180 and 360 degrees"),
     AfterValidator(lambda east_deg: round(east_deg - 360, 12) if east_deg > 180 else east_deg),
 ]
-Elevation = Annotated[float, Strict(), Field(ge=0, lt=90), Allowed("from 0 to less than 90 degrees")]
+Elevation = Annotated[float, Strict(), Field(ge=-90, lt=90), Allowed("from -90 to less than 90 degrees")]
 _Azimuth = Annotated[float, Strict(), Field(ge=0, le=360)]
 Horizon = Annotated[
     tuple[tuple[_Azimuth, Annotated[float, Strict(), Field(ge=-90, le=90)]], ...],

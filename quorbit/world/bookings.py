@@ -14,11 +14,12 @@ from quorbit.network.routes.ground_schedule import GroundWindow
 from quorbit.network.space.constellation import Constellation, ElementShell
 from quorbit.network.space.ground import GroundStation
 from quorbit.network.tables.table_files import TableError
+from quorbit.network.tables.text_files import warning_on_lines
 from quorbit.scenario.files.booking_files import read_bookings
-from quorbit.scenario.files.time_windows import check_overlaps, format_timestamp, unix_ns, warning_on_lines
+from quorbit.scenario.files.time_windows import check_overlaps, format_timestamp, unix_ns
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.place_names import place_key
-from quorbit.scenario.quantities import seconds, unknown_name_message
+from quorbit.scenario.quantities import in_short, seconds, unknown_name_message
 
 if TYPE_CHECKING:
     from quorbit.network.routes.orbit_delays import OrbitDelays
@@ -59,7 +60,13 @@ def _match_bookings(scenario: Scenario, file: Path, constellation: Constellation
     read, start_ns = read_bookings(file), unix_ns(constellation.start)
     origin_ns = start_ns - (0 if read.absolute else unix_ns(scenario.network.bookings_start or constellation.start))
     station_of, satellite_of = _station_indices(scenario, stations), _satellite_indices(constellation)
+    satellite_of |= _given_names(scenario, satellite_of, constellation)
     keys = {name: _key(name) for name in {name for row in read.rows for name in (row.station, row.satellite)}}
+    keys |= {
+        number: _key(name)
+        for number, name in read.station_names.items()
+        if _key(name) in station_of and keys[number] not in station_of
+    }
     windows, unknown = [], dict[tuple[str, str], list[int]]()
     for line, station, satellite, begin_ns, end_ns in read.rows:
         if keys[station] not in station_of and keys[satellite] in station_of:
@@ -88,11 +95,16 @@ def _match_bookings(scenario: Scenario, file: Path, constellation: Constellation
     warnings = [warning_on_lines(file, lines, f"the booking is not used: {why}") for lines, why in notes]
     if len(unknown) > len(notes):
         warnings.append(f"{file}: the bookings of {len(unknown) - len(notes):,} more unknown names are not used")
+    used = set(keys.values())
+    if unused := [name for name in scenario.network.satellite_names or () if _key(name) not in used]:
+        warnings.append(f"network.satellite_names: {file.name} has no booking of {in_short(unused, 3)}")
     return Bookings(tuple(windows), (*read.warnings, *warnings))
 
 
 def _key(name: str) -> str:
     """Normalise the name of a station or satellite in a table of bookings, for comparison."""
+    if name.startswith("arn:"):  # AWS ends a satellite's resource name with its ID
+        name = name.rpartition("/")[2]
     for prefix in ("gs/", *_STK_CLASSES):
         name = name.removeprefix(prefix)
     return place_key(name.lstrip("0") if name.isdecimal() else name)
@@ -131,10 +143,20 @@ def _satellite_indices(constellation: Constellation) -> dict[str, int]:
     return {key: index for key, index in named if counts[key] == 1}
 
 
+def _given_names(scenario: Scenario, known: Mapping[str, int], constellation: Constellation) -> dict[str, int]:
+    """Map the normalised keys of `network.satellite_names` to satellites. Raises ScenarioError for an unknown one."""
+    given = scenario.network.satellite_names or {}
+    text = f"does not name one satellite; write an endpoint, such as {constellation.endpoints[0]}"
+    if wrong := [(theirs, ours) for theirs, ours in given.items() if _key(ours) not in known]:
+        raise scenario.error([Mistake(("network", "satellite_names", theirs), text, ours) for theirs, ours in wrong])
+    return {_key(theirs): known[_key(ours)] for theirs, ours in given.items()}
+
+
 def _unknown_name(kind: str, name: str, stations: Sequence[str], constellation: Constellation) -> str:
     if kind == "station":
         return unknown_name_message(name, "ground station", stations)
-    return f'"{name}" does not name one satellite; write an endpoint, such as {constellation.endpoints[0]}'
+    remedy = f"write an endpoint, such as {constellation.endpoints[0]}, or add the name to network.satellite_names"
+    return f'"{name}" does not name one satellite; {remedy}'
 
 
 def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator[str]:

@@ -397,8 +397,10 @@ def _check_network_file(scenario: Scenario) -> None:
     """Raise ScenarioError if `network.file` cannot be read. The file of a stored run may be gone."""
     network = scenario.network
     try:
-        if network.file is not None:
-            (network.matrix_reader if network.contact_file is None else read_contacts)(network.file)
+        if network.contact_file is not None:
+            read_contacts(network.contact_file, scenario.start)
+        elif network.file is not None:
+            network.matrix_reader(network.file)
     except TableError as error:
         raise ScenarioError([str(error)]) from None
 
@@ -458,7 +460,7 @@ def _build_directory(scenario: Scenario, members: Sequence[str], constellation: 
     for table in scenario.ground_station:
         operators.setdefault(table.operator or "", []).extend((f"gs/{table.name}", f"net/{table.name}"))
     clients = [client.at for client in scenario.client]
-    listed = () if network.contact_file is None else read_contacts(network.contact_file).nodes
+    listed = () if network.contact_file is None else read_contacts(network.contact_file, scenario.start).nodes
     nodes = [f"lab/{node}" for node in range(len(listed))]
     return Directory(
         members, constellation, relays, clients=clients, relays=nodes, hybrid=network.hybrid, operators=operators

@@ -248,7 +248,9 @@ def read_committees(file: Path, candidates: Sequence[str], stations: PlaceNames,
     for line, voters in zip(lines, committees, strict=True):
         if len(set(voters)) != count or len(voters) != count:
             text = f"has {len(set(voters))} different endpoints in {len(voters)} entries, but count is {count}"
-            raise TableError(file, line, f"{text}; list {count}, or set consensus.epochs.count")
+            one_size = len(set(map(len, committees))) == 1
+            remedy = f"list {count}, or set consensus.epochs.count" if one_size else "all committees must have one size"
+            raise TableError(file, line, f"{text}; {remedy}")
     if not committees:
         text = f"has no rows with endpoints such as {candidates[0]}; list the voters of one epoch in each row"
         raise TableError(file, 1, text)

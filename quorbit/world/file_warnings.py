@@ -38,7 +38,7 @@ def file_warnings(scenario: Scenario) -> Iterator[str]:
     if network.delay_file is not None:
         yield from network.matrix_reader(network.delay_file).warnings
     if network.contact_file is not None:
-        yield from read_contacts(network.contact_file).warnings
+        yield from read_contacts(network.contact_file, scenario.start).warnings
         yield from _placement_warning(scenario, network.contact_file)
     if isinstance(network.terrestrial, Path):
         yield from read_rtts(network.terrestrial).warnings

@@ -196,7 +196,7 @@ def build_delay_map(
 def _listed_delay_map(
     scenario: Scenario, file: Path, members: Sequence[str], outages: Sequence[Outage], receivers: int
 ) -> ListedContacts:
-    plan, processing_ns = read_contacts(file), _processing_ns(scenario)
+    plan, processing_ns = read_contacts(file, scenario.start), _processing_ns(scenario)
     node_of = {name: node for node, name in enumerate(plan.ordered(scenario.network.nodes))}
     origin_ns = unix_ns(scenario.start) if plan.absolute and scenario.start is not None else 0
     contacts = [

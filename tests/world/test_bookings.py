@@ -102,7 +102,7 @@ def test_bookings_that_the_orbits_or_names_do_not_allow_get_a_warning_with_their
     assert [each.partition("booked.csv:")[2] for each in world.warnings] == [
         '4: the booking is not used: no ground station is called "svalbrad", did you mean "svalbard"?',
         '5: the booking is not used: "Sat7" does not name one satellite; write an endpoint, such as sat/s/00/00'
-        " (also line 6)",
+        ", or add the name to network.satellite_names (also line 6)",
         f"2: the booking of {link[1]} at {link[0][3:]} is cut by 200 s to the pass above elevation_mask_deg = 10",
         f"3: the booking of {other[3]} at {other[2][3:]} is outside every pass above elevation_mask_deg = 10,"
         " and is not used",
@@ -321,8 +321,24 @@ def test_a_level_horizon_equals_a_mask(tmp_path):
     assert level == passes_of(one_satellite(tmp_path, elevation_mask_deg=5)) != []
 
 
-def test_satellites_rise_and_set_on_the_skyline(tmp_path):
-    skyline = [[30, 2], [90, 20], [200, 4], [300, 11]]
+def test_a_mask_limits_a_negative_horizon_and_is_negative_only_with_one(tmp_path):
+    limited = passes_of(one_satellite(tmp_path, horizon_deg=[[0, -2]], elevation_mask_deg=0))
+    assert limited == passes_of(one_satellite(tmp_path, elevation_mask_deg=0)) != []
+    with pytest.raises(ScenarioError, match=r"must be 0 or more; .* give horizon_deg"):
+        passes_of(one_satellite(tmp_path, elevation_mask_deg=-2))
+
+
+def test_a_station_links_to_a_satellite_below_the_horizontal(tmp_path):
+    file = one_satellite(tmp_path, horizon_deg=[[0, -3]])
+    rise_s = next(each.rise_s for each in passes_of(file) if each.rise_s > 10)
+    world = build_world(load_scenario(file, to_run=False), to_run=False, warn=False)
+    ground, satellites = world.topology.ground, world.topology.constellation
+    links = [len(ground.links(at_s, satellites.positions_itrs_km(at_s))) for at_s in (rise_s - 2, rise_s + 2)]
+    assert links == [0, 1]
+
+
+@pytest.mark.parametrize("skyline", [[[30, 2], [90, 20], [200, 4], [300, 11]], [[0, -4], [120, -2], [240, 3]]])
+def test_satellites_rise_and_set_on_the_skyline(tmp_path, skyline):
     found = passes_of(one_satellite(tmp_path, horizon_deg=skyline))
     at_s = np.array([time_s for each in found for time_s in (each.rise_s, each.set_s) if 0 < time_s < 86_400])
     satellite, station, scale = skyfield_view()

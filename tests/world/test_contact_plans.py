@@ -130,7 +130,7 @@ def test_empty_and_overlapping_contacts_of_hdtn_get_a_warning_as_hdtn_accepts_th
         ("a contact +0 +9 1 2 0", ':1: rate "0" must be a number of bytes per second'),
         ("a contact +0 +inf 1 2 5", ':1: time "+inf" must be'),
         ("a range +0 +9 1 2 -1", ':1: range "-1" must be'),
-        ("a contact +0 2026/03/20-00:00:00 1 2 5", "must be of the same kind as the times before it"),
+        ("a contact +0 2026/03/20-00:00:00 1 2 5", "mixes dates with relative times; set the scenario's start"),
         ("a contact +0 +9 1 1 5", "has no contact between two different nodes"),
         ("node_a,node_b,start,end\na,b,0,9\nB,a,5,20", ":3: has a contact from a to b that overlaps the one on line 2"),
         ("source,target,start,end\na,,0,9", ":2: needs the names of two nodes"),

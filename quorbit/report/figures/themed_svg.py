@@ -7,6 +7,7 @@ from io import BytesIO
 from typing import TYPE_CHECKING, Final
 from xml.etree import ElementTree
 
+from quorbit.network.tables.text_files import without_controls
 from quorbit.report.figures.canvas import COLOURS, FULL_IN, styled
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ def themed_svg(figure: Figure, name: str, title: str, summary: str) -> str:
     # The attribute `data-scale` holds x₀, x₁, y₀, y₁. The data point (x, y) is drawn at (x₀ + x₁·x, y₀ + y₁·y).
     file = BytesIO()
     figure.savefig(file, format="svg", facecolor="none", metadata=dict.fromkeys(("Date", "Creator", "Format", "Type")))
-    root = ElementTree.fromstring(file.getvalue())
+    root = ElementTree.fromstring(without_controls(file.getvalue().decode()))
     _remove_invisible(root)
     _prefix_ids(root, name)
     for element in root.iter():

@@ -28,7 +28,7 @@ def check_contact_file(places: Places) -> Iterator[Mistake]:
     if network.round_trips:
         yield Mistake(("network", "round_trips"), 'belongs to model = "matrix", not to model = "contacts"', True)
     try:
-        plan = read_contacts(network.contact_file)
+        plan = read_contacts(network.contact_file, start)
     except TableError as error:
         yield Mistake(path, f"line {error.line} {error.text}", name)
         return
@@ -49,6 +49,8 @@ def check_bookings(places: Places) -> Iterator[Mistake]:
     """Check that the file of booked satellite passes (`network.bookings`) parses and suits the network settings."""
     network, path = places.draft.network, ("network", "bookings")
     if network.bookings is None:
+        if network.satellite_names:
+            yield Mistake(("network", "satellite_names"), "needs network.bookings, whose names it translates")
         return
     needs = {
         'orbits: at least one [[shell]] and one [[ground_station]], and model = "latency"': (
@@ -71,6 +73,9 @@ def check_bookings(places: Places) -> Iterator[Mistake]:
 def check_station(places: Places, station: GroundStationTable, path: KeyPath) -> Iterator[Mistake]:
     """Check that a ground station sets `antennas`, `setup_s` and `horizon_deg` only where they have an effect."""
     network = places.draft.network
+    if station.elevation_mask_deg < 0 and station.horizon_deg is None:
+        text = "must be 0 or more; for a station that sees below the horizontal, give horizon_deg"
+        yield Mistake((*path, "elevation_mask_deg"), text, station.elevation_mask_deg)
     given = [key for key in ("antennas", "setup_s", "horizon_deg") if getattr(station, key) is not None]
     if station.customer or network.laboratory or not places.draft.shell:
         text = 'needs orbits: at least one [[shell]], and model = "latency" or "links"'

@@ -2,28 +2,29 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorbit.network.tables.table_columns import DEGREES, Column, Header, name_key
 from quorbit.network.tables.table_files import Row, TableError, TableFile, is_error
 from quorbit.network.tables.text_files import cached_by_file
+from quorbit.scenario.files.pass_reports import ReportSections
 from quorbit.scenario.files.time_windows import END, START, WindowReader, check_time_zone
 
 BOOKED, AVAILABLE = "booked", "available"
 """The values of the column `status` that `quorbit sky --passes` writes."""
 _USED: Final = frozenset(
     {BOOKED, "scheduled", "scheduling", "confirmed", "reserved", "accepted", "approved", "completed", "yes", "true"}
-    | {"1", "prepass", "pass", "postpass"}
+    | {"1", "prepass", "pass", "postpass", "future", "good", "unknown"}
 )
 _UNUSED: Final = frozenset(
     {AVAILABLE, "cancelled", "canceled", "cancelling", "rejected", "declined", "denied", "failed", "no", "false"}
-    | {"0", "awscancelled", "awsfailed", "failedtoschedule"}
+    | {"0", "awscancelled", "awsfailed", "failedtoschedule", "bad"}
 )
-"""Statuses of a pass that carries no traffic. The two sets include all statuses of AWS Ground Station."""
+"""Statuses of a pass that carries no traffic. The two sets include all statuses of AWS Ground Station and SatNOGS."""
 
 STATION: Final = Column(
     "station",
@@ -33,20 +34,19 @@ SATELLITE: Final = Column(
     "satellite",
     fallbacks=(
         *("norad", "norad id", "norad cat id", "sc norad id", "catalog number", "satellite name", "spacecraft"),
-        *("sat", "sat name", "sc name", "satellite id"),
+        *("sat", "sat name", "sc name", "satellite id", "satellite arn"),
     ),
 )
 STATUS: Final = Column("status", fallbacks=("contact status", "booking status", "booked"))
 PASS_DETAILS: Final = (
-    Column("duration_s", units=START.units),
+    Column("duration_s", fallbacks=("duration",), units=START.units),
     Column("max_elevation_deg", fallbacks=("maximum elevation", "max el"), units=DEGREES),
-    *map(Column, ("rise", "set", "access")),
+    *map(Column, ("rise", "set", "access", "tca", "aos az", "los az", "max el az")),
 )
 """Columns that only describe a pass. They are accepted without a warning, and have no effect."""
 _ENDS: Final = (Column("source", fallbacks=("from", "from object")), Column("target", fallbacks=("to", "to object")))
-_COLUMNS: Final = (STATION, SATELLITE, *_ENDS, START, END, STATUS, *PASS_DETAILS)
-_SECTION: Final = re.compile(r"(?:(?:Facility|Place|Satellite)-)?(.+?)-To-(?:(?:Facility|Place|Satellite)-)?([^:]+).*")
-"""Matches a title of STK's access report, such as "Facility-Svalbard-To-Satellite-Sat1: Access Summary Report"."""
+_STATION_NAME: Final = Column("station name")
+_COLUMNS: Final = (STATION, _STATION_NAME, SATELLITE, *_ENDS, START, END, STATUS, *PASS_DETAILS)
 
 
 class BookingRow(NamedTuple):
@@ -66,28 +66,41 @@ class BookingRows:
     rows: tuple[BookingRow, ...]
     absolute: bool
     warnings: tuple[str, ...]
+    station_names: Mapping[str, str]
+    """The name of each station, if the rows give both a number and a name, as those of SatNOGS do."""
 
 
 @cached_by_file
 def read_bookings(path: Path) -> BookingRows:
     """Read a table with the columns station, satellite, start, end and optionally status. Raises TableError.
 
-    STK's access reports are read too: they name the station and the satellite in a title above each group of rows.
+    The reports of STK, GMAT and gpredict are read too: they name the pair in titles above each group of rows.
     """
     table = TableFile(path)
     check_time_zone(table)
-    header = table.header(_COLUMNS)
-    windows, found = WindowReader(table, header), []
+    header = _find_header(table)
+    windows, found, station_names = WindowReader(table, header), [], {}
     for (line, cells), names in _named_rows(table, header):
         if not all(names) or any(map(is_error, names)):
             raise TableError(path, line, f'needs a station and a satellite, and has "{names[0]}" and "{names[1]}"')
         if "status" not in header.places or is_booked(table, line, cells[header.places["status"]]):
             station, satellite = (plain_name(table, name) for name in names)
             found.append(BookingRow(line, station, satellite, *windows.read(line, cells)))
+            if _STATION_NAME.name in header.places:
+                station_names[station] = cells[header.places[_STATION_NAME.name]]
     if not found:
         raise TableError(path, header.line, "has no booked passes under its header")
     windows.check_seconds(found)
-    return BookingRows(tuple(found), bool(windows.absolute), table.all_warnings())
+    return BookingRows(tuple(found), bool(windows.absolute), table.all_warnings(), station_names)
+
+
+def _find_header(table: TableFile) -> Header:
+    """Find the column names, which may follow any number of sections without passes. Raises TableError."""
+    sections = ReportSections()
+    titles = sum(1 for _ in takewhile(lambda row: sections.skips(row[1]), table.rows()))
+    if sections.names and titles == sum(1 for _ in table.rows()):
+        raise TableError(table.file, 1, "is a report without any pass")
+    return table.find(_COLUMNS, titles=titles) or table.header(_COLUMNS)
 
 
 def plain_name(table: TableFile, cell: str) -> str:
@@ -102,6 +115,8 @@ def is_booked(table: TableFile, line: int, status: str) -> bool:
     """Return whether a pass with this `status` carries traffic. Raises TableError for an unknown status."""
     if name_key(status) not in _USED | _UNUSED:
         raise table.refusal(line, "status", status, f'"{BOOKED}", "{AVAILABLE}" or "cancelled"')
+    if name_key(status) == "bad":
+        table.note(line, 'the pass is not used: SatNOGS rates a pass "bad" if the satellite was not heard')
     return name_key(status) in _USED
 
 
@@ -112,22 +127,20 @@ def _named_rows(table: TableFile, header: Header) -> Iterator[tuple[Row, tuple[s
     """
     places = header.places
     ends = next((pair for pair in (("station", "satellite"), ("source", "target")) if places.keys() >= set(pair)), None)
-    above = [cells[0] for line, cells in table.rows() if line < header.line] if ends is None else []
-    section = next(filter(None, map(_SECTION.fullmatch, reversed(above))), None)
-    if ends is None and section is None:
-        table.header([replace(column, needed=True) for column in (STATION, SATELLITE, START, END)])  # raises
-    in_statistics = False
-    for line, cells in table.below(header.only(places.keys() - {"source", "target"}.difference(ends or ()))):
+    sections = ReportSections()
+    sections.header = header.names
+    for _, cells in takewhile(lambda row: row[0] < header.line, table.rows()):
+        sections.read_title(cells[0])
+    if ends is None and len(sections.names) < 2:
+        table.header([replace(column, needed=True) for column in (STATION, SATELLITE, START, END)])
+        raise TableError(table.file, header.line, "needs columns called station, satellite")
+    for line, cells in table.below(
+        header.only(places.keys() - {"source", "target"}.difference(ends or ())), sections.skips
+    ):
         cells.extend([""] * (len(header.names) - len(cells)))
-        is_title = not any(cells[1:])
-        if is_title and ends is None and (title := _SECTION.fullmatch(cells[0])):
-            section, in_statistics = title, False
-        elif is_title and cells[0].endswith("Statistics"):
-            in_statistics = True
-        elif cells[places[START.name]] == header.names[places[START.name]]:  # STK repeats the header for each pair
-            in_statistics = False
-        elif not in_statistics:
-            if ends is not None:
-                yield (line, cells), (cells[places[ends[0]]], cells[places[ends[1]]])
-            elif section is not None:
-                yield (line, cells), (section[1], section[2].strip())
+        if cells[places[START.name]] == header.names[places[START.name]]:  # the header again, with other columns
+            continue
+        if ends is None:
+            yield (line, cells), (sections.names["station"], sections.names["satellite"])
+        else:
+            yield (line, cells), (cells[places[ends[0]]], cells[places[ends[1]]])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime
 from functools import cache
 from operator import attrgetter
 from pathlib import Path
@@ -13,18 +14,18 @@ from typing import Final
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_MBPS
 from quorbit.network.tables.table_columns import MEGABITS, MILLISECONDS, SECONDS, Column, Header
 from quorbit.network.tables.table_files import SOURCE, TARGET, TableError, TableFile, is_error
-from quorbit.network.tables.table_formats import ION_COMMAND, JSON_START
-from quorbit.network.tables.text_files import cached_by_file, read_text
+from quorbit.network.tables.table_formats import FORMATS, ION_COMMAND, JSON_START, PLAN_FORMATS
+from quorbit.network.tables.text_files import Text, cached_by_file, read_text, warning_on_lines
 from quorbit.scenario.files.booking_files import PASS_DETAILS, SATELLITE, STATION, STATUS, is_booked, plain_name
 from quorbit.scenario.files.delay_rows import NS_PER_MS, parse_delay_ns
-from quorbit.scenario.files.ion_plans import LOWEST_BYTES_PER_S, ListedContact, parse_ion_plan
+from quorbit.scenario.files.ion_plans import LOWEST_BYTES_PER_S, ListedContact, MixedTimesError, parse_ion_plan
 from quorbit.scenario.files.time_windows import (
     END,
     START,
     WindowReader,
     check_overlaps,
     check_time_zone,
-    warning_on_lines,
+    unix_ns,
 )
 from quorbit.scenario.place_names import first_spellings
 
@@ -61,15 +62,31 @@ class ContactFile:
         return list(dict.fromkeys((*first, *self.nodes)))
 
 
-@cached_by_file
-def read_contacts(path: Path) -> ContactFile:
-    """Read a contact plan in any supported format. Raises TableError for a malformed or overlapping contact."""
+def read_contacts(path: Path, start: datetime | None = None) -> ContactFile:
+    """Read a contact plan in any supported format. Raises TableError for a malformed or overlapping contact.
+
+    `start` is the scenario's. It is needed only for a plan of ION that mixes dates with relative times.
+    """
     try:
-        text = read_text(path).text
+        return _read_plan(path, None)  # one cached plan serves all starts
+    except MixedTimesError:
+        if start is None:
+            raise
+        return _read_plan(path, unix_ns(start))
+    except TableError as error:
+        raise TableError(path, error.line, error.text.replace(FORMATS, PLAN_FORMATS)) from None
+
+
+@cached_by_file
+def _read_plan(path: Path, start_ns: int | None) -> ContactFile:
+    try:
+        read = read_text(path)
     except (OSError, ValueError):
-        text = ""  # the table reader reports the reason
+        read = Text("")  # the table reader reports the reason
+    text = read.text
     if (text and path.suffix == ".ionrc") or (not JSON_START.match(text) and ION_COMMAND.search(text)):
-        nodes, contacts, absolute, warnings = parse_ion_plan(path, text)
+        nodes, contacts, absolute, warnings = parse_ion_plan(path, text, start_ns)
+        warnings = (*filter(None, [read.controls_warning]), *warnings)
     else:
         table = TableFile(path)
         contacts, absolute = _parse_table(table)
@@ -192,6 +209,9 @@ def _parse_rows(
     for line, cells in table.below(header):
         cells.extend([""] * (width - len(cells)))
         if status_at is None or is_booked(table, line, cells[status_at]):
+            for at, meaning in ((rate_at, "the rate is unlimited"), (delay_at, "the delay is 0")):
+                if at is not None and not cells[at]:
+                    table.note_empty(line, header.names[at], meaning)
             yield ListedContact(
                 line,
                 node(cells[source_at]),

@@ -189,6 +189,8 @@ def _read_trace(path: Path, default_bytes: int) -> tuple[IntArray, IntArray, tup
         if not 0 <= at_s < MAX_TIME_S:
             raise table.refusal(line, "at_s", written, "a number of seconds, 0 or more")
         size = cells[size_at] if size_at < len(cells) else ""
+        if not size and "bytes" in header.places:
+            table.note_empty(line, header.names[size_at], f"the size is workload.transaction_bytes, {default_bytes:,}")
         count = _parse_size_bytes(table, size) if size else default_bytes
         if not 0 < count < 1 << 40:
             raise table.refusal(line, "bytes", size, "an integer, 1 or more")
@@ -241,10 +243,21 @@ def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
         raise TableError(path, header.line, "has no rows under its header")
     if _is_total(stations):
         table.warnings.append(f"{path}:{stations.pop()[0]}: summarises the rows above it, and is not read as a station")
+    for line, filled in rows[: len(stations)]:
+        for name, place in header.places.items():
+            if name not in filled:
+                table.note_empty(line, header.names[place], _default_of(name))
     table.warnings += _number_duplicate_names(path, stations)
     if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
         table.unread.clear()  # Hypatia's x, y and z repeat the position
     return StationRows(stations, table.all_warnings())
+
+
+def _default_of(column: str) -> str:
+    """Say what a station without a value in `column` gets."""
+    if column in ("id", "operator"):
+        return "the station has none"
+    return f"the default of ground_station.{f'gsl_rate_mbps.{_RATES[column]}' if column in _RATES else column} applies"
 
 
 def _number_duplicate_names(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -> Iterator[str]:

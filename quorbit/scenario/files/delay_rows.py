@@ -123,6 +123,12 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
             raise _duplicate_pair_error(table, line, pair)
         if cells[columns.centre]:
             measured.add(1, *columns.delay(table, line, cells))
+            if columns.spread is not None and not cells[columns.spread]:
+                table.note_empty(line, header.names[columns.spread], "the delay has no jitter")
+        elif repeated:
+            table.note_empty(line, header.names[columns.centre], "the ping is left out of the mean")
+        if time_at is not None and not cells[time_at]:
+            table.note_empty(line, header.names[time_at], "the row holds from the start")
     if not found:
         raise TableError(table.file, header.line, "has no rows under its header")
     for name in table.unread:

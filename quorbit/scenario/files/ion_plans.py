@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -10,7 +11,8 @@ from typing import Final, NamedTuple
 
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.tables.table_files import TableError
-from quorbit.scenario.files.time_windows import LAST_UNIX_S, check_overlaps, parse_timestamp_ns, warning_on_lines
+from quorbit.network.tables.text_files import warning_on_lines
+from quorbit.scenario.files.time_windows import LAST_UNIX_S, check_overlaps, format_timestamp, parse_timestamp_ns
 from quorbit.scenario.quantities import MAX_TIME_S
 
 LOWEST_BYTES_PER_S: Final = 1.25e-4
@@ -24,7 +26,12 @@ _SYNTAX: Final = {
 }
 _LOCAL_COMMANDS: Final = frozenset("1sxmevilhqt?^")
 """Commands that manage or query the local node, and do not change any contact."""
+_NODE: Final = re.compile(r"(\d{1,20})|(\d{1,10})\.(\d{1,10})")
 _Link = tuple[str, str]
+
+
+class MixedTimesError(TableError):
+    """A plan has both dates and times that count from the start, and the start is not known."""
 
 
 class ListedContact(NamedTuple):
@@ -39,12 +46,15 @@ class ListedContact(NamedTuple):
     ns_per_byte: float
 
 
-def parse_ion_plan(file: Path, text: str) -> tuple[list[str], list[ListedContact], bool, tuple[str, ...]]:
+def parse_ion_plan(
+    file: Path, text: str, start_ns: int | None = None
+) -> tuple[list[str], list[ListedContact], bool, tuple[str, ...]]:
     """Parse a contact plan in the format of NASA's ION software. Raises TableError for a malformed command.
 
-    Returns (node names, contacts, whether times count from 1970, warnings).
+    Returns (ascending node names, contacts, whether times count from 1970, warnings). With `start_ns`, which stands for
+    the time at which ION reads the plan, all times count from 1970.
     """
-    plan, in_other_section = _IonPlan(file), False
+    plan, in_other_section = _IonPlan(file, start_ns), False
     for line, written in enumerate(text.split("\n"), start=1):
         words = written.split()
         if words[:2] in (["##", "begin"], ["##", "end"]):  # ionstart reads the commands of several programs
@@ -53,28 +63,35 @@ def parse_ion_plan(file: Path, text: str) -> tuple[list[str], list[ListedContact
             plan.execute(line, words)
     contacts = list(plan.contacts_with_delays())
     warnings = tuple(warning_on_lines(file, lines, note) for note, lines in plan.notes.items())
-    return list(plan.nodes.values()), contacts, bool(plan.absolute), warnings
+    if start_ns is not None:
+        warnings += (f"{file}: has dates too, so relative times count from start = {format_timestamp(start_ns)}",)
+    return sorted(plan.numbers, key=plan.numbers.__getitem__), contacts, bool(plan.absolute), warnings
 
 
 class _IonPlan:
     """Builds a list of contacts from a file for ION, NASA's delay-tolerant networking software, one command
     at a time."""
 
-    def __init__(self, file: Path) -> None:
-        self.nodes: dict[str, str] = {}
-        """The number of each node without leading zeros, by its spelling in the file."""
+    def __init__(self, file: Path, start_ns: int | None) -> None:
+        self.numbers: dict[str, int] = {}
+        """The 64-bit number of each node, by its name: its first spelling, without leading zeros."""
+        self._names: dict[str | int, str] = {}
+        """The name of each node, by its spellings and by its number."""
         self.absolute: bool | None = None
         self.notes: dict[str, list[int]] = {}
         """The lines to which each warning applies."""
         self._file, self._line = file, 0
-        self._reference_ns, self._reference_is_absolute = 0, False
+        self._start_ns = start_ns
+        self._reference_ns: int | None = None
+        """The date that "@" has set, if any. Relative times count from `_offset_ns` after it, or after the start."""
+        self._offset_ns = 0
         self._entries: dict[str, dict[_Link, list[ListedContact]]] = {"contact": {}, "range": {}}
 
     def execute(self, line: int, words: Sequence[str]) -> None:
         """Apply the command on one line to the plan. Raises TableError if the command is malformed."""
         self._line, syntax = line, _SYNTAX.get((words[0], words[1])) if len(words) > 1 else None
         if words[0] == "@" and len(words) == 2:
-            self._reference_ns, self._reference_is_absolute = self._parse_time(words[1])
+            self._set_reference(words[1])
         elif syntax is None:
             if words[0] not in _LOCAL_COMMANDS:
                 self._note("this line is not a command of a contact plan, and is not read")
@@ -85,18 +102,28 @@ class _IonPlan:
         else:
             self._revise(*words)
 
+    def _set_reference(self, word: str) -> None:
+        if word == "0":  # the current time
+            self._reference_ns, self._offset_ns = None, 0
+        elif word[0] == "+":
+            self._parse_time(word)
+            self._offset_ns += round(float(word) * 1e9)
+        else:
+            self._reference_ns, self._offset_ns = self._parse_time(word)[0], 0
+
     def _add(
         self, kind: str, start: str, stop: str, source: str, target: str, value: str, confidence: str = "1"
     ) -> None:
         link = self._node(source), self._node(target)
-        if start == "-1":  # registers a node
+        if start == "-1" or (source == target and start == stop):  # registers a node; ION's briefings use the second
             return
-        if kind == "contact" and stop == "0":
+        if kind == "contact" and "0" in (start, stop):
             self._note("a hypothetical contact has no time, and is not used")
             return
         begin_ns, end_ns = self._time_ns(start), self._time_ns(stop)
         if end_ns <= begin_ns:
-            raise self._refusal("stop time", stop, f'later than the start time, "{start}"')
+            date = f", which is {format_timestamp(begin_ns)}" if self.absolute and start[0] == "+" else ""
+            raise self._refusal("stop time", stop, f'later than the start time, "{start}"{date}')
         if kind == "contact":
             entry = ListedContact(self._line, *link, begin_ns, end_ns, 0, self._ns_per_byte(value, confidence))
         elif 0 <= (range_s := _number(value)) < MAX_TIME_S:
@@ -137,7 +164,7 @@ class _IonPlan:
             own, implied = ranges.get((source, target), []), ranges.get((target, source), [])
             for contact in contacts if source != target else ():
                 during = _overlapping(own, contact) or _overlapping(
-                    implied if int(target) < int(source) else [], contact
+                    implied if self.numbers[target] < self.numbers[source] else [], contact
                 )
                 if not during:
                     self._note('the contact has no "a range", so its delay is 0; ION would not use it', contact.line)
@@ -150,11 +177,15 @@ class _IonPlan:
                         begin_ns = end_ns
 
     def _node(self, word: str) -> str:
-        if word not in self.nodes:
-            if not (word.isdecimal() and len(word) <= 20):
-                raise self._refusal("node", word, "a node number")
-            self.nodes[word] = str(int(word))
-        return self.nodes[word]
+        if word not in self._names:
+            found = _NODE.fullmatch(word)
+            if found is None or (found[2] and max(int(found[2]), int(found[3])) >= 2**32):
+                raise self._refusal("node", word, "a node number, such as 5, or ALLOCATOR.NODE, such as 1.5")
+            allocator, node = int(found[2] or 0), int(found[1] or found[3])
+            number = (allocator << 32) + node
+            name = self._names.setdefault(number, f"{allocator}.{node}" if allocator else str(node))
+            self._names[word], self.numbers[name] = name, number
+        return self._names[word]
 
     def _ns_per_byte(self, rate: str, confidence: str = "1") -> float:
         if not (bytes_per_s := _number(rate)) >= LOWEST_BYTES_PER_S:
@@ -168,8 +199,7 @@ class _IonPlan:
     def _time_ns(self, word: str) -> int:
         time_ns, absolute = self._parse_time(word)
         if self.absolute not in (None, absolute):
-            wanted = 'of the same kind as the times before it; put "@ yyyy/mm/dd-hh:mm:ss" first to use both kinds'
-            raise self._refusal("time", word, wanted)
+            raise MixedTimesError(self._file, self._line, "mixes dates with relative times; set the scenario's start")
         self.absolute = absolute
         return time_ns
 
@@ -177,7 +207,8 @@ class _IonPlan:
         """Parse an ION time such as "+60" or "2026/03/20-00:04:13" into (time in ns, whether it counts from 1970)."""
         try:
             if word[0] == "+":
-                time_ns, absolute = self._reference_ns + round(float(word) * 1e9), self._reference_is_absolute
+                origin_ns = self._start_ns if self._reference_ns is None else self._reference_ns
+                time_ns, absolute = (origin_ns or 0) + self._offset_ns + round(float(word) * 1e9), origin_ns is not None
             else:
                 time_ns, absolute = parse_timestamp_ns(word), True
         except (ValueError, OverflowError):

@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.tables.table_columns import SECONDS, Column, Header
 from quorbit.network.tables.table_files import TableError, TableFile
-from quorbit.scenario.quantities import MAX_TIME_S, in_short
+from quorbit.scenario.quantities import MAX_TIME_S
 
 # STK calls a UTC date "UTCG", and seconds since the start of its scenario "EpSec".
 _TIME_UNITS: Final = {**SECONDS, "min": 60, "h": 3600, **dict.fromkeys(("utc", "utcg", "gmt", "z", "epsec"), 1)}
@@ -63,8 +63,6 @@ _COLUMN_WITH_ZONE: Final = re.compile(
 )
 """Matches the name of a column of start times that are not in UTC, such as STK's "Start Time (LCLG)"."""
 _HEADER_ROWS: Final = 20
-_MOST_LINES: Final = 10
-"""Number of further line numbers that a warning lists; the rest are counted."""
 _SPREADSHEET_DAYS: Final = (30_000, 80_000)
 """Range of the day numbers by which spreadsheets store the dates from 1982 to 2119."""
 
@@ -250,10 +248,3 @@ def check_overlaps(
                 text = f"has a {describe(other)} that overlaps the one on line {min(one.line, other.line)}"
                 remedy = "merge the two, or remove one"
                 raise TableError(file, max(one.line, other.line), f"{text} by {overlap_s:g} s; {remedy}")
-
-
-def warning_on_lines(file: Path, lines: Sequence[int], text: str) -> str:
-    """Format one warning that applies to several lines of a file: `plan.csv:3: TEXT (also lines 5, 8)`."""
-    first, *others = lines
-    likewise = f" (also line{'s' * (len(others) > 1)} {in_short(others, _MOST_LINES)})" if others else ""
-    return f"{file}:{first}: {text}{likewise}"

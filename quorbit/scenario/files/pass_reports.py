@@ -1,0 +1,45 @@
+"""Titles in the pass reports of STK, GMAT and gpredict, which name the station and the satellite of each section."""
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+_STK_CLASS: Final = "(?:(?:Facility|Place|Satellite)-)?"
+_TITLES: Final = (
+    re.compile(r"(?:Target:|Upcoming passes for) +(?P<satellite>.+)"),
+    re.compile(r"Observer: +(?P<station>[^,]+).*"),  # gpredict adds the station's location
+    re.compile(rf"{_STK_CLASS}(?P<station>.+?)-To-{_STK_CLASS}(?P<satellite>[^:]+).*"),
+)
+_REMARK: Final = re.compile(
+    r"(?i)no access(es)? found\.?|there are no .*events.*|number of events ?:.*|lat:.* lon:.*|.*\buse only"
+)
+"""Matches the lines that say that a section is empty, count its passes, locate its station or name STK's licence."""
+_PRINTED_AT: Final = re.compile(r"\d\d? \w{3} \d{4} \d\d:\d\d:\d\d")
+"""Matches the date above a report of STK. The times of passes have decimals."""
+
+
+class ReportSections:
+    """Follows the rows of a report. `names` has the current section's station and satellite, or the reverse in STK."""
+
+    def __init__(self) -> None:
+        self.names: dict[str, str] = {}
+        self.header: Sequence[str] = ()
+        """The column names, which every section repeats."""
+        self._in_statistics = False
+
+    def read_title(self, text: str) -> bool:
+        """Take the names from `text`, and return whether it is a title."""
+        found = next(filter(None, (title.fullmatch(text) for title in _TITLES)), None)
+        if found is not None:
+            self.names |= {end: name.strip() for end, name in found.groupdict().items()}
+        return found is not None
+
+    def skips(self, cells: Sequence[str]) -> bool:
+        """Read the next row, and return whether it is anything other than a pass."""
+        first, alone = cells[0], not any(cells[1:])
+        is_title = (alone or cells[-1].endswith("Report") or first.startswith("Observer:")) and self.read_title(first)
+        if is_title or [*filter(None, cells)] == [*filter(None, self.header)]:
+            self._in_statistics = False
+            return True
+        self._in_statistics |= alone and first.endswith("Statistics")
+        return self._in_statistics or (alone and bool(_REMARK.fullmatch(first) or _PRINTED_AT.fullmatch(first)))
