@@ -4,7 +4,7 @@ import json
 import os
 import sys
 import webbrowser
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -21,6 +21,7 @@ from quorbit.commands.run_folder import link_latest, run_folder
 from quorbit.commands.saved_lines import saving_lines
 from quorbit.commands.step_scripts import is_script, run_script
 from quorbit.commands.terminal import (
+    DONE,
     FAILED,
     check_writable,
     exit_code,
@@ -134,7 +135,16 @@ def run(
         else:
             with saving_lines(save_lines, loaded.consensus.protocol):
                 result = _simulate_with_progress(loaded, begin_live)
-        return print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
+        code = print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
+        if code == DONE and not (as_json or loaded.program):
+            _print_next_steps(folder, scenario, settings_of(seed, sets))
+        return code
+
+
+def _print_next_steps(folder: Path, scenario: Path, settings: Sequence[str]) -> None:
+    sweep = command_line("quorbit", "sweep", scenario, "--sensitivity", *(("--set", *settings) if settings else ()))
+    print(f"as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
+    print(f"which assumptions decide it: {sweep}", file=sys.stderr)
 
 
 def _check_bus(bus: str, broker: str | None, save_lines: Path | None, **for_mqtt: object) -> None:

@@ -54,8 +54,7 @@ def test_each_large_effect_in_the_docs_is_declared_with_an_alternative():
     scenario = load_scenario("clients_hotstuff", BYZANTINE)
     declared = {each.topic for each in list_assumptions(scenario) if each.alternatives}
     assert len(named) >= 7
-    topics = {"TCP and QUIC": "Transport", "Byzantine satellites still relay": "Byzantine satellites"}
-    assert {(topics | {"Full blocks": "Block size"}).get(each, each) for each in named} <= declared
+    assert set(named) <= declared
     assert {"Packet loss", "Link rates", "Access delay", "Placement"} <= declared
 
 
