@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, proposed_block, rewritten
@@ -138,7 +139,8 @@ class ProposeInAdvance(Byzantine):
         for number in range(1, ADVANCE + 1):
             payload = self._part.seat.payloads(self.now_ns, 0, block)
             if isinstance(block.payload, LanePayload) and block.payload.stamp:
-                payload = dataclasses.replace(payload, stamp=block.payload.stamp)  # type: ignore[type-var]
+                stamp = block.payload.stamp
+                payload = LanePayload(payload.first, 0, 0, payload.lanes, getattr(payload, "content", UNSET), stamp)
             block = Block(block.id, Height(block.height + 1), block.view, self.me, payload)
             self._due_ns[block.id] = self.now_ns + number * self.view_timeout_ns * 4 // 5
             ahead = replace(outgoing, message=rewritten(message, block=block))

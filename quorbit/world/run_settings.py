@@ -165,7 +165,7 @@ def _share_of_link(scenario: Scenario, parts: int) -> int | None:
     if scenario.network.model != "links":
         return None
     shells = {each.name for each in scenario.shell}
-    in_orbit = all(each.on in shells for each in (*scenario.committee, *scenario.follower))
+    in_orbit = shells >= {each.on for each in scenario.committee} | {each.on for each in scenario.follower}
     bits_per_s = slowest_bits_per_s(scenario, ground=not in_orbit)
     return None if math.isinf(bits_per_s) else max(1, round(bits_per_s / 8 / parts))
 
