@@ -758,7 +758,8 @@ class Mysticeti(Replica):
             before = self._wanted.get(name.vertex)
             depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.request.in_flight else 2
             # It could also drip its history, so from the third step on the other peers are asked in turn, and at once.
-            steps = 0 if before is None else before.steps + 1
+            # A fetch of whole rounds does not depend on the author anyway.
+            steps = 0 if before is None or self._rounds_request is not None else before.steps + 1
             request = Request(self._seat, name.author, ask_ns)
             if steps > 2:
                 request = Request(self._seat, ReplicaId((name.author + steps) % self.committee.n), self.now_ns)
