@@ -60,6 +60,8 @@ def over_thin_links(protocol, sleeps_s, duration_s):
         "fault": [{"kind": "crash", "target": f"replica/{SLEEPER}", "window_s": each} for each in sleeps_s],
         "expect": {"progress_after_s": duration_s - 8},
     }
+    if protocol == "mysticeti":  # as in the other protocols, a sleeper that leads then costs a timeout
+        scenario["consensus"]["parameters"] = {"disconnect_ms": 1000 * duration_s}
     result = simulate(make_scenario(scenario), observers=[seen])
     assert result.ok, result.safety.violations
     return seen
