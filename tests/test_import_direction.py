@@ -52,6 +52,8 @@ NO_IO = {
 """What a state machine has no use for: clocks, sockets, files, chance of its own, arrays."""
 FORBIDDEN = {"consensus": NO_IO, "network": {"msgspec", "cryptography"}, "node": {"scipy", "skyfield", "sgp4"}}
 LONGEST_FUNCTION = 65
+MOST_MODULES = 35
+"""The limit for a folder, except `commands/`, which is a flat list of the commands."""
 MAY_MEET = {
     # It asks for the folder `quorbit.examples` and nothing else.
     ("quorbit.example_menu", "quorbit"),
@@ -216,6 +218,11 @@ def test_functions_stay_small() -> None:
             for node in statements(tree):
                 if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
                     assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, f"{path}: {node.name}"
+
+
+def test_folders_stay_small() -> None:
+    modules = Counter(path.parent.as_posix() for folder in MAY_KNOW for path, _ in sources(ROOT, folder))
+    assert {folder for folder, count in modules.items() if count > MOST_MODULES} <= {"quorbit/commands"}
 
 
 def test_no_two_public_classes_of_a_package_share_a_name() -> None:

@@ -17,7 +17,7 @@ from quorbit.study.design import Design, join_words
 from quorbit.study.findings import Caveat, Findings, Measure
 from quorbit.study.metric import Metric, is_metric
 from quorbit.study.row import Row
-from quorbit.study.sensitivity_answer import add_sensitivity
+from quorbit.study.sensitivity.effects import add_sensitivity
 from quorbit.study.units import DisplayUnit
 
 _DESCRIPTION: Final = (

@@ -23,7 +23,7 @@ from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.study.findings import AxisScale, Findings
 from quorbit.study.metric import Metric
 from quorbit.study.panels import THEORY, Panel, style_of
-from quorbit.study.tornado import draw_tornado
+from quorbit.study.sensitivity.tornado import draw_tornado
 
 PHONE_IN: Final = 3.7
 """Width in inches of a figure that fits on a phone at the normal text size."""

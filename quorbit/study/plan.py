@@ -17,13 +17,13 @@ from quorbit.study.analysis import analyse, name_columns, note_programs
 from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
 from quorbit.study.findings import Caveat, Change, Findings
-from quorbit.study.knee import LATENCY, THROUGHPUT, Knee
 from quorbit.study.metric import Metric, is_metric
 from quorbit.study.network_variants import worlds_of
 from quorbit.study.row import Job, Row
-from quorbit.study.saturation import add_knees, check_saturable, cross_with_loads, find_knees
-from quorbit.study.sensitivity import REPEAT, cross_with_changes, default_metric_of, shorten_runs
-from quorbit.study.sensitivity_answer import add_sensitivity
+from quorbit.study.saturation.curves import add_knees, check_saturable, cross_with_loads, find_knees
+from quorbit.study.saturation.knee import LATENCY, THROUGHPUT, Knee
+from quorbit.study.sensitivity.changes import REPEAT, cross_with_changes, default_metric_of, shorten_runs
+from quorbit.study.sensitivity.effects import add_sensitivity
 from quorbit.study.stored_study import digest_of
 from quorbit.study.study_file import Study, read_study, unread_warnings
 from quorbit.study.study_options import MergedStudy

@@ -13,7 +13,7 @@ from quorbit.escaping import command_line, latex_table, markdown_table, write_cs
 from quorbit.study.findings import Findings, Measure, Point, Sensitivity
 from quorbit.study.metric import Metric
 from quorbit.study.ranking import UNSURE_FACTOR
-from quorbit.study.sensitivity_answer import describe_refusal
+from quorbit.study.sensitivity.effects import describe_refusal
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval, limit_decimals
 
 MOST_COLUMNS: Final = 6

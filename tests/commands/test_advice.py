@@ -29,7 +29,7 @@ FILES = {
     "[consensus]\nprotocol = 'longest_chain'\n[expect]\nprogress = false\n",
 }
 ADVISING = {
-    "study/saturation.py": "sweep traced.toml --saturate --repeat 1",
+    "study/saturation/curves.py": "sweep traced.toml --saturate --repeat 1",
     "study/plan.py": "sweep programs.toml --repeat 1",
     "scenario/key_validation.py": "run elements.toml",
 }
@@ -38,7 +38,7 @@ ELSEWHERE = {
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     *(
         "study/study_options.py",
-        "study/sensitivity.py",
+        "study/sensitivity/changes.py",
         "study/tables.py",
         "scenario/overrides.py",
         "cli.py",

@@ -7,9 +7,9 @@ import pytest
 
 import quorbit
 from quorbit.cli import main
-from quorbit.study.knee import LATENCY, THROUGHPUT
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Row
+from quorbit.study.saturation.knee import LATENCY, THROUGHPUT
 from quorbit.study.tables import as_markdown
 
 LABORATORY = """

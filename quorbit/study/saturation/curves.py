@@ -18,8 +18,8 @@ from quorbit.scenario.mistakes import Mistake
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import Design, Factor, Level, join_words
 from quorbit.study.findings import Capacity, Caveat, Findings, Measure
-from quorbit.study.knee import THROUGHPUT, Knee, search_knee, with_load
 from quorbit.study.row import Job, Row
+from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_load
 from quorbit.study.sweep import Sweep
 
 LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
