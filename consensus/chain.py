@@ -9,8 +9,8 @@ buffered proposal is taken from there, and a request stops above the next block 
 Peers may lie: they can refer to blocks that do not exist, claim wrong heights, or answer with chains that never reach
 the tree. So each peer's claim is tracked separately, and every table has a size limit. When a table is full, the
 entries of the peer that fills most of it are evicted, which protects both memory and the honest peers' entries. A
-missing parent inherits its child's request and the peers that named the child. A block that arrives unasked therefore
-neither postpones the fetch nor makes the entry look like its sender's alone.
+missing parent inherits its child's request and the peers that named the child. Blocks that arrive unasked therefore
+postpone a fetch by at most Δ in all, and do not make the entry look like their sender's alone.
 """
 
 from __future__ import annotations
@@ -373,8 +373,11 @@ class ChainReplica(Replica):
         continued = kept[0]
         if lowest.request.in_flight or not continued.request.in_flight:
             continued = min(lowest, *kept, key=lambda each: each.request.first_due_ns)
-        if continued is lowest:
-            return
+            first_due_ns = continued.request.first_due_ns
+            if continued is lowest or (lowest.messages and lowest.request.due_ns <= first_due_ns + self.delta_ns):
+                # A block that a message has named itself may be in transit: all of them together may add one Δ.
+                lowest.request.first_due_ns = first_due_ns
+                return
         request, lowest.request, lowest.above = continued.request, continued.request, continued.above
         complete = len(answer.blocks) == BLOCKS_PER_ANSWER or last.height - 1 == continued.above
         if request.answered(sender, self.now_ns, sum(map(block_bytes, answer.blocks)), complete=complete):

@@ -373,15 +373,17 @@ def test_a_message_put_off_is_handled_in_the_same_event_even_if_nothing_was_emit
 
 
 @pytest.mark.parametrize("names_parents", [False, True])
-def test_blocks_that_arrive_unasked_do_not_postpone_the_fetch(names_parents):
-    blocks, late = line(9), replica()
-    tell(late, 1, Mined(blocks[8]))
-    for now_ns, block in ((50, blocks[7]), (90, blocks[6])):
-        if names_parents:
-            tell(late, 2, Mined(Block(block.parent, block.height, 99, 2, Payload(0, 0, 0))), now_ns)
-        tell(late, 2, Ancestors((block,)), now_ns)
-    assert late._fetching.timer_ns == DELTA_NS
-    assert asked(list(late.fire("fetch", DELTA_NS))) == [(1, 6)]
+def test_blocks_that_arrive_unasked_postpone_the_fetch_by_at_most_delta(names_parents):
+    (*blocks, top), late, asked_ns = line(30), replica(), []
+    tell(late, 1, Mined(top))
+    for now_ns in range(10, 3 * DELTA_NS, 10):
+        if now_ns % 40 == 0:
+            block = blocks.pop()
+            if names_parents:
+                tell(late, 2, Mined(Block(block.parent, block.height, 99, 2, Payload(0, 0, 0))), now_ns)
+            tell(late, 2, Ancestors((block,)), now_ns)
+        asked_ns += [now_ns for _ in asked(list(late.fire("fetch", now_ns)))]
+    assert DELTA_NS <= asked_ns[0] <= (1 + names_parents) * DELTA_NS
 
 
 @pytest.mark.parametrize("namers", [(1, 2), (2, 1)])
