@@ -30,6 +30,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         **dict.fromkeys(("million/1m", "million/starmind"), 60),
     },
     "Studies, for quorbit sweep": {
+        "tour": 10,
         "demo": 10,
         "committee_size": 60,
         "kuiper_forks": 60,

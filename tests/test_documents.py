@@ -45,10 +45,11 @@ def demo() -> str:
     with TemporaryDirectory() as folder, redirect_stdout(StringIO()) as output:
         assert main(["demo", "--no-nodes", "--out", folder]) == 0
         *lines, file = (line.rstrip() for line in output.getvalue().splitlines())
-        sentences, _, table = "\n".join(lines).partition("\n\n")
+        sentences, table, following = "\n".join(lines).split("\n\n")
         page = Path(file).read_text(encoding="utf-8")
-    assert sentences.partition(";")[0] in page
-    assert "<svg" in page
+    assert page.index(sentences.partition(":")[0]) < page.index("<iframe") < page.index("<svg", page.index("</iframe>"))
+    assert "committee.0" not in page.partition("<details>")[0]
+    assert following.count("  quorbit ") == 3
     return f"```\n{fill(sentences, COLUMNS)}\n\n{table}\n```"
 
 

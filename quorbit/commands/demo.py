@@ -1,30 +1,58 @@
-"""`quorbit demo`: a first study, with a table and a report."""
+"""`quorbit demo`: a first study, one of its runs on real nodes, and a page with both."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
+from quorbit.atomic_files import write_atomically
 from quorbit.commands.options import Show
-from quorbit.commands.report import report
+from quorbit.commands.progress import ProgressLine
+from quorbit.commands.run_folder import import_matplotlib, read_study_in
 from quorbit.commands.study import StudyFolder
 from quorbit.commands.study_runner import STUDIES, StudyRunOptions, run_planned_study
-from quorbit.commands.terminal import DONE, report_user_errors
+from quorbit.commands.terminal import DONE, print_page, print_table, report_user_errors, report_write_errors
+from quorbit.commands.unix_only import why_no_nodes
+
+NEXT: Final = """Try next:
+  quorbit run iridium_forks          # one run; then quorbit report opens it
+  quorbit sweep smoke --sensitivity  # which assumptions decide an answer
+  quorbit init mine --from hotstuff  # a protocol of your own, and a study of it"""
 
 
 @report_user_errors
 def demo(
     out: StudyFolder = None,
     show: Show = False,
-    no_nodes: Annotated[bool, typer.Option("--no-nodes", help="Start no real nodes, which is the default.")] = False,
+    no_nodes: Annotated[bool, typer.Option("--no-nodes", help="Leave out the run on real nodes.")] = False,
 ) -> int:
-    """Compare fibre with orbit, and write a report.
+    """Compare three protocols in orbit and over fibre.
 
-    Five replicas finalise blocks of 1 MB on an ideal network, over default TCP and over tuned TCP. To change the
-    study, copy it with: quorbit scenarios --copy demo
+    It measures propagation, forks and finality, repeats one run on real nodes, and writes a page with a globe. To
+    change the study, copy it with: quorbit scenarios --copy tour
     """
-    from quorbit.study.demo import plan_demo
+    from quorbit.report.globe.page import globe_page
+    from quorbit.study.demo import compare_on_nodes, plan_demo, shown_case
+    from quorbit.virtual.simulation import simulate
 
-    plan = plan_demo()
-    folder = out or STUDIES / plan.name
-    code = run_planned_study(plan, StudyRunOptions(workers=1, scheduler=None, out=folder, form="table"))
-    return report(folder, show=show) if code == DONE else code
+    plan, folder = plan_demo(), out or STUDIES / "demo"
+    code = run_planned_study(
+        plan, StudyRunOptions(workers=1, scheduler=None, out=folder, form="table", page_hint=False)
+    )
+    if code != DONE or (findings := read_study_in(folder)) is None:
+        return code
+    virtual, on_nodes = simulate(shown_case(plan)), ""
+    if not no_nodes:
+        with ProgressLine("repeating one run on real nodes"):
+            why = why_no_nodes()
+            on_nodes = compare_on_nodes(virtual) if why is None else f"Real nodes were left out: {why}."
+        print_table(f"\n{on_nodes}")
+    import_matplotlib()
+    from quorbit.study.study_page import study_page
+
+    with ProgressLine("drawing the page"):
+        page = study_page(findings, globe=globe_page(virtual), on_nodes=on_nodes)
+    with report_write_errors(folder, "--out"):
+        write_atomically(folder / "report.html", page)
+    print_table(f"\n{NEXT}\n")
+    print_page(folder / "report.html", show)
+    return DONE

@@ -59,6 +59,7 @@ class StudyRunOptions:
     scheduler: str | None
     out: Path | None
     form: str
+    page_hint: bool = True
 
 
 def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
@@ -114,6 +115,8 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
             print_comparison(findings, options.form)
         finally:  # store the results even if stdout is a closed pipe
             _store_study(folder, findings, jobs, rows)
+            if options.page_hint:
+                print(f"runs in {folder}; as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
     if stopped:
         return INTERRUPTED
     return DONE if findings.has_values else FAILED
@@ -184,7 +187,6 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
         print(f"{again} {runs} {why}; the same command repeats {them}", file=sys.stderr)
     if moved is not None:
         print(f"the study that was there before is in {moved}", file=sys.stderr)
-    print(f"runs in {folder}; as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
 
 
 def _repetition_counts(study: "Study") -> Iterator[int]:

@@ -245,8 +245,8 @@ class Fault(_WithDeclared):
     """kind = "byzantine": Share of the others' traffic that the target's satellites drop, as in a blackhole. When left
     out, they relay faithfully."""
     avoid_after_s: Annotated[Instant | None, Label("Time until rerouting")] = None
-    """kind = "blackhole", or with `relay_loss`: Time in seconds after which routing notices. From then on the target is
-    in an outage, which also cuts off a replica there. When left out, routing never notices."""
+    """Time in seconds after which routing notices a blackhole, or `relay_loss`. From then on the target is in an
+    outage, which also cuts off a replica there. When left out, routing never notices."""
     habits: Annotated[Habits | None, Label("Message rules")] = None
     """behaviour = "assembler": Rules for sending messages, as `quorbit fuzz` writes them. Each rule names a message
     type of the protocol and how the replica sends it, such as "Timeout to=leader late=0.5 copies=100". When left out,

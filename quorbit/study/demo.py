@@ -1,53 +1,101 @@
-"""The study that `quorbit demo` runs: finality over fibre and in orbit, with different TCP settings."""
+"""The parts of `quorbit demo`: the study `tour` with a sentence of its own, and one of its cases on real nodes."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
-import msgspec
+from msgspec.structs import replace
 
-from quorbit.checks.caveats import NO_TRANSPORT
 from quorbit.example_menu import STUDIES
-from quorbit.study.findings import Findings
+from quorbit.scenario import Scenario
+from quorbit.study.findings import Findings, Measure, Point
 from quorbit.study.plan import Plan, plan_study
 from quorbit.study.row import Row
 
+if TYPE_CHECKING:
+    from quorbit.result.model import Result
 
-def describe_finality(finality_ms: Mapping[tuple[str, str], float]) -> str:
-    """Compare the demo's finality times in a sentence. A key is a pair such as ("In orbit", "Tuned TCP")."""
-    default, tuned = finality_ms["In orbit", "Default TCP"], finality_ms["In orbit", "Tuned TCP"]
-    fibre = finality_ms["Over fibre", "Tuned TCP"]
+NODE_PROCESSES: Final = 2
+_PLACES: Final = ("In orbit", "Over fibre")
+
+
+def describe_tour(propagation: Sequence[Point], finality: Sequence[Point], forks: Sequence[Point]) -> str:
+    """Answer the tour's question in one sentence. Each argument is the point in orbit, then that over fibre."""
+
+    def both(points: Sequence[Point], unit: str, scale: float = 1) -> str:
+        orbit, fibre = (scale * (point.mean or 0) for point in points)
+        return f"{orbit:,.0f} against {fibre:,.0f} {unit}"
+
+    def overlap(points: Sequence[Point]) -> bool:
+        return max(point.start or 0 for point in points) <= min(point.end or 0 for point in points)
+
+    close = all(map(overlap, (propagation, finality, forks)))
     return (
-        f"In orbit, a block of 1 MB is final after {tuned:,.0f} ms over tuned TCP; default TCP takes"
-        f" {default / tuned:.1f} times as long, and tuned TCP over fibre {fibre / tuned:.1f} times."
+        f"{'Orbit and worldwide fibre come out close' if close else 'Orbit against worldwide fibre'}: a block reaches"
+        f" 90 % of ten replicas in {both(propagation, 'ms')}, PBFT finalises it in {both(finality, 'ms')}, and a"
+        f" longest chain forks at {both(forks, '%', 100)} of its heights."
     )
 
 
-class _DemoPlan(Plan):
+class _TourPlan(Plan):
     def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
-        """Analyse the demo's runs, and replace the generic summary with a sentence written for the demo.
-
-        The caveat of a missing transport is removed, because the demo includes an ideal network on purpose.
-        """
-        findings = super().analyse([_without_transport_caveat(row) for row in rows], command)
-        committees, transports = self.design.factors
-        finality_ms = {
-            (committees.levels[committee].text, transports.levels[transport].text): mean
-            for name, (committee, transport) in self.design.variants.items()
-            if (mean := findings.points[name].mean) is not None
-        }
-        if len(finality_ms) < len(self.design.variants):
+        """Analyse the runs, and replace the general verdict and its advice on more repetitions by one sentence."""
+        findings = super().analyse(rows, command)
+        propagation, forks, finality = findings.columns.values()
+        if any(point.mean is None for measure in findings.columns.values() for point in measure.variants):
             return findings
-        sentences = [describe_finality(finality_ms), findings.sentences[-1]]  # the last explains the intervals
-        return msgspec.structs.replace(findings, sentences=sentences, verdict=" ".join(sentences))
 
+        def points(measure: Measure, protocol: str) -> list[Point]:
+            return [measure.points[f"{protocol} {place}"] for place in _PLACES]
 
-def _without_transport_caveat(row: Row) -> Row:
-    warnings = [each for each in row.warnings if each != NO_TRANSPORT.warning]
-    return msgspec.structs.replace(
-        row, warnings=warnings, caveats=[each for each in row.caveats if each != NO_TRANSPORT]
-    )
+        answer = describe_tour(points(propagation, "PBFT"), points(finality, "PBFT"), points(forks, "Longest chain"))
+        sentences = [answer, findings.sentences[-1]]  # the last explains the intervals
+        columns = {
+            name: replace(measure, caveats=[each for each in measure.caveats if each.kind != "wide"])
+            for name, measure in findings.columns.items()
+        }
+        caveats = [each for each in findings.caveats if each.kind != "wide"]
+        return replace(findings, sentences=sentences, verdict=" ".join(sentences), columns=columns, caveats=caveats)
 
 
 def plan_demo() -> Plan:
-    return _DemoPlan(**vars(plan_study(STUDIES / "demo.toml", {})))
+    return _TourPlan(**vars(plan_study(STUDIES / "tour.toml", {})))
+
+
+def shown_case(plan: Plan) -> Scenario:
+    """Return the run that the demo shows on the globe and repeats on real nodes: the first of PBFT in orbit."""
+    scenario = next(job.scenario for job in plan.sweep.jobs(1) if job.variant == "PBFT In orbit")
+    mqtt = scenario.mqtt.model_copy(update={"clock": "wall", "lateness_budget_ms": 50.0})
+    return scenario.model_copy(update={"title": "PBFT on ten satellites", "mqtt": mqtt})
+
+
+def compare_on_nodes(virtual: Result) -> str:
+    """Repeat a run on real node processes by the wall clock. Return a sentence on both, or on why that failed."""
+    from quorbit.launch import LaunchError
+    from quorbit.launch.brokers import choose_broker
+    from quorbit.launch.launcher import Options, simulate_on_nodes
+
+    try:
+        options = Options(broker=choose_broker(), processes=NODE_PROCESSES, tell=lambda sentence: None)
+    except ValueError as error:
+        return f"Real nodes were left out, because {error}."
+    try:
+        real = simulate_on_nodes(virtual.scenario, virtual.sky, options)
+    except (LaunchError, OSError) as error:
+        return f"Real nodes could not run on this machine: {str(error).splitlines()[0]}"
+    if real.partial:
+        raise KeyboardInterrupt
+    return describe_comparison(real, virtual)
+
+
+def describe_comparison(real: Result, virtual: Result) -> str:
+    ours, theirs = real.consensus.finality_ms, virtual.consensus.finality_ms
+    if real.invalid is not None or ours is None or theirs is None:
+        return "This machine was too busy to repeat a run on real node processes in real time; try again later."
+    return (
+        f"One run of PBFT in orbit, repeated on {NODE_PROCESSES} real node processes, finalised a block in"
+        f" {ours.p50:,.1f} ms by the wall clock, against {theirs.p50:,.1f} ms in virtual time"
+        f" ({round(ours.p50, 1) - round(theirs.p50, 1):+,.1f} ms, median of {ours.count} blocks)."
+        " The difference is what the code takes on this machine; the network is the same model."
+    )

@@ -13,10 +13,13 @@ from quorbit.study.findings import Findings
 from quorbit.study.tables import make_tables
 
 
-def study_page(findings: Findings) -> str:
+def study_page(findings: Findings, *, globe: str = "", on_nodes: str = "") -> str:
+    """Render the page. The demo adds the HTML of a `globe`, and a sentence on its run `on_nodes`."""
     drawable = is_drawable(findings)
     return page_template(Path(__file__).with_name("study.html")).render(
         study=findings,
+        globe=globe,
+        on_nodes=on_nodes,
         style=Markup(report_style()),
         details=" ".join(sentence for sentence in findings.sentences if sentence != findings.answer),
         chart=Markup(chart_svg(findings) if drawable else ""),

@@ -1,19 +1,53 @@
-"""The plan and the sentence of the demo. tests/test_documents.py runs the command for the README."""
+"""The plan and the sentences of the demo. tests/test_documents.py runs the command for the README."""
 
-from quorbit.study.demo import describe_finality, plan_demo
+from types import SimpleNamespace
+
+import pytest
+
+from quorbit import simulate
+from quorbit.example_menu import STUDIES
+from quorbit.study.demo import compare_on_nodes, describe_comparison, describe_tour, plan_demo, plan_study, shown_case
 
 
-def test_the_sentence_follows_the_measurements() -> None:
-    measured = {("In orbit", "Tuned TCP"): 2000, ("In orbit", "Default TCP"): 3000, ("Over fibre", "Tuned TCP"): 1000}
-    assert describe_finality(measured) == (
-        "In orbit, a block of 1 MB is final after 2,000 ms over tuned TCP; default TCP takes 1.5 times as long, and"
-        " tuned TCP over fibre 0.5 times."
+def points(*means, half=0.1):
+    return [SimpleNamespace(mean=mean, start=mean * (1 - half), end=mean * (1 + half)) for mean in means]
+
+
+def test_the_sentence_follows_the_measurements():
+    assert describe_tour(points(80, 90), points(2000, 2100), points(0.1, 0.12)) == (
+        "Orbit and worldwide fibre come out close: a block reaches 90 % of ten replicas in 80 against 90 ms, PBFT"
+        " finalises it in 2,000 against 2,100 ms, and a longest chain forks at 10 against 12 % of its heights."
     )
+    assert "close" not in describe_tour(points(80, 160), points(2000, 2100), points(0.1, 0.12))
 
 
-def test_each_leader_has_several_turns_in_every_variant() -> None:
-    """A leader's first blocks find cold connections under any TCP, so they must not decide the median."""
+def test_the_tour_has_a_warm_transport_everywhere():
     variants = plan_demo().sweep.variants.values()
+    assert len({(each.consensus.protocol, each.committee[0].on) for each in variants}) == 6
+    assert {(each.network.transport.kind, each.network.transport.warm) for each in variants} == {("tcp", True)}
+
+
+def test_a_late_run_on_real_nodes_gives_no_number():
+    def result(p50, invalid=None):
+        return SimpleNamespace(
+            invalid=invalid, consensus=SimpleNamespace(finality_ms=SimpleNamespace(p50=p50, count=5))
+        )
+
+    assert "(+3.1 ms, median of 5 blocks)" in describe_comparison(result(175.54), result(172.36))
+    assert "too busy" in describe_comparison(result(900, "late"), result(172.36))
+
+
+@pytest.mark.validate
+def test_the_shown_case_runs_on_real_nodes_by_the_wall_clock():
+    virtual = simulate(shown_case(plan_demo()))
+    assert (virtual.scenario.mqtt.clock, virtual.warnings) == ("wall", [])
+    sentence = compare_on_nodes(virtual)
+    assert "too busy" in sentence or "in virtual time (+" in sentence
+
+
+def test_each_leader_has_several_turns_in_the_study_of_transports():
+    """A leader's first blocks find cold connections under any TCP, so they must not decide the median."""
+    variants = plan_study(STUDIES / "demo.toml", {}).sweep.variants.values()
     assert len({(each.committee[0].on, each.network.transport) for each in variants}) == 6
     for each in variants:
         slowest_block_s = each.consensus.parameters["block_interval_ms"] / 1000 + 1.4
