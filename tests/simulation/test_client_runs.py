@@ -392,11 +392,11 @@ def test_a_restarted_replica_still_has_its_mempool(tmp_path: Path, protocol: str
 
 
 def cheating(change: Any) -> type[Pbft]:
-    """PBFT whose payloads are not what the mempool gave."""
+    """PBFT whose payloads are not what the mempool gave, and whose voters do not check them."""
 
     class Cheat(Pbft):
         def __init__(self, seat: Seat) -> None:
-            super().__init__(replace(seat, payloads=changed(seat.payloads)))
+            super().__init__(replace(seat, payloads=changed(seat.payloads), valid=lambda *_: True))
 
     def changed(honest: Payloads) -> Payloads:
         def payloads(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
