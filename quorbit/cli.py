@@ -29,14 +29,16 @@ GROUPS: Final = {
     "Get started": {"demo": "demo", "scenarios": "scenarios", "run": "run", "report": "report", "doctor": "doctor"},
     "Inspect a run": {"view": "view", "trace": "tracing", "plot": "plot", "export": "export"},
     "Run studies": {"sweep": "study", "compare": "study", "reproduce": "reproduce"},
-    "Analyse a scenario": {"sky": "sky", "bound": "bound", "schema": "json_schema"},
+    "Analyse a scenario": {"sky": "sky", "bound": "bound"},
     "Develop a protocol": {"protocols": "protocols", "init": "init", "fuzz": "fuzz"},
     "Use a chain": {"serve": "serve", "transfer": "ledger_client", "balance": "ledger_client"},
-    "Run real processes": {"emulate": "emulate", "node": "node"},
+    "Run real processes": {"emulate": "emulate"},
 }
 """The commands as `quorbit --help` groups them. Each maps to the module in `quorbit/commands/` that defines a function
 of the same name."""
-FILES: Final = {name: file for group in GROUPS.values() for name, file in group.items()}
+FOR_PROGRAMS: Final = {"schema": "json_schema", "node": "node"}
+"""Commands that only programs call. `quorbit --help` leaves them out."""
+FILES: Final = {name: file for group in (*GROUPS.values(), FOR_PROGRAMS) for name, file in group.items()}
 BROKEN_PIPE: Final = 141
 """The exit code of a process that SIGPIPE ended, which is what `quorbit schema | head` expects."""
 

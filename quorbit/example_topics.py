@@ -4,13 +4,15 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
-    "Start here": {"smoke": 1, "starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
+    "Start here": {"orbit_pbft": 2, "orbit_forks": 2, "orbit_clients": 2, "smoke": 1},
+    "On an ideal network": {"starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
     "Applications": {"ledger": 3},
     "Committees that change": {"above_europe": 10},
     "Between cities": {"fibre_pbft": 10, "ground_relay_pbft": 20, "bent_pipe": 5},
     "Longest chains and large blocks": {"mining_starlink": 10, "internet_gossip": 5, "big_blocks_starlink": 10},
     "Few satellites": {"booked_passes": 5, "five_satellites": 10, "no_ground_station": 30},
     "Faults and attacks": {
+        "hijacked_relays": 2,
         "byzantine_operator": 5,
         "raft_in_orbit": 10,
         "attacks/tail_forking": 5,
@@ -68,6 +70,11 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
 }
 """Topic -> example name -> running time in seconds on one core. Most times are order-of-magnitude estimates."""
+FIRST: Final = (
+    *("orbit_pbft", "orbit_forks", "orbit_clients", "smoke", "booked_passes", "hijacked_relays"),
+    *("tour", "committee_size", "kuiper_forks", "claims/location"),
+)
+"""What `quorbit scenarios` shows without `--all`. The scenarios among them run without a warning."""
 
 
 def group_by_topic(names: Iterable[str]) -> dict[str, dict[str, float | None]]:

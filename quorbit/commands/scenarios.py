@@ -16,7 +16,7 @@ from quorbit.commands.options import AsJson, complete_example
 from quorbit.commands.terminal import DONE, WIDE, print_json
 from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, ExampleStudy, all_examples
-from quorbit.example_topics import group_by_topic
+from quorbit.example_topics import FIRST, group_by_topic
 
 _TEXTS = ("title", "question", "expectation")
 
@@ -30,26 +30,27 @@ def scenarios(
             autocompletion=complete_example,
         ),
     ] = None,
+    everything: Annotated[bool, typer.Option("--all", help="List all examples, as --json always does.")] = False,
     as_json: AsJson = False,
 ) -> int:
     """List or copy the example scenarios and studies."""
     if copy is None:
-        _list_examples(as_json)
+        _list_examples(everything or as_json, as_json)
     else:
         _copy_example(copy)
     return DONE
 
 
-def _list_examples(as_json: bool) -> None:
+def _list_examples(everything: bool, as_json: bool) -> None:
     """Print each example's name, running time and question, grouped by topic."""
     examples = all_examples()
-    topics = group_by_topic(examples)
+    topics = group_by_topic(examples if everything else FIRST)
     if as_json:
         about = {name: {"topic": topic, "about_s": each[name]} for topic, each in topics.items() for name in each}
         print_json([{**_described(example), **about[name]} for name, example in examples.items()])
         return
     width = min(shutil.get_terminal_size().columns, WIDE) if sys.stdout.isatty() else WIDE
-    indent = max(map(len, examples)) + 1
+    indent = max(len(name) for times in topics.values() for name in times) + 1
     for topic, times in topics.items():
         print(f"{topic}:")
         for name, time_s in times.items():
@@ -60,7 +61,9 @@ def _list_examples(as_json: bool) -> None:
                 textwrap.fill(head + _shown(examples[name]), width, subsequent_indent=hanging, break_on_hyphens=False)
             )
         print()
-    print("Times are rough, for one core. Begin with: quorbit run smoke")
+    print("Times are rough, for one core. Begin with: quorbit run orbit_pbft")
+    if not everything:
+        print(f"quorbit scenarios --all lists {len(examples) - len(FIRST)} more, such as iridium_forks.")
 
 
 def _command(example: Example) -> str:

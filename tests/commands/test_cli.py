@@ -147,12 +147,13 @@ def test_options_that_take_several_values(words, spread):
 def test_help_and_version(capsys):
     assert main([]) == 0
     help_text = capsys.readouterr().out
-    assert all(f"  {command} " in help_text for command in ("run", "sky", "bound", "protocols", "schema"))
+    assert all(f"  {command} " in help_text for command in ("run", "sky", "bound", "protocols"))
+    assert not any(f"  {command} " in help_text for command in ("schema", "node"))
     assert main(["--version"]) == 0
     assert capsys.readouterr().out.startswith("quorbit ")
 
 
-@pytest.mark.parametrize("name", FILES)
+@pytest.mark.parametrize("name", [name for name in FILES if name not in ("schema", "node")])
 def test_the_list_of_commands_has_the_complete_summary_of_each(capsys, name):
     assert main(["--help"]) == 0
     listed = " ".join(capsys.readouterr().out.partition(f"\n  {name} ")[2].partition("\n")[0].split())

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import ScenarioError, load_scenario
+from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.example_menu import FOLDER, Example, all_examples, example_names
-from quorbit.example_topics import TOPICS
+from quorbit.example_topics import FIRST, TOPICS
 from quorbit.study.plan import plan_study
 
 TINY = 'title = "mine"\n[[committee]]\non = "laboratory"\ncount = 4\n[network]\nmodel = "fixed"\ndelay_ms = 100\n'
@@ -86,11 +86,11 @@ def test_a_wrong_name_is_one_sentence(name: str, why: str) -> None:
 
 
 def test_the_list_has_each_example_with_its_question(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["scenarios"]) == 0
+    assert main(["scenarios", "--all"]) == 0
     text = capsys.readouterr().out
     assert max(map(len, text.splitlines())) <= 120
     entries = {line.split()[0]: line for line in text.splitlines() if re.match(r"  \w", line)}
-    assert text.startswith("Start here:\n  smoke ")
+    assert text.startswith("Start here:\n  orbit_pbft ")
     assert sorted(entries) == sorted(all_examples())
     assert len(entries) == len(list(FOLDER.rglob("*.toml")))
     assert {name for times in TOPICS.values() for name in times} == set(entries), "each example has a topic"
@@ -98,6 +98,20 @@ def test_the_list_has_each_example_with_its_question(capsys: pytest.CaptureFixtu
     words = " ".join(text.split())
     assert all(example.text("question") in words for example in all_examples().values())
     assert words.count("Needs a file of your own: --set shell.0.file=PATH") == 1
+
+
+def test_the_short_list_says_how_many_more_there_are(capsys):
+    assert main(["scenarios"]) == 0
+    text = capsys.readouterr().out
+    assert sorted(re.findall(r"^  (\S+)", text, re.MULTILINE)) == sorted(FIRST)
+    assert f"--all lists {len(all_examples()) - 10} more" in text
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("name", sorted({*FIRST} & {*example_names()}))
+def test_the_first_examples_need_no_warning(name):
+    result = simulate(load_scenario(name))
+    assert (result.ok, result.warnings) == (True, [])
 
 
 def test_the_list_as_json(capsys: pytest.CaptureFixture[str]) -> None:
