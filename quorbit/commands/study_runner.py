@@ -169,6 +169,7 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
 
     If a variant has failed runs, the scenario of its first failed run is saved too.
     """
+    from quorbit.study.metric import SUCCESS
     from quorbit.study.run_table import tabulate_runs
     from quorbit.study.stored_study import write_study
 
@@ -178,7 +179,8 @@ def _store_study(folder: Path, study: "Findings", jobs: "Sequence[Job]", rows: "
     with report_write_errors(folder, "--out"):
         scenarios = {file: failed[variant].scenario.toml() for variant, file in files.items()}
         moved = write_study(folder, study, tabulate_runs(rows.of(jobs), jobs, study.design), scenarios)
-    for variant, file in files.items():
+    # Failed runs are the data of a success rate, so one example is enough.
+    for variant, file in list(files.items())[: 1 if study.metric == SUCCESS else None]:
         repeat = command_line("quorbit", "run", folder / file)
         print(f"repeat a failed run of {study.design.label(variant)} with: {repeat}", file=sys.stderr)
     if again := sum(row.outside for row in made.values()):

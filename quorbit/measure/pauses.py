@@ -15,6 +15,8 @@ from quorbit.time_units import format_duration
 STALL_FACTOR: Final = 4
 """A stall is reported if the last pause exceeds this multiple of the usual pause. With mined blocks, about 1 run in
 3,000 ends in such a pause at random."""
+STALLED: Final = "nothing new was committed after"
+"""The beginning of the warning of a stall, by which studies recognise it."""
 
 
 def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | None, until_ns: int) -> IntArray:
@@ -48,4 +50,4 @@ def standstill_warning(
     usual_ns = max(mean_ns, 0.0 if finality_ms is None else finality_ms.p50 * MS)
     if last_ns > STALL_FACTOR * usual_ns + timeout_ns:
         since, lasted = (format_duration(round(each / 1e9, 2)) for each in (until_ns - last_ns, last_ns))
-        yield f"nothing new was committed after {since}, in the last {lasted} of the run"
+        yield f"{STALLED} {since}, in the last {lasted} of the run"

@@ -56,7 +56,7 @@ def analyse(
         design=design,
         columns={name: measures[key] for name, key in columns.items()},
         x=measures.get(x_metric),
-        warnings=group_warnings(rows),
+        warnings=group_warnings(rows, metric),
     )
 
 

@@ -161,15 +161,18 @@ class Writer:
         apart = self.comparison.find_differences(curve)
 
         def differ(one: str, other: str) -> bool:
-            if self.comparison.repetitions < 2 and not self.metric.is_share:  # nothing can be tested
+            if self.comparison.repetitions < 2 and not (
+                self.metric.is_share or self.metric.is_success
+            ):  # nothing can be tested
                 return not math.isclose(means[one], means[other], rel_tol=NEGLIGIBLE)
             return frozenset((one, other)) in apart
 
         def value(name: str) -> str:
-            return self.value(name, interval=False)
+            return self.value(name, interval=self.metric.is_success)
 
         ends = drop_shared_words([design.level(first).text, design.level(last).text])
-        span = f"as the {design.axis.label.noun} grows from {' to '.join(ends)}"
+        label = design.axis.label
+        span = f"as the {'number of ' * (label.noun == label.counts)}{label.noun} grows from {' to '.join(ends)}"
         lowest, highest = min(curve, key=means.__getitem__), max(curve, key=means.__getitem__)
         for turn, there, back in ((highest, "rises", "falls"), (lowest, "falls", "rises")):
             if turn not in (first, last) and differ(turn, first) and differ(turn, last):
@@ -287,6 +290,8 @@ class Writer:
 
     def format_ratios(self, who: str, ratios: Sequence[float], *, plural: bool = False) -> str:
         times = " to ".join(dict.fromkeys(map(three_digits, (min(ratios), max(ratios)))))
+        if self.metric.is_success:
+            return f"{who} {'succeed' if plural else 'succeeds'} {times} times as often"
         if self.metric.label.unit in ("ms", "s"):
             return f"{who} {'take' if plural else 'takes'} {times} times as long"
         return f"{who} {'have' if plural else 'has'} {times} times as much"

@@ -14,12 +14,13 @@ from statistics import mean, median
 from typing import Final
 
 from quorbit.checks.caveats import CLUSTERED, RunCaveat
+from quorbit.measure.pauses import STALLED
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import named_replicas
 from quorbit.scenario.labels import Label
 from quorbit.study.design import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning
-from quorbit.study.metric import Metric, Numbers
+from quorbit.study.metric import SUCCESS, Metric, Numbers
 from quorbit.study.row import Row
 from quorbit.time_units import format_duration
 
@@ -60,7 +61,7 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
     valid = {name: [row for row in rows if row.ok] for name, rows in runs.items()}
     stopped = dict(_find_stopped(valid)) if metric.among else {}
     unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
-    found = [*_describe_stopped(stopped), *_find_partitions(runs)]
+    found = [*_describe_stopped(stopped), *(() if metric.is_success else _find_partitions(runs))]
     for key, among in metric.among:
         went_on = {name: rows for name, rows in valid.items() if name not in stopped}
         progress = {name: each for name, rows in went_on.items() if (each := _measure_progress(rows, key, among))}
@@ -227,7 +228,7 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     reasons: dict[str, dict[str, int]] = {}
     repetitions = len({row.repetition for rows in runs.values() for row in rows})
     for name, rows in runs.items():
-        lacking = [row for row in rows if not row.ok or metric.key not in row.numbers]
+        lacking = [row for row in rows if metric.value(row.numbers, ok=row.ok) is None]
         if count := len(lacking) + repetitions - len(rows):
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
             similar = next((other for other in reasons if _normalise_warning(other) == _normalise_warning(why)), why)
@@ -307,12 +308,16 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
 # Warnings of runs
 
 
-def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
-    """Collect the warnings of all runs, and merge warnings whose texts differ only in numbers and endpoint names."""
+def group_warnings(rows: Iterable[Row], metric: str = "") -> list[RunWarning]:
+    """Collect the warnings of all runs, and merge warnings whose texts differ only in numbers and endpoint names.
+
+    If `metric` is the success rate, stalls are its data and get no warning.
+    """
     groups: dict[tuple[str, int], list[tuple[str, str]]] = {}
     for row in rows:
         seen: list[str] = []
         in_footnotes = {caveat.warning for caveat in row.caveats if not caveat.detail}
+        in_footnotes |= {text for text in row.warnings if metric == SUCCESS and text.startswith(STALLED)}
         # Similar warnings of one run are about different things, such as two faults.
         for text in (text for text in row.warnings if text not in in_footnotes):
             groups.setdefault((skeleton := _normalise_warning(text), seen.count(skeleton)), []).append(

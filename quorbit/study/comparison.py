@@ -27,6 +27,7 @@ from quorbit.study.ranking import (
     rank_variants,
 )
 from quorbit.study.row import Row
+from quorbit.study.success import estimate_success, widen_ratio
 
 LEAST_IN_GRID: Final = 6
 """The number of variants from which a study of several varied keys adds `row` and `column` to its JSON and CSV."""
@@ -52,7 +53,7 @@ class Comparison:
     design: Design
     runs: Runs
     values: Mapping[str, Sequence[float | None]]
-    """Each variant's value in each repetition; None if the run failed or lacks the metric."""
+    """Each variant's value in each repetition; None if the run has none."""
     caveats: Caveats
     standings: Sequence[Contender]
     """All variants, best first."""
@@ -69,9 +70,10 @@ class Comparison:
         for row in rows:
             runs[row.variant].append(row)
         repetitions = sorted({row.repetition for row in rows})
-        found = {(row.variant, row.repetition): row.numbers.get(metric) for row in rows if row.ok}
+        chosen = Metric(metric)
+        found = {(row.variant, row.repetition): chosen.value(row.numbers, ok=row.ok) for row in rows}
         values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
-        unranked = cls(Metric(metric), over, design, runs, values, find_caveats(Metric(metric), runs, design), ())
+        unranked = cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design), ())
         return replace(unranked, standings=unranked.rank(list(runs)))
 
     @property
@@ -88,15 +90,22 @@ class Comparison:
         unranked = [name for name in names if name in self.caveats.unranked]
         values = {name: self.values[name] for name in names}
         ranked = rank_variants(
-            values, higher_is_better=self.metric.more_is_better, unranked=unranked if len(unranked) < len(names) else ()
+            values,
+            higher_is_better=self.metric.more_is_better,
+            unranked=unranked if len(unranked) < len(names) else (),
+            binary=self.metric.is_success,
         )
         counted = [self._pool_shares(each) for each in ranked]
+        if self.metric.is_success:
+            return [counted[0], *(widen_ratio(each, counted[0].estimate) for each in counted[1:])]
         return [self._clip_intervals(each, counted[0].estimate) for each in counted]
 
     def against(self, name: str, reference: str) -> Contender:
         """Compare one variant with another, repetition by repetition."""
         means = [self.estimates[name], self.estimates[reference]]
-        return compare_paired(name, self.values[name], self.values[reference], means, self.metric.is_share)
+        binary = self.metric.is_success
+        found = compare_paired(name, self.values[name], self.values[reference], means, self.metric.is_share, binary)
+        return widen_ratio(found, means[1]) if binary and name != reference else found
 
     def find_differences(self, names: Collection[str]) -> set[frozenset[str]]:
         """Return the pairs of variants among `names` whose values clearly differ.
@@ -111,11 +120,15 @@ class Comparison:
             for other in names
             if found[one].high < found[other].low and found[one].mean < (1 - NEGLIGIBLE) * found[other].mean
         }
-        return disjoint | find_differences({name: self.values[name] for name in names})
+        return disjoint | find_differences({name: self.values[name] for name in names}, self.metric.is_success)
 
     def within(self, share: float) -> bool:
-        """Return True if every variant's interval is within `share` of its mean, such as 0.02 for ±2 %."""
-        return all(found.half <= share * abs(found.mean) for found in self.estimates.values() if found.count)
+        """Return True if every variant's interval is within `share` of its mean, such as 0.02 for ±2 %.
+
+        For the success rate, which may be 0, these are percentage points.
+        """
+        found = (each for each in self.estimates.values() if each.count)
+        return all(each.half <= share * (1.0 if self.metric.is_success else abs(each.mean)) for each in found)
 
     def advise_until(self, unsettled: Iterable[Contender]) -> str:
         """Return the option, such as "--until 2%", under which the ratios of these variants become clear.
@@ -128,7 +141,10 @@ class Comparison:
             return math.log(high / low) / 2 if low > 0 else (high - low) / 2 / abs(mean or 1)
 
         means = (each for each in self.estimates.values() if each.count > 1)
-        widest, narrowing = max(relative_half(each.mean, each.low, each.high) for each in means), 1.0
+        halves = (
+            each.half if self.metric.is_success else relative_half(each.mean, each.low, each.high) for each in means
+        )
+        widest, narrowing = max(halves), 1.0
         for each in unsettled:
             off = abs(math.log(each.ratio)) if each.ratio > 0 else 1.0
             enough = max(off, math.log(UNSURE_FACTOR) - off)
@@ -181,6 +197,8 @@ class Comparison:
         """Return `contender` with a rate, such as the fork rate, recomputed from all its runs together."""
         # The counts are summed over all repetitions, because one repetition may have too few events for a good
         # estimate.
+        if self.metric.is_success and (count := contender.estimate.count):
+            return replace(contender, estimate=estimate_success(sum(filter(None, self.values[contender.name])), count))
         if not self.metric.is_share:
             return contender
         keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]

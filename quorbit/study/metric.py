@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from functools import cache, cached_property
 from typing import Final, get_args, get_origin
 
-from quorbit.measure.result_structs import LESS, MORE, OutOf
+from quorbit.measure.result_structs import LESS, MORE, AtMost, OutOf
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.result.schema import Definition, all_keys, definitions
 from quorbit.scenario.labels import PERCENT, Label
@@ -24,6 +24,9 @@ PREDICTED: Final = {
 """For each metric with a theoretical value, the result key that holds that value."""
 USUAL: Final = (".p50", ".value")
 """Suffixes of the statistics that are suggested first when a user names a metric without a statistic."""
+SUCCESS: Final = "success_rate"
+"""The share of repetitions that stayed safe and made progress. A single run has 1 or 0."""
+_UNDECLARED: Final = Definition("", float, True, True, "", "", "", False, None, None, False, ())
 Numbers = Mapping[str, float]
 """The numeric results of one run, by dotted key."""
 
@@ -85,6 +88,14 @@ class Metric:
         return tuple((each.got or own, each) for each in self._definition.among)
 
     @property
+    def is_success(self) -> bool:
+        return self.key == SUCCESS
+
+    def value(self, numbers: Numbers, *, ok: bool) -> float | None:
+        """Return a run's value, given its metrics. A run that failed a check counts only for the success rate."""
+        return numbers.get(self.key) if ok or self.is_success else None
+
+    @property
     def is_share(self) -> bool:
         """True if the metric is a proportion of counted events, such as the fork rate."""
         return self.key.endswith("_rate.value")
@@ -118,7 +129,7 @@ def is_metric(key: str) -> bool:
 @cache
 def _metric_definitions() -> dict[str, Definition]:
     """Return the definition of every metric by dotted key. A `*` in a key matches any name."""
-    return dict(_numbers())
+    return dict(_numbers()) | {SUCCESS: _UNDECLARED._replace(better=MORE.which, limit=AtMost(1.0))}
 
 
 def _numbers() -> Iterator[tuple[str, Definition]]:

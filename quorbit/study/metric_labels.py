@@ -105,7 +105,8 @@ _STATISTICS: Final = {
     "of": "base of the {}",
 }
 _SHARES: Final = re.compile(
-    r"_share$|utilisation(\.(p\d+|mean|max))?$|_rate\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
+    r"_share$|^success_rate$|utilisation(\.(p\d+|mean|max))?$"
+    r"|_rate\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
 )
 _TRANSACTIONS: Final = ("transactions_per_s", "submitted_per_s", "backlog_growth_per_s", "backlog_growth_se")
 _OBVIOUS: Final = ("consensus", "network", "workload")

@@ -15,6 +15,7 @@ from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocato
 from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES
 from quorbit.study.design import Design
 from quorbit.study.findings import AxisScale, Findings, Measure
+from quorbit.study.metric import SUCCESS
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -80,7 +81,9 @@ class Panel:
                 theory[tuple(known)] = style["color"] if is_own else DIM
         for line, colour in theory.items():
             axes.plot(*zip(*line, strict=True), color=colour, zorder=1, **THEORY)
-        _scale_values(axes, "y", [*ys.values(), *((y, y, y) for line in theory for _, y in line)], y_scale)
+        _scale_values(
+            axes, "y", self.measure, [*ys.values(), *((y, y, y) for line in theory for _, y in line)], y_scale
+        )
         axes.set_ylabel(textwrap.fill(heading, 28), labelpad=4)
         axes.spines["left"].set_visible(True)
         _thin_marks(axes)
@@ -100,7 +103,7 @@ class Panel:
         axes.grid(visible=False, axis="y")
         axes.set_yticks(range(len(order)), names)
         axes.set_ylim(len(order) - 0.5, -0.5)
-        _scale_values(axes, "x", list(xs.values()), scale)
+        _scale_values(axes, "x", self.measure, list(xs.values()), scale)
         axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.shown) > 1 else heading, loc="center")
 
     def _draw_series(self, places: Mapping[str, tuple[Place, Place]], style: Mapping[str, Any]) -> None:
@@ -120,7 +123,7 @@ class Panel:
     def _set_metric_axis(self, measure: Measure, scale: AxisScale) -> dict[str, Place]:
         heading, unit = measure.display(measure.label)
         places = _read_places(measure, unit.size)
-        _scale_values(self.axes, "x", list(places.values()), scale)
+        _scale_values(self.axes, "x", measure, list(places.values()), scale)
         self.axes.set_xlabel(heading, loc="center")
         return places
 
@@ -169,7 +172,7 @@ def _read_places(measure: Measure, size: float) -> dict[str, Place]:
     return places
 
 
-def _scale_values(axes: Axes, which: str, places: Sequence[Place], scale: AxisScale) -> None:
+def _scale_values(axes: Axes, which: str, measure: Measure, places: Sequence[Place], scale: AxisScale) -> None:
     """Set the scale and limits of the axis `which` ("x" or "y") to fit the values in `places`.
 
     Each value is (mean, low, high). A linear axis always includes 0. Very wide confidence intervals are cut off.
@@ -177,10 +180,13 @@ def _scale_values(axes: Axes, which: str, places: Sequence[Place], scale: AxisSc
     if not places:
         return
     means, lows, highs = zip(*places, strict=True)
-    wide = min(means) > 0 and max(means) >= DECADES * min(means)
+    success = measure.metric == SUCCESS
+    wide = not success and min(means) > 0 and max(means) >= DECADES * min(means)
     logarithmic = set_axis_scale(axes, which, means, scale == "log" or (scale == "auto" and wide), format_tick)
     top = min(max(highs), 2 * max(means)) if max(means) > 0 else max(0.0, *highs)
-    if logarithmic and min(means) > 0:
+    if success and not logarithmic:
+        limits = -3.0, 103.0
+    elif logarithmic and min(means) > 0:
         limits = max(min(lows), min(means) / 3) / 1.25, top * 1.25
     else:
         limits = 1.06 * min(0.0, *lows), 1.08 * top or 1.0

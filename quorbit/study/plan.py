@@ -133,7 +133,7 @@ def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
     study, chosen = merged.study, merged.variants()
     variants = {one.name: merged.scenario_of(one) for one in chosen}
     refuse_programs(variants.values())
-    name, design = path.stem, design_of(chosen, study.labels)
+    name, design = path.stem, design_of(chosen, study.labels, variants.values())
     if study.sensitivity:
         return _plan_sensitivity(path, merged, given, variants, design)
     if study.saturate:

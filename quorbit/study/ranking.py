@@ -17,7 +17,7 @@ from itertools import combinations
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
-from scipy.special import stdtr, stdtrit
+from scipy.special import bdtr, stdtr, stdtrit
 
 from quorbit.measure.statistics import wilson
 from quorbit.network.arrays import FloatArray
@@ -123,15 +123,16 @@ def rank_variants(
     *,
     higher_is_better: bool = False,
     unranked: Collection[str] = (),
+    binary: bool = False,
 ) -> list[Contender]:
     """Rank a study's variants, best first.
 
     `values` maps each variant to its result in each repetition, with None for a failed run. Variants named in
-    `unranked` are placed last, and at least one other variant must remain.
+    `unranked` are placed last, and at least one other variant must remain. `binary` says that each value is 0 or 1.
     """
     # The best variant has the best mean among those with the fewest failures. Unranked variants are not compared.
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
-    geometric = not any((row <= 0).any() for row in arrays.values())
+    geometric = not binary and not any((row <= 0).any() for row in arrays.values())
     failures = {name: int(np.isnan(row).sum()) for name, row in arrays.items()}
     means = {name: estimate(row, geometric=geometric) for name, row in arrays.items()}
     sign = -1 if higher_is_better else 1
@@ -144,7 +145,7 @@ def rank_variants(
     arrays = {name: np.log(row) if geometric else row for name, row in arrays.items() if name not in unranked}
     least = min(failures[name] for name in arrays)
     best = min((name for name in arrays if failures[name] == least), key=rank)
-    apart = _significant_pairs(arrays, geometric)
+    apart = _significant_pairs(arrays, geometric, binary)
     found = []
     for name in sorted(arrays, key=lambda name: (name != best, *rank(name))):
         differences = _paired_differences(arrays[name], arrays[best])
@@ -165,6 +166,7 @@ def compare_paired(
     reference: Sequence[float | None],
     means: Sequence[Estimate],
     pooled: bool,
+    binary: bool = False,
 ) -> Contender:
     """Compare the variant `name` with a reference that need not be the best.
 
@@ -172,21 +174,23 @@ def compare_paired(
     """
     own, other = means
     one, base = (np.array(row, dtype=np.float64) for row in (values, reference))
-    geometric = not (pooled or ((one <= 0) | (base <= 0)).any())
+    geometric = not (pooled or binary or ((one <= 0) | (base <= 0)).any())
     differences = _paired_differences(*((np.log(one), np.log(base)) if geometric else (one, base)))
     ratio, low, high = (
         _geometric_mean_interval(differences) if geometric else _ratio_interval(differences, own.mean, other.mean)
     )
     compared = len(differences) > 1
-    ties = compared and _p_value(differences) > SIGNIFICANCE_LEVEL
+    ties = compared and _p_value(differences, binary) > SIGNIFICANCE_LEVEL
     return Contender(name, own, int(np.isnan(one).sum()), ratio, max(low, 0.0), high, compared, ties)
 
 
-def find_differences(values: Mapping[str, Sequence[float | None]]) -> set[frozenset[str]]:
+def find_differences(values: Mapping[str, Sequence[float | None]], binary: bool = False) -> set[frozenset[str]]:
     """Return the pairs of variants that differ significantly, given their values (or None) by repetition."""
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
-    return _significant_pairs({name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric)
+    return _significant_pairs(
+        {name: np.log(row) if geometric else row for name, row in arrays.items()}, geometric, binary
+    )
 
 
 def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[float]] | None:
@@ -203,7 +207,7 @@ def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[fl
     return (known[:at], known[at:]) if logs[at] - logs[at - 1] >= least else None
 
 
-def _significant_pairs(arrays: Mapping[str, FloatArray], logarithms: bool) -> set[frozenset[str]]:
+def _significant_pairs(arrays: Mapping[str, FloatArray], logarithms: bool, binary: bool) -> set[frozenset[str]]:
     """Return the pairs of variants whose difference is statistically significant and larger than `NEGLIGIBLE`.
 
     `arrays` maps each variant to its values, one per repetition. Set `logarithms` if these values are logarithms.
@@ -213,7 +217,7 @@ def _significant_pairs(arrays: Mapping[str, FloatArray], logarithms: bool) -> se
     for one, other in combinations(arrays, 2):
         differences = _paired_differences(arrays[one], arrays[other])
         if len(differences) > 1:
-            p_values[one, other] = _p_value(differences)
+            p_values[one, other] = _p_value(differences, binary)
     apart: set[frozenset[str]] = set()
     for number, (pair, p_value) in enumerate(sorted(p_values.items(), key=lambda entry: entry[1])):
         if p_value > SIGNIFICANCE_LEVEL / (len(p_values) - number):
@@ -231,8 +235,11 @@ def _paired_differences(one: FloatArray, other: FloatArray) -> FloatArray:
     return differences[~np.isnan(differences)]
 
 
-def _p_value(differences: FloatArray) -> float:
-    """Return the p-value of a two-sided t test of the hypothesis that the mean difference is 0."""
+def _p_value(differences: FloatArray, binary: bool) -> float:
+    """Return the two-sided p-value for a mean difference of 0: of a t test, or of McNemar's exact test if `binary`."""
+    if binary:
+        wins, losses = int((differences > 0).sum()), int((differences < 0).sum())
+        return min(1.0, 2 * float(bdtr(min(wins, losses), wins + losses, 0.5)))
     error = float(differences.std(ddof=1)) / math.sqrt(len(differences))
     mean = float(differences.mean())
     if error == 0:

@@ -18,8 +18,10 @@ from quorbit.node.external.process import ProgramError, StartError
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.stored_format import StoredFormat, installed_version
+from quorbit.study.metric import SUCCESS
 from quorbit.study.published_statistics import Probe
 from quorbit.study.run_key import user_code
+from quorbit.study.success import judge_success
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.resource_estimate import NoMemoryError
@@ -56,7 +58,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     digest: str = ""
     cpu_s: float = 0.0
     numbers: Mapping[str, float] = {}
-    """Every number of `result.json` by dotted key, such as `consensus.finality_ms.p50`."""
+    """Every number of `result.json` by dotted key, such as `consensus.finality_ms.p50`, and `success_rate`."""
 
 
 def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
@@ -186,7 +188,7 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         mined=result.consensus.reversals is not None,
         digest=result.digest,
         cpu_s=result.engine.cpu_s,
-        numbers=dict(_numbers(result.to_dict())),
+        numbers=dict(_numbers(result.to_dict() | {SUCCESS: judge_success(result)})),
     )
 
 

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import product
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from quorbit.scenario.models import label_of
+from quorbit.scenario.labels import Label
+from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.overrides import Setting, parse_value
 from quorbit.scenario.value_lists import values_of
 from quorbit.study.design import Design, Factor, Level, name_value
@@ -75,10 +77,13 @@ def variants_of(varied: Sequence[Varied], named: NamedVariants = MappingProxyTyp
     return found
 
 
-def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingProxyType({})) -> Design:
+def design_of(
+    variants: Sequence[Variant], labels: Mapping[str, str] = MappingProxyType({}), scenarios: Collection[Scenario] = ()
+) -> Design:
     """Build the `Design` that records which settings `variants` vary, and which values each variant uses.
 
-    All variants must vary the same settings. `labels` maps scenario keys to custom display names.
+    All variants must vary the same settings. `labels` maps scenario keys to custom display names. The variants'
+    `scenarios` tell what a fault's `count` counts.
     """
     chosen = [variant.levels or variant.values for variant in variants]
     if not chosen[0]:
@@ -88,7 +93,9 @@ def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingPr
     for index, (key, _) in enumerate(chosen[0]):
         texts = list(dict.fromkeys(levels[index][1] for levels in chosen))
         factor, order = (
-            _make_factor(key, texts, labels.get(key)) if key in keys else (Factor.of_names(key, texts), texts)
+            _make_factor(key, texts, _label_key(key, labels.get(key), scenarios))
+            if key in keys
+            else (Factor.of_names(key, texts), texts)
         )
         factors.append(factor)
         orders.append(order)
@@ -99,12 +106,22 @@ def design_of(variants: Sequence[Variant], labels: Mapping[str, str] = MappingPr
     return Design(factors, indices, {variant.name: dict(variant.values) for variant in variants}).with_main()
 
 
-def _make_factor(key: str, texts: Sequence[str], own_label: str | None) -> tuple[Factor, list[str]]:
+def _label_key(key: str, own_label: str | None, scenarios: Collection[Scenario]) -> Label:
+    """Return the label of a varied key. `own_label` overrides its display name."""
+    label = label_of(key)
+    if found := re.fullmatch(r"fault(?:[.\[](\d+)]?)?\.count", key):
+        at = int(found[1] or 0)
+        drawn = {fault.among or "replicas" for scenario in scenarios for fault in scenario.fault[at : at + 1]}
+        things = " or ".join(sorted(drawn)) or "replicas"
+        label = Label(f"Faulty {things}", counts=f"faulty {things}")
+    return replace(label, text=own_label) if own_label else label
+
+
+def _make_factor(key: str, texts: Sequence[str], label: Label) -> tuple[Factor, list[str]]:
     """Describe one dimension of a study: the scenario `key` that is varied, and the values (`texts`) that it takes.
 
-    Returns the description, and `texts` in display order. `own_label` overrides the key's display name.
+    Returns the description, and `texts` in display order.
     """
-    label = replace(label_of(key), text=own_label) if own_label else label_of(key)
     values = {text: parse_value(text) for text in texts}
     numbers = {text: value for text, value in values.items() if isinstance(value, int | float)}
     flags = any(isinstance(value, bool) for value in values.values())

@@ -1,0 +1,49 @@
+"""The success rate: which runs count as a success, and how shares of successful repetitions are compared."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from typing import Final
+
+from quorbit.measure.pauses import STALLED
+from quorbit.measure.statistics import wilson
+from quorbit.result.model import Result
+from quorbit.study.ranking import Contender, Estimate
+
+_OF_THE_MODEL: Final = ("something happened", "zero-load bound", "conservation")
+"""Checks whose failure casts doubt on the scenario or the simulation, and says nothing about the protocol."""
+
+
+def judge_success(result: Result) -> float | None:
+    """Return 1 if a run stayed safe and made progress to its end, 0 if not, and None if the run cannot tell.
+
+    `expect.safety` and `expect.progress` do not matter: an attack that works as expected is no success of the protocol.
+    """
+    failed = {check.name for check in result.safety.checks if not check.ok} - {"progress"}
+    stalled = not result.consensus.committed_blocks or any(each.startswith(STALLED) for each in result.warnings)
+    if result.partial or result.invalid:
+        return None
+    if stalled or failed.difference(_OF_THE_MODEL):
+        return 0.0
+    return None if failed else 1.0
+
+
+def estimate_success(successes: float, count: int) -> Estimate:
+    """Return the share of successes among `count` independent repetitions, with its 95 % Wilson interval."""
+    return Estimate(successes / count, *wilson(successes, count), count)
+
+
+def widen_ratio(contender: Contender, reference: Estimate) -> Contender:
+    """Give the ratio of two success rates an interval that follows from their Wilson intervals.
+
+    A t interval would have no width where all repetitions agree. This is Newcombe's interval of the difference
+    (Statistics in Medicine 1998), relative to the reference. It ignores the pairing, and so is usually too wide.
+    """
+    own = contender.estimate
+    if math.isnan(contender.ratio):
+        return contender
+    below = math.hypot(own.mean - own.low, reference.high - reference.mean) / reference.mean
+    above = math.hypot(own.high - own.mean, reference.mean - reference.low) / reference.mean
+    ratio = own.mean / reference.mean
+    return replace(contender, ratio=ratio, low=max(0.0, ratio - below), high=ratio + above)
