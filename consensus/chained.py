@@ -157,7 +157,7 @@ class ChainedReplica(ChainReplica):
     def on_timer(self, timer: str) -> None:
         if timer == _VIEW:
             self._give_up(self.view)
-            self.emit(SetTimer(_VIEW, self._timeout_ns))
+            self.emit(self._view_timer())
         elif timer == _PROPOSE:
             self._propose()
         else:
@@ -314,7 +314,7 @@ class ChainedReplica(ChainReplica):
         above_final = self.tree.ancestors(parent, self.tree.final.height)
         urgent = payload.count > 0 or any(block.payload.count for block in above_final)
         pace_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._parent_seen_ns, urgent)
-        if wait_ns := self._hold_back_ns() or pace_ns:
+        if wait_ns := self._hold_back_ns() or pace_ns or max(0, self.choose_wait_ns(self.now_ns - self._turn_began_ns)):
             self.emit(SetTimer(_PROPOSE, wait_ns))
             return
         self._proposed = self.view
@@ -324,6 +324,9 @@ class ChainedReplica(ChainReplica):
         self.emit(Broadcast(self._proposal(block, justify, proof)))
 
     # Pacemaker
+
+    def _view_timer(self) -> SetTimer:
+        return SetTimer(_VIEW, self.choose_timeout_ns(self.view, self._timeout_ns))
 
     def _timed_out(self) -> bool:
         """Return True if the previous view timed out and this replica knows no certified block from that view."""
@@ -344,7 +347,7 @@ class ChainedReplica(ChainReplica):
         self._turn_began_ns = self.now_ns
         self._votes.forget_views(View(view - 1))
         self._timeouts.forget_views(view)
-        self.emit(Entered(view, self._timed_out()), SetTimer(_VIEW, self._timeout_ns))
+        self.emit(Entered(view, self._timed_out()), self._view_timer())
         self._propose()
 
     def _give_up(self, view: View) -> None:

@@ -29,7 +29,7 @@ from quorbit.consensus.effects import (
     Settled,
 )
 from quorbit.consensus.messages import CastVote, Evidence, Message, votes_in
-from quorbit.consensus.replica import Dag, Lottery, Recovered, Replica, Seat, always_valid
+from quorbit.consensus.replica import Dag, Lottery, Recovered, Replica, Seat, always_valid, leader_schedule
 from quorbit.consensus.tally import Tally, brought_one_by_one
 from quorbit.consensus.types import Committee, ReplicaId
 
@@ -109,11 +109,14 @@ class Group:
         facts = protocol.facts_with(seat.parameters)
         if isinstance(facts.shape, Dag | Lottery):
             raise ValueError(f"{facts.name} cannot run in a group: it has no single irreversible chain")
+        committee = Committee.of(len(members), resilience=facts.resilience, two_rounds=facts.two_rounds)
+        forecast = seat.forecast.among(self.members)
         own = replace(
             seat,
             me=ReplicaId(self.members.index(seat.me)),
-            committee=Committee.of(len(members), resilience=facts.resilience, two_rounds=facts.two_rounds),
-            leaders=facts.leaders(),
+            committee=committee,
+            leaders=leader_schedule(protocol, committee, forecast, seat.parameters),
+            forecast=forecast,
             tally=Tally,
             ballots=brought_one_by_one,
             elect=None,

@@ -241,6 +241,7 @@ class NotarizingReplica(ChainReplica):
         unfinished = any(block.payload.count for block in self.tree.ancestors(parent, self.tree.final.height))
         urgent = payload.count > 0 or unfinished
         wait_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._parent_seen_ns, urgent)
+        wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - self._turn_began_ns))
         if wait_ns:
             self.emit(SetTimer(_PROPOSE, wait_ns))
             return
@@ -255,7 +256,7 @@ class NotarizingReplica(ChainReplica):
         self.emit(self._promise(), Broadcast(Nullify(self.view)))
 
     def _set_timer(self) -> None:
-        self.emit(SetTimer(_VIEW, self._timer_ns))
+        self.emit(SetTimer(_VIEW, self.choose_timeout_ns(self.view, self._timer_ns)))
 
     def _on_nullify(self, sender: ReplicaId, vote: Nullify) -> None:
         if vote.view >= self.view:

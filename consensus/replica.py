@@ -10,12 +10,14 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from random import Random
-from typing import Any, ClassVar, Literal, Protocol
+from typing import Any, ClassVar, Literal, NamedTuple, Protocol
 
 import msgspec
 
 from quorbit.consensus.effects import Effect, Reason, Rejected
+from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.messages import AnyPayload, Block, Message
 from quorbit.consensus.recent_voters import Elect
 from quorbit.consensus.storage import IN_MEMORY, Storage
@@ -115,6 +117,15 @@ class Seat:
     """The test behind `Replica.has_valid_payload`."""
     answer_bytes_per_s: int | None = None
     """The rate at which one peer may fetch old data; None if links have no queues in which that could delay votes."""
+    forecast: Forecast = NO_FORECAST
+    """Where the replicas are, and the predicted delays between them. The facts must set `forecast_interval_s`."""
+
+
+class Term(NamedTuple):
+    """The parts of a `Seat` that all replicas of one committee share, and that change with the committee."""
+
+    forecast: Forecast
+    leaders: Leaders
 
 
 # The message patterns below describe each protocol at zero load.
@@ -243,6 +254,8 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     is then "aggregate", unless the scenario says otherwise."""
     verifies_in_batches: bool = False
     """True if its authors' implementation verifies the signatures of a certificate in one batch."""
+    forecast_interval_s: float | None = None
+    """The time between two predictions of the delays in `Seat.forecast`; None if the protocol needs no forecast."""
 
     @property
     def published_verification(self) -> str:
@@ -288,6 +301,13 @@ class Replica(ABC):
     facts: ClassVar[ProtocolFacts]
     Parameters: ClassVar[type[msgspec.Struct]]
     messages: ClassVar[tuple[type[Message], ...]]
+    _unused_hooks: ClassVar[tuple[str, ...]] = ()
+    """The `choose_` methods that a built-in protocol never calls, and that its variants therefore must not override."""
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        for hook in filter(cls.overrides, cls._unused_hooks):
+            raise TypeError(f"{cls.__name__} overrides {hook}, which its base protocol never calls; remove it")
 
     def __init__(self, seat: Seat) -> None:
         self.me = seat.me
@@ -354,8 +374,34 @@ class Replica(ABC):
         """
         return None
 
+    @classmethod
+    def overrides(cls, method: str) -> bool:
+        """Return True if the protocol replaces the `method` of `Replica` that has this name."""
+        return next(each for each in cls.__mro__ if method in vars(each)) is not Replica
+
+    @classmethod
+    def choose_leaders(cls, committee: Committee, forecast: Forecast, parameters: Any) -> Callable[[int], int]:
+        """Return a function that gives the leader of each turn, for any integer. By default, all replicas take turns.
+
+        The protocol, the checks and the lower bound follow it, so it must depend on nothing but these arguments. It is
+        called once for each committee.
+        """
+        return lambda turn: round_robin(committee, View(turn))
+
+    def choose_timeout_ns(self, view: int, usual_ns: int) -> int:
+        """Return how long to wait for progress in `view`. The protocol itself would wait for `usual_ns`."""
+        return usual_ns
+
+    def choose_wait_ns(self, waited_ns: int) -> int:
+        """Return how much longer this leader waits before it is asked again, or 0 or less to propose.
+
+        `waited_ns` has passed since its turn began, or since its previous proposal if it keeps the lead. The protocol's
+        own waits, such as the block interval, apply as well.
+        """
+        return 0
+
     def leader(self, view: int) -> ReplicaId:
-        """Return the leader of `view`."""
+        """Return the leader of `view`. To change it, override `choose_leaders`."""
         return self._seat.leaders(self.committee, View(view))
 
     def payload_for(self, parent: Block) -> AnyPayload:
@@ -421,3 +467,25 @@ class Replica(ABC):
     @abstractmethod
     def on_timer(self, timer: str) -> None:
         """Handle the expiry of the timer named `timer`."""
+
+
+def leader_schedule(
+    protocol: type[Replica], committee: Committee, forecast: Forecast, parameters: Any, first: int = 0
+) -> Leaders:
+    """Return the leader of each view, as `protocol` chooses it. `first` skips that many turns."""
+    if not protocol.overrides("choose_leaders"):
+        return protocol.facts.leaders(first)
+    # The first look-up calls the hook, so that its errors are reported like those of a handler.
+    rule = cache(lambda: protocol.choose_leaders(committee, forecast, parameters))
+
+    def leader(_: Committee, view: View) -> ReplicaId:
+        if not callable(rule()):
+            raise TypeError(
+                "choose_leaders must return a function of the turn, such as lambda turn: turn % committee.n"
+            )
+        turn = (protocol.turn(committee, view, 0) or 0) + first
+        if (chosen := rule()(turn)) not in range(committee.n):
+            raise ValueError(f"choose_leaders gives {chosen!r} for turn {turn}, not one of 0 to {committee.n - 1}")
+        return ReplicaId(int(chosen))
+
+    return leader

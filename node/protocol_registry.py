@@ -261,6 +261,9 @@ def _fault_in_facts(facts: object) -> str | None:
     if not isinstance(facts, ProtocolFacts):
         return "not a quorbit.protocol.ProtocolFacts"
     # msgspec does not validate the arguments of a struct's constructor, so check here.
+    interval_s = facts.forecast_interval_s
+    if interval_s is not None and not (isinstance(interval_s, int | float) and interval_s > 0):
+        return f"of forecast_interval_s {interval_s!r}, which must be a number above 0"
     return None if facts.resilience in (2, 3, 5) else f"of resilience {facts.resilience!r}, which must be 2, 3 or 5"
 
 

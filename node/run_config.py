@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -24,6 +24,7 @@ from quorbit.consensus.byzantine import (
 )
 from quorbit.consensus.epochs.messages import wire_messages
 from quorbit.consensus.epochs.participant import SyncRules
+from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import Message
 from quorbit.consensus.recent_voters import Elect, among_recent_voters
@@ -34,10 +35,12 @@ from quorbit.consensus.replica import (
     Replica,
     Seat,
     StateMachine,
+    Term,
     ValidPayload,
     always_connected,
     always_valid,
     honest_member,
+    leader_schedule,
 )
 from quorbit.consensus.storage import IN_MEMORY, Storage
 from quorbit.consensus.tally import MakeBallots, MakeTally, Tally, brought_one_by_one
@@ -119,19 +122,30 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         """The adversary that dictates the leader and the network partitions of each round; None if there is none."""
         return next((adversary for adversary in self.adversaries if adversary.schedule is not None), None)
 
-    def rounds(self, protocol: type[Replica]) -> Rounds | None:
-        """Return the leaders and partitions that an adversary dictates for the views of `protocol`, or None."""
+    def rounds(self, protocol: type[Replica], later: Leaders | None = None) -> Rounds | None:
+        """Return the leaders and partitions that an adversary dictates, or None. `later` leads after its last round."""
         adversary = self.scheduled
         if adversary is None or adversary.schedule is None:
             return None
-        return Rounds(adversary.schedule, protocol, self.committee)
+        return Rounds(adversary.schedule, protocol, self.committee, later)
 
-    def leaders(self, protocol: type[Replica]) -> Leaders:
-        """Return the function that gives each view's leader. Leaders take turns, unless an adversary dictates them."""
-        rounds = self.rounds(protocol)
-        if rounds is not None:
-            return rounds.leader
-        return protocol.facts.leaders(self.first_leader)
+    def terms(self, protocol: type[Replica], forecast: Forecast = NO_FORECAST) -> Callable[[int], Term]:
+        """Return a function that gives each epoch's forecast and leaders, given the `forecast` for all hosts.
+
+        The protocol chooses the leaders, unless an adversary dictates them.
+        """
+        parameters, membership = msgspec.convert(self.parameters, protocol.Parameters), self.membership
+
+        @cache
+        def term(epoch: int) -> Term:
+            own = forecast
+            if membership is not None:
+                own = forecast.among(membership.committees[epoch], membership.begin_ns(epoch))
+            chosen = partial(leader_schedule, protocol, self.committee, own, parameters)
+            rounds = self.rounds(protocol, chosen())
+            return Term(own, chosen(self.first_leader) if rounds is None else rounds.leader)
+
+        return term
 
     @property
     def elect(self) -> Elect | None:
@@ -200,11 +214,12 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         executor: Executor | None = None,
         clock: Clock | None = None,
         valid: ValidPayload = always_valid,
+        terms: Callable[[int], Term] | None = None,
     ) -> Callable[[], StateMachine]:
         """Return a function that creates the replica `me`. The host calls it at every start and restart.
 
         The replica gets any Byzantine behaviour that the scenario assigns to it, and its misbehaving actions are
-        counted in `misbehaviours`. `payloads` supplies the transactions for its blocks.
+        counted in `misbehaviours`. `payloads` supplies the transactions for its blocks. Replicas share `terms`.
         """
         # `tally` and `ballots` create the replica's vote collectors, and `storage` its collections of old
         # blocks. `executor` has the application's state for the voters of a later epoch. Without the host's
@@ -216,14 +231,16 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
         elect, connected = self.elect, self._connected(parameters, clock)
         make = wrap_in_adversaries(protocol, protocol, mine, misbehaviours)
         member = byzantine_member_factory(mine, misbehaviours) if mine else honest_member
-        scheduled, rounds, leaders = self.scheduled, self.rounds(protocol), self.leaders(protocol)
+        scheduled, rounds, terms = self.scheduled, self.rounds(protocol), terms or self.terms(protocol)
         if scheduled is not None and rounds is not None and me not in scheduled.replicas:
             make = wrap_in_partitions(make, rounds, ReplicaId(scheduled.replicas[0]))
 
         if self.membership is not None and self.sync is not None:
             from quorbit.consensus.epochs.assembly import build_participant
 
-            make = partial(build_participant, protocol, self.membership, self.sync, mine, misbehaviours, executor)
+            make = partial(
+                build_participant, protocol, self.membership, self.sync, mine, misbehaviours, executor, terms
+            )
 
         def spawn() -> StateMachine:
             seat = Seat(
@@ -235,7 +252,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
                 payloads=payloads,
                 block_max_bytes=self.block_max_bytes,
                 parameters=parameters,
-                leaders=leaders,
+                leaders=terms(0).leaders,
+                forecast=terms(0).forecast,
                 elect=elect,
                 tally=tally,
                 ballots=ballots,

@@ -6,7 +6,7 @@ It receives events and emits effects. `docs/writing-a-protocol.md` walks through
 
 - bases: `Replica`, `ChainReplica`; `ChainedReplica` with its `ChainedPromise`, for protocols like HotStuff;
   `NotarizingReplica` with its `NotarizingPromise`, for protocols like Simplex;
-- a replica's inputs: `Seat` when it is made, `Recovered` when it starts;
+- a replica's inputs: `Seat` when it is made, `Recovered` when it starts; the seat's `Forecast`, with each `Endpoint`;
 - effects (`Effect`) that are requests: `Send`, `Broadcast`, `Persist`, `SetTimer`, `CancelTimer`;
 - effects that are facts, for metrics and checks: `Entered`, `Proposed`, `Held`, `Adopted`, `Speculated`, `Committed`,
   `Rejected`
@@ -43,6 +43,7 @@ from quorbit.consensus.effects import (
     Settled,
     Speculated,
 )
+from quorbit.consensus.forecast import Endpoint, Forecast
 from quorbit.consensus.groups import Group, Within
 from quorbit.consensus.messages import (
     GENESIS,
@@ -101,9 +102,11 @@ __all__ = [
     "Committee",
     "Dag",
     "Effect",
+    "Endpoint",
     "Entered",
     "Evidence",
     "Fetch",
+    "Forecast",
     "Group",
     "Height",
     "Held",

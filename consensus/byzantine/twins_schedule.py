@@ -20,7 +20,7 @@ import msgspec
 from quorbit.consensus.effects import Committed, Effect, Entered
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
 from quorbit.consensus.replica import NOTHING, Chained, Recovered, Replica, StateMachine
-from quorbit.consensus.types import Committee, ReplicaId, View
+from quorbit.consensus.types import Committee, Leaders, ReplicaId, View
 
 TIMEOUTS_PER_VIEW = 2
 """Number of view timeouts that a round is given for each of its views."""
@@ -45,19 +45,21 @@ class Schedule(msgspec.Struct, frozen=True):
 
 
 class Rounds:
-    def __init__(self, schedule: Schedule, protocol: type[Replica], committee: Committee) -> None:
+    def __init__(
+        self, schedule: Schedule, protocol: type[Replica], committee: Committee, later: Leaders | None = None
+    ) -> None:
         self._schedule = schedule
         self._turn = protocol.turn
         self._committee = committee
-        self._facts = protocol.facts
+        self._later = later or protocol.facts.leaders()
         self._last_phase = None if isinstance(protocol.facts.shape, Chained) else protocol.facts.final_phase
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
-        """Return the scheduled leader of `view`, or the round-robin leader after the schedule ends."""
+        """Return the scheduled leader of `view`, or the protocol's own leader after the schedule ends."""
         number, leaders = self.place(view, 1), self._schedule.leaders
         if 1 <= number <= len(leaders):
             return ReplicaId(leaders[number - 1])
-        return self._facts.leaders()(committee, view)
+        return self._later(committee, view)
 
     def place(self, view: int, height: int) -> int:
         """Convert a replica's `view` and block `height` to a round number of the test schedule."""

@@ -17,7 +17,7 @@ from quorbit.consensus.epochs.participant import Participant, SyncRules
 from quorbit.consensus.epochs.state_transfer import ApplicationState
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import Block
-from quorbit.consensus.replica import Replica, Seat, StateMachine
+from quorbit.consensus.replica import Replica, Seat, StateMachine, Term
 from quorbit.consensus.types import ReplicaId
 
 
@@ -28,12 +28,13 @@ def build_participant(
     adversaries: Sequence[Adversary],
     misbehaviours: Counter[int],
     application: ApplicationState | None,
+    terms: Callable[[int], Term],
     host: Seat,
 ) -> StateMachine:
     """Create the state machine of one host, which runs `protocol` in each epoch in which the host votes.
 
     `adversaries` lists the host's Byzantine faults, and `misbehaviours` counts how often each fault acts. `application`
-    is None in a run without one.
+    is None in a run without one. `terms` gives each epoch's forecast and leaders.
     """
     # Most faults wrap the host's replica anew in each epoch. Some wrap the whole host.
     outside = [each for each in adversaries if BEHAVIOURS[each.behaviour].wraps_host]
@@ -51,6 +52,7 @@ def build_participant(
         make: Callable[[Seat], StateMachine] = protocol
         voters = membership.committees[epoch]
         seat = replace(host, me=seats[host.me], connected=lambda peer: host.connected(voters[peer]))
+        seat = replace(seat, forecast=terms(epoch).forecast, leaders=terms(epoch).leaders)
         if membership.length_ns is not None:
             seat = replace(
                 seat, payloads=stamped(host.payloads, epoch, anchor), valid=anchored(host.valid, epoch, anchor)

@@ -290,6 +290,7 @@ def _block_ref(what: Block | Vote | NotarizeFallback | QuorumCertificate | Fallb
 class Alpenglow(ChainReplica):
     """One replica of Alpenglow. A slot is a view."""
 
+    _unused_hooks = ("choose_wait_ns",)
     facts = ProtocolFacts(
         name="alpenglow",
         paper="Kniep, Sliwinski and Wattenhofer, 2025, SIMD-0326",
@@ -433,7 +434,8 @@ class Alpenglow(ChainReplica):
         if first not in self._watched:
             self._watched.add(first)
             for slots in range(1, WINDOW + 1):
-                self.emit(SetTimer(f"{_SLOT}{first + slots - 1}", self._timeout_ns + slots * self._slot_ns))
+                slot, usual_ns = first + slots - 1, self._timeout_ns + slots * self._slot_ns
+                self.emit(SetTimer(f"{_SLOT}{slot}", self.choose_timeout_ns(slot, usual_ns)))
 
     # Section 2.7: making blocks
 

@@ -204,6 +204,7 @@ def _latest_view_with_votes(said: Iterable[tuple[View, ReplicaId]], committee: C
 class Autobahn(LaneReplica):
     """One replica of Autobahn."""
 
+    _unused_hooks = ("choose_wait_ns",)
     facts = ProtocolFacts(
         name="autobahn",
         paper="Giridharan et al., SOSP 2024, arXiv 2401.10369",
@@ -374,8 +375,10 @@ class Autobahn(LaneReplica):
 
     def _start_view_timer(self, slot: int) -> None:
         """Start the timer of the current view of `slot`. The timeout doubles with each view of the slot."""
-        number = self._slots[slot].promise.view % self._stride
-        self.emit(SetTimer(f"{_SLOT}{slot}", self._timeout_ns << min(number, MAX_DOUBLINGS)))
+        view = self._slots[slot].promise.view
+        number = view % self._stride
+        usual_ns = self._timeout_ns << min(number, MAX_DOUBLINGS)
+        self.emit(SetTimer(f"{_SLOT}{slot}", self.choose_timeout_ns(view, usual_ns)))
 
     def _promise(self, slot: int, **changes: object) -> Promise:
         """Apply `changes` to this replica's voting state for `slot`, and persist and return the new state."""

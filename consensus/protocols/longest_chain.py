@@ -72,6 +72,7 @@ class LongestChainParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=
 class LongestChain(ChainReplica):
     """One miner of a longest-chain (Nakamoto) protocol."""
 
+    _unused_hooks = ("choose_leaders", "choose_timeout_ns", "choose_wait_ns")
     facts = ProtocolFacts(
         name="longest_chain",
         paper="Nakamoto, Bitcoin, 2008",

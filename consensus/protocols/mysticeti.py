@@ -458,6 +458,7 @@ class Committer:
 class Mysticeti(Replica):
     """One replica of Mysticeti, or of a variant in `FAMILIES`."""
 
+    _unused_hooks = ("choose_wait_ns",)
     facts = ProtocolFacts(
         name="mysticeti",
         paper="Babel et al., NDSS 2025, arXiv 2310.14821",
@@ -549,7 +550,7 @@ class Mysticeti(Replica):
 
     def on_timer(self, timer: str) -> None:
         if timer == _ROUND:
-            self.emit(SetTimer(_ROUND, self._timeout_ns))
+            self.emit(SetTimer(_ROUND, self.choose_timeout_ns(self._round, self._timeout_ns)))
             self._before_timeout = False
             if self._last is not None and self._last.name.round == self._round:
                 # No replica advances without a quorum of this round, so resend in case the vertex was lost.
@@ -648,7 +649,7 @@ class Mysticeti(Replica):
             newest -= 1
         if newest + 1 > self._round:
             self._round, self._before_timeout = newest + 1, True
-            self.emit(SetTimer(_ROUND, self._timeout_ns))
+            self.emit(SetTimer(_ROUND, self.choose_timeout_ns(self._round, self._timeout_ns)))
         self._make()
 
     def _make(self) -> None:

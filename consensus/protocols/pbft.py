@@ -283,6 +283,7 @@ class Pbft(ChainReplica):
             return
         payload = self.payload_for(parent)
         wait_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._proposed_ns, payload.count > 0)
+        wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - max(self._turn_began_ns, self._proposed_ns)))
         if wait_ns:
             self.emit(SetTimer(_PROPOSE, wait_ns))
             return
@@ -509,7 +510,8 @@ class Pbft(ChainReplica):
 
     def _await_progress(self) -> None:
         """Start the view change timer. It doubles with each view in a row without a commit (section 4.5.2)."""
-        self.emit(SetTimer(REQUEST, self._timeout_ns << min(self._doublings, MAX_DOUBLINGS)))
+        usual_ns = self._timeout_ns << min(self._doublings, MAX_DOUBLINGS)
+        self.emit(SetTimer(REQUEST, self.choose_timeout_ns(self.view, usual_ns)))
         if self._doublings:
             self.emit(SetTimer(REPEAT, self._timeout_ns))
 

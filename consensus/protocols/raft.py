@@ -258,7 +258,8 @@ class Raft(ChainReplica):
 
     def _reset_election_timer(self) -> None:
         """Restart the election timer with a random duration of one to two timeouts, which avoids split votes."""
-        self.emit(SetTimer(ELECTION, round(self._timeout_ns * (1 + self.random.random()))))
+        usual_ns = round(self._timeout_ns * (1 + self.random.random()))
+        self.emit(SetTimer(ELECTION, self.choose_timeout_ns(self.view, usual_ns)))
 
     def _on_silence(self) -> None:
         if not self.leads:
@@ -355,6 +356,7 @@ class Raft(ChainReplica):
             return False
         payload = self.payload_for(self.tip)
         wait_ns = self._pace.wait_ns(self.now_ns, self.now_ns, self._proposed_ns, payload.count > 0)
+        wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - self._proposed_ns))
         if wait_ns and not begins:
             self.emit(SetTimer(_PROPOSE, wait_ns))
             return False

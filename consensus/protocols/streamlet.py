@@ -92,6 +92,7 @@ class StreamletPromise(msgspec.Struct, frozen=True):
 class Streamlet(ChainReplica):
     """One replica of Streamlet."""
 
+    _unused_hooks = ("choose_timeout_ns", "choose_wait_ns")
     facts = ProtocolFacts(
         name="streamlet",
         paper="Chan and Shi, AFT 2020",

@@ -320,7 +320,7 @@ class Tendermint(ChainReplica):
             payload = self.payload_for(parent)
             ready_ns = self._turn_began_ns + self._timeouts.commit_wait_ns(self.round_of(self.view))
             pace_ns = self._pace.wait_ns(self.now_ns, ready_ns, self._seen_ns, payload.count > 0)
-            if wait_ns := max(pace_ns, ready_ns - self.now_ns):
+            if wait_ns := max(pace_ns, ready_ns - self.now_ns, self.choose_wait_ns(self.now_ns - self._turn_began_ns)):
                 self.emit(SetTimer(_PACE, wait_ns))
                 return
             message = TendermintProposal(self.view, Block(parent.id, self.height, self.view, self.me, payload))
@@ -602,7 +602,8 @@ class Tendermint(ChainReplica):
             self._set_timer(step)
 
     def _set_timer(self, timer: str) -> None:
-        self.emit(SetTimer(timer, self._timeouts.of(timer, self.round_of(self.view))))
+        usual_ns = self._timeouts.of(timer, self.round_of(self.view))
+        self.emit(SetTimer(timer, self.choose_timeout_ns(self.view, usual_ns) if timer == PROPOSE else usual_ns))
 
 
 def _stride(committee: Committee) -> int:

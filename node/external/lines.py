@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta, Raw, Struct, field
 
+from quorbit.consensus.forecast import Endpoint
 from quorbit.consensus.replica import NOT_SAID
 
 FORMAT: Final = 1
@@ -225,6 +226,7 @@ class Facts(Part, frozen=True, kw_only=True):
     elected: bool = False
     by_stake: bool = False
     aggregates: bool = False
+    forecast_interval_s: Annotated[float, Meta(gt=0)] | None = None
 
 
 class Description(Part, frozen=True, kw_only=True):
@@ -256,6 +258,24 @@ class BuildQuestion(Part, frozen=True, kw_only=True, tag_field="ask", tag="build
     view: Natural
 
 
+class EndpointQuestion(Part, frozen=True, kw_only=True, tag_field="ask", tag="endpoint"):
+    """A question for the forecast: where is a replica?"""
+
+    replica: Natural
+
+
+class DelayQuestion(Part, frozen=True, kw_only=True, tag_field="ask", tag="delay"):
+    """A question for the forecast: how long does a message take that is sent at `at_ns`, or at the epoch's start?"""
+
+    source: Natural
+    target: Natural
+    at_ns: Natural | None = None
+
+
+class DelayReply(Struct, frozen=True):
+    delay_ns: int | None
+
+
 class LeaderReply(Struct, frozen=True):
     """Quorbit's reply to an external replica program that has asked which replica leads a view."""
 
@@ -266,7 +286,7 @@ class BuildReply(Struct, frozen=True):
     block: BlockHeader
 
 
-Question = LeaderQuestion | BuildQuestion
+Question = LeaderQuestion | BuildQuestion | EndpointQuestion | DelayQuestion
 
 
 # Effects, with which a program answers an event
@@ -355,7 +375,7 @@ AnyAction = (
 
 def replica_schema() -> dict[str, Any]:
     """Return the JSON Schema of one line. `$defs.ToProgram` and `$defs.FromProgram` describe the two directions."""
-    to_program = (HelloEvent | StartEvent | MessageEvent | TimerEvent, LeaderReply, BuildReply)
+    to_program = (HelloEvent | StartEvent | MessageEvent | TimerEvent, LeaderReply, BuildReply, Endpoint, DelayReply)
     from_program = (list[AnyAction], Question, Description)
     schemas, definitions = msgspec.json.schema_components((*to_program, *from_program))
     directions = {"ToProgram": schemas[: len(to_program)], "FromProgram": schemas[len(to_program) :]}

@@ -22,6 +22,7 @@ from quorbit.consensus.effects import (
     Send,
     SetTimer,
 )
+from quorbit.consensus.forecast import Endpoint
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import Committee, Height, Leaders, ReplicaId, View
@@ -142,7 +143,11 @@ class ProgramReplica(Replica):
                 self._process.fail(describe_wrong_line(text, error))
         self._process.fail(f"asks questions in a loop, {_MAX_QUESTIONS:,} so far")
 
-    def _reply(self, question: lines.Question) -> lines.LeaderReply | lines.BuildReply:
+    def _reply(self, question: lines.Question) -> lines.LeaderReply | lines.BuildReply | Endpoint | lines.DelayReply:
+        if isinstance(question, lines.EndpointQuestion):
+            return self._seat.forecast.endpoint(question.replica)
+        if isinstance(question, lines.DelayQuestion):
+            return lines.DelayReply(self._seat.forecast.delay_ns(question.source, question.target, question.at_ns))
         if isinstance(question, lines.LeaderQuestion):
             return lines.LeaderReply(self.leader(question.view))
         parent = self._reader.block(question.parent)

@@ -13,6 +13,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import NEVER_NS
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.precomputed_delays import Timetable
+from quorbit.node.forecast_table import ForecastTable
 from quorbit.node.process.node_clients import ClientConfig
 from quorbit.node.process.node_gossip import GossipConfig
 from quorbit.node.rpc.settings import RpcSettings
@@ -60,6 +61,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     gossip: GossipConfig | None = None
     """None if a broadcast sends a copy directly to each replica."""
     clients: ClientConfig | None = None
+    forecast: ForecastTable | None = None
+    """None unless the protocol asks for a forecast."""
     rpc: RpcSettings | None = None
     """None unless the chain is served. Then the delays cover a limited period, and later configurations renew them."""
 

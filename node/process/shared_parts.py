@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.cache import Cache
 from quorbit.node.applications.execution import TransactionGenerator
@@ -60,6 +61,7 @@ class SharedParts:
         """The replicas that this process runs."""
         self.members = dict(enumerate(members))
         self.protocol = config.protocol_class()
+        self.terms = config.terms(self.protocol, NO_FORECAST if common.forecast is None else common.forecast.forecast())
         self.contract = Contract(config.protocol, self.protocol, n, config.membership)
         self.generator = None if config.application is None else TransactionGenerator(config.application, config.seed)
         """The source of the clients' transactions; None without an application."""

@@ -12,6 +12,7 @@ import numpy as np
 
 from quorbit.bounds.dag import DagRounds, leaders_of
 from quorbit.bounds.earliest_arrival import earliest_arrivals
+from quorbit.bounds.leaders import expected_leaders, sampled_leaders
 from quorbit.bounds.prediction import (
     Prediction,
     mean_delay_s,
@@ -172,11 +173,10 @@ def _bounds_by_epoch(setup: Setup, chain: BlockMetrics, epochs: Mapping[int, Blo
     `epochs` has the metrics of each epoch, and `chain` has those of the whole run.
     """
     # Each block is bounded with its own epoch's committee. The returned rows refer to the ledger of `chain`.
-    assert setup.config.membership is not None, "only such runs have epochs"
     parts, rows = [NO_BLOCKS], []
     for epoch, metrics in epochs.items():
         if len(metrics.finality_ns[0]):
-            parts.append(bounds_of_blocks(setup, metrics, setup.config.membership.committees[epoch]))
+            parts.append(bounds_of_blocks(setup, metrics, epoch))
             rows += [chain.ledger.row(metrics.ledger.blocks[row].id) for row in parts[-1].rows.tolist()]
     return BlockBounds(
         np.array(rows, dtype=np.int64),
@@ -186,18 +186,20 @@ def _bounds_by_epoch(setup: Setup, chain: BlockMetrics, epochs: Mapping[int, Blo
     )
 
 
-def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, voters: Sequence[int] | None = None) -> BlockBounds:
+def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = None) -> BlockBounds:
     """Compute the least time in which each final block could have become final, given the network's delays.
 
-    If the committee changes between epochs, call this once per epoch and pass that epoch's replicas as `voters`.
+    If the committee changes between epochs, call this once for each `epoch`.
     """
     # A block counts as final once half of the replicas that were honest and up at its proposal have committed it.
+    membership = setup.config.membership
+    voters = None if epoch is None or membership is None else membership.committees[epoch]
     ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns, voters)
     rows, measured_ns = metrics.finality_ns
     start_ns = ledger.proposed_ns[rows]
     final_ns = start_ns + measured_ns
     epoch_ns = epoch_length_ns(setup.scenario, setup.facts)
-    proposals = _proposals(setup, ledger, rows, final_ns, epoch_ns)
+    proposals = _proposals(setup, ledger, rows, final_ns, epoch_ns, _leader_schedule(setup, ledger, epoch or 0))
     rounds, numbers = _dag_rounds(setup, ledger), np.array([ledger.blocks[row].view for row in rows.tolist()])
     begin_ns = start_ns if rounds is None else rounds.made_ns[numbers].min(axis=1)
     first, last = plan.steps(begin_ns), plan.steps(final_ns)
@@ -237,13 +239,15 @@ def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
     made_ns = np.full((1 + max(block.view for block in blocks), ledger.n), FAR)
     np.minimum.at(made_ns, ([each.view for each in blocks], [each.proposer for each in blocks]), ledger.proposed_ns)
     slots = protocol_parameters(setup.scenario, setup.protocol).leaders
-    lead = setup.config.leaders(setup.protocol)
+    lead = setup.terms(0).leaders
     leaders = leaders_of(len(made_ns), setup.committee, slots, lead)
     crashing = tuple(replica for replica, windows in enumerate(setup.down) if windows)
     return DagRounds(made_ns, leaders, setup.facts.shape.decided_after, crashing)
 
 
-def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None) -> Proposals:
+def _proposals(
+    setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None, lead: Leaders
+) -> Proposals:
     """Collect the data needed to compute lower bounds on finality for the blocks in the given `rows` of `ledger`.
 
     That data is each block's proposal time, its leaders, and the replicas that were up while it was pending. `final_ns`
@@ -252,7 +256,7 @@ def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray,
     start_ns = ledger.proposed_ns[rows]
     epochs = 1 + int((final_ns - start_ns).max()) // epoch_ns if epoch_ns else 0
     turns = range(1, turns_needed(setup.facts, epochs))
-    lead, committee = _leader_schedule(setup, ledger), setup.committee
+    committee = setup.committee
     blocks = [ledger.blocks[row] for row in rows.tolist()]
     leaders = [[block.proposer, *(lead(committee, View(block.view + turn)) for turn in turns)] for block in blocks]
     # A replica that restarted while a block was pending may have voted for it.
@@ -261,14 +265,14 @@ def _proposals(setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray,
     return Proposals(start_ns, np.array(leaders, dtype=np.int64), up)
 
 
-def _leader_schedule(setup: Setup, ledger: Ledger) -> Leaders:
+def _leader_schedule(setup: Setup, ledger: Ledger, epoch: int) -> Leaders:
     """Return a function that gives the leader of each view.
 
     If leaders are elected during the run, the function gives the replica that actually proposed in the view. For a view
     without a proposal, it uses the fixed rotation.
     """
-    in_turn = setup.config.leaders(setup.protocol)
-    if setup.config.elect is None:
+    in_turn = expected_leaders(setup, epoch)
+    if setup.config.elect is None and not setup.protocol.overrides("leader"):
         return in_turn
     led = {block.view: block.proposer for block in ledger.blocks}
     return lambda committee, view: led.get(view, in_turn(committee, view))
@@ -366,7 +370,7 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     # Consecutive blocks share all but one phase, which multiplies the variance of the mean by at most `chain`.
     independent = len(measured) / (shape.chain if isinstance(shape, Chained) else 1)
     mean_ns, se_ns, draws = monte_carlo_bound(
-        setup.world, setup.facts, setup.committee, SAMPLES_PER_BLOCK * independent
+        setup.world, setup.facts, setup.committee, SAMPLES_PER_BLOCK * independent, sampled_leaders(setup)
     )
     # A correct run's blocks vary as the samples do. Their own variance is a poor estimate if they are few.
     measured_se = se_ns * math.sqrt(draws / independent)
@@ -402,7 +406,7 @@ def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
         return "certificates and blocks overtake each other, which the bound does not model"
     if isinstance(setup.facts.shape, Chained):
         pace = protocol_parameters(setup.scenario, setup.protocol)
-        if pace.block_interval_ms or not pace.propose_empty:
+        if pace.block_interval_ms or not pace.propose_empty or setup.protocol.overrides("choose_wait_ns"):
             return "leaders wait before they propose"
     return ""
 

@@ -39,7 +39,15 @@ class DagRounds:
     crashing: tuple[int, ...] = ()
 
     @classmethod
-    def from_start(cls, arrive: Arrive, committee: Committee, count: int, slots: int, decided_after: int) -> DagRounds:
+    def from_start(
+        cls,
+        arrive: Arrive,
+        committee: Committee,
+        count: int,
+        slots: int,
+        decided_after: int,
+        lead: Leaders = round_robin,
+    ) -> DagRounds:
         """Compute the earliest time at which each replica can make its block in each of the first `count` DAG rounds.
 
         All replicas start at time 0, and `arrive` computes message arrival times. Each round has `slots` leaders, whose
@@ -47,7 +55,7 @@ class DagRounds:
         """
         made_ns = np.full((count + 1, committee.n), FAR)
         made_ns[1] = 0
-        rounds = cls(made_ns, leaders_of(count + 1, committee, slots), decided_after)
+        rounds = cls(made_ns, leaders_of(count + 1, committee, slots, lead), decided_after)
         for number in range(1, count):
             made_ns[number + 1] = rounds._next_round_ns(arrive, made_ns[None, number], np.array([number]), committee)[0]
         return rounds

@@ -11,10 +11,11 @@ from msgspec.structs import replace
 
 from quorbit.bounds.dag import DagRounds
 from quorbit.bounds.earliest_arrival import earliest_arrivals
+from quorbit.bounds.leaders import sampled_leaders
 from quorbit.bounds.run_setup import setup_of
 from quorbit.bounds.zero_load import FAR, Arrive, Proposals, block_bounds, first_views, rank, turns_needed
 from quorbit.consensus.replica import Dag, LaneCuts, Lottery, ProtocolFacts, Shape
-from quorbit.consensus.types import Committee, View, round_robin
+from quorbit.consensus.types import Committee, Leaders, View, round_robin
 from quorbit.measure.result_structs import Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS, Summary, reached_at, summary
 from quorbit.network.arrays import FloatArray, IntArray
@@ -104,7 +105,9 @@ class MonteCarlo(NamedTuple):
     """Number of sampled blocks."""
 
 
-def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0) -> MonteCarlo:
+def monte_carlo_bound(
+    world: World, facts: ProtocolFacts, committee: Committee, at_least: float = 0, lead: Leaders = round_robin
+) -> MonteCarlo:
     """Estimate the mean lower bound on finality in a network with random delays, by sampling blocks.
 
     `at_least` is the minimum number of samples. Sampling then continues until the mean's standard error is small
@@ -121,7 +124,7 @@ def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, 
 
     values = np.zeros(0)
     while True:
-        proposals = _first_proposals(facts, range(len(values), len(values) + SAMPLES_PER_ROUND), committee)
+        proposals = _first_proposals(facts, range(len(values), len(values) + SAMPLES_PER_ROUND), committee, lead)
         commits_ns = block_bounds(facts, arrive, proposals, committee, epoch_length_ns(scenario, facts))
         values = np.append(values, rank(commits_ns, proposals.up, 0.5))
         mean_ns, se_ns = float(values.mean()), float(values.std(ddof=1)) / math.sqrt(len(values))
@@ -129,10 +132,10 @@ def monte_carlo_bound(world: World, facts: ProtocolFacts, committee: Committee, 
             return MonteCarlo(mean_ns, se_ns, len(values))
 
 
-def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Committee) -> Proposals:
+def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Committee, lead: Leaders) -> Proposals:
     """Return an idealised proposal for each of `views`: it is made at time 0, while all replicas are up."""
     turns = range(turns_needed(facts, epochs=committee.n))
-    leaders = [[round_robin(committee, View(view + turn)) for turn in turns] for view in views]
+    leaders = [[lead(committee, View(view + turn)) for turn in turns] for view in views]
     up = np.ones((len(views), committee.n), dtype=np.bool_)
     return Proposals(np.zeros(len(views), dtype=np.int64), np.array(leaders, dtype=np.int64), up)
 
@@ -179,8 +182,8 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
     from quorbit.world.build import build_world
 
     protocol = load_protocol(scenario.consensus.protocol)
-    world = setup_of(build_world(scenario), protocol).world
-    scenario = world.scenario
+    setup = setup_of(build_world(scenario), protocol)
+    world, scenario, lead = setup.world, setup.scenario, sampled_leaders(setup)
     parameters = protocol_parameters(scenario, protocol)
     facts = protocol.facts_with(parameters)
     n = len(world.plan.endpoints)
@@ -218,31 +221,33 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
     if world.network.draws is not None:
         if isinstance(shape, Dag):
             return found
-        drawn = monte_carlo_bound(world, facts, committee)
+        drawn = monte_carlo_bound(world, facts, committee, lead=lead)
         return replace(found, finality_ms=drawn.mean_ns / MS, se_ms=drawn.se_ns / MS, draws=drawn.draws)
     arrive = earliest_arrivals(world).within(0, 0)
     if isinstance(shape, Dag) and not isinstance(shape, LaneCuts):
-        return _add_dag_bounds(found, shape, arrive, committee, parameters.leaders)
-    return _add_leader_bounds(found, facts, arrive, committee, epoch_length_ns(scenario, facts))
+        return _add_dag_bounds(found, shape, arrive, committee, parameters.leaders, lead)
+    return _add_leader_bounds(found, facts, arrive, committee, epoch_length_ns(scenario, facts), lead)
 
 
 def _add_leader_bounds(
-    found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None
+    found: ScenarioBound, facts: ProtocolFacts, still: Arrive, committee: Committee, epoch_ns: int | None, lead: Leaders
 ) -> ScenarioBound:
     """Return `found` with a leader-based protocol's bound added. `still` gives message arrival times."""
     # The statistics cover a sample of leaders, each of which proposes at time 0.
     views = first_views(committee)[:: max(1, committee.n // LEADERS)]
-    commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee), committee, epoch_ns)
+    commits_ns = block_bounds(facts, still, _first_proposals(facts, views, committee, lead), committee, epoch_ns)
     return _add_statistics(found, commits_ns, len(views), committee)
 
 
-def _add_dag_bounds(found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int) -> ScenarioBound:
+def _add_dag_bounds(
+    found: ScenarioBound, shape: Dag, still: Arrive, committee: Committee, slots: int, lead: Leaders
+) -> ScenarioBound:
     """Return `found` with the bound of a DAG with `slots` leaders per round. `still` gives arrival times."""
     # The statistics cover a sample of proposers, in rounds after the warm-up.
     assert shape.decided_after is not None, "shape_of() has asked"
     some = np.arange(0, committee.n, max(1, committee.n // LEADERS))
     # Extra rounds: a block that reaches all replicas late waits for a leader that has received it.
-    rounds = DagRounds.from_start(still, committee, WARM_UP_ROUNDS + 2 * len(some), slots, shape.decided_after)
+    rounds = DagRounds.from_start(still, committee, WARM_UP_ROUNDS + 2 * len(some), slots, shape.decided_after, lead)
     numbers, proposers = np.repeat(WARM_UP_ROUNDS + np.arange(len(some)), len(some)), np.tile(some, len(some))
     commits_ns = rounds.commits_ns(still, numbers, proposers, committee)
     taken_ns = np.where(commits_ns < FAR, commits_ns - rounds.made_ns[numbers, proposers][:, None], FAR)

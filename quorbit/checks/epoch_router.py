@@ -31,8 +31,8 @@ from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import Envelope
 from quorbit.world.run_settings import Setup
 
-MakeChecks = Callable[[frozenset[int], Pool, Notary], list[Check]]
-"""`make(honest, pool, notary)` creates the checks of one instance of the protocol."""
+MakeChecks = Callable[[int, frozenset[int], Pool, Notary], list[Check]]
+"""`make(epoch, honest, pool, notary)` creates the checks of one instance of the protocol."""
 CHECKED_EPOCHS: Final = 3
 """Number of the newest epochs whose protocol is still checked. The checks across epochs cover later stragglers."""
 
@@ -129,7 +129,7 @@ class EpochRouter(Observer):
         """Create the observers of the epoch with this `number`, and stop checking epochs that are too old."""
         voters = self._membership.committees[number]
         pool, notary = _EpochPool(self._pool, self._chain, number), _EpochNotary(self._notary, self._wrap, number)
-        checks = self._make_checks(self.honest_seats(number), cast("Pool", pool), cast("Notary", notary))
+        checks = self._make_checks(number, self.honest_seats(number), cast("Pool", pool), cast("Notary", notary))
         self.checks = self.checks or [InEachEpoch(check, numbered=self._stamps) for check in checks]
         for combined, check in zip(self.checks, checks, strict=True):
             combined.begin(number, check, voters)
@@ -214,6 +214,7 @@ class EpochRouter(Observer):
     ) -> None:
         if found := self._route(self._epoch_of_host[replica], replica):
             found[0].settled(now_ns, found[1], members, group, block)
+            self._ledger.groups_settled = True
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if replica not in self._membership.terms:

@@ -457,11 +457,12 @@ class CertificateSoundness(Check):
 
 
 def progress_verdict(
-    commits: int, expected: bool, replicas: Iterable[int] = (), *, stopped_early: bool = False
+    commits: int, expected: bool, replicas: Iterable[int] = (), *, stopped_early: bool = False, in_groups: bool = False
 ) -> Verdict:
     """Check that a run committed blocks if progress is `expected`, and that it committed none otherwise.
 
-    `commits` is the run's number of commits. `replicas` are the replicas to name in a violation.
+    `commits` is the run's number of commits. `replicas` are the replicas to name in a violation. `in_groups` is
+    True if blocks became final within groups.
     """
     # A run that was stopped before its first expected commit gets "not applicable".
     word = "commits" if commits != 1 else "commit"
@@ -469,6 +470,8 @@ def progress_verdict(
         return _not_applicable("progress", "the run was stopped before anything was committed")
     if expected and not commits:
         sentence = "nothing was committed"
+        if in_groups:
+            sentence += "; only groups settled blocks, and Quorbit measures one chain, not shards"
         return Verdict("progress", False, "0 commits", (sentence,), _violation("progress", sentence, None, replicas))
     if expected:
         return Verdict("progress", True, f"{commits:,} {word}")

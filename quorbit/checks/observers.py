@@ -101,7 +101,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     )
     membership, rules = setup.config.membership, setup.config.sync
     if membership is None or rules is None:
-        return replace(watch, checks=[*_protocol_checks(setup, ledger, honest, mempool, notary), *watch.checks])
+        return replace(watch, checks=[*_protocol_checks(setup, ledger, 0, honest, mempool, notary), *watch.checks])
     from quorbit.checks.chain_of_epochs import EpochVoters, OneChain
     from quorbit.checks.epoch_router import EpochRouter
 
@@ -121,10 +121,10 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
 
 
 def _protocol_checks(
-    setup: Setup, ledger: Ledger, honest: frozenset[int], mempool: Pool, notary: Notary
+    setup: Setup, ledger: Ledger, epoch: int, honest: frozenset[int], mempool: Pool, notary: Notary
 ) -> list[Check]:
-    """Create the safety checks for one committee. `honest` has the numbers of its honest replicas."""
-    facts, committee = setup.facts, setup.committee
+    """Create the safety checks for the committee of `epoch`. `honest` has the numbers of its honest replicas."""
+    facts, committee, proposers = setup.facts, setup.committee, proposer_rule(setup, epoch)
     order: list[Check] = [Agreement(frozenset(range(committee.n)) - honest)]
     if isinstance(facts.shape, Lottery):
         parameters = protocol_parameters(setup.scenario, setup.protocol)
@@ -133,7 +133,7 @@ def _protocol_checks(
         order.append(CommitOrder(committee.n))
     checks = [
         *order,
-        Validity(facts, committee, notary, mempool, proposer_rule(setup), setup.view_name, ledger.discard_transactions),
+        Validity(facts, committee, notary, mempool, proposers, setup.view_name, ledger.discard_transactions),
         NoDoubleVote(facts, honest, setup.view_name),
         CertificateSoundness(facts, committee, notary, honest, setup.view_name),
         *([Elections(honest, setup.view_name)] if facts.elected else []),

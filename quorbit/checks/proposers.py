@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
+from functools import partial
 
 from quorbit.consensus.messages import GENESIS, Block, Message, Proposal
 from quorbit.consensus.recent_voters import Elect
@@ -14,14 +15,10 @@ ProposerRule = Callable[[Block, Message], Collection[ReplicaId]]
 every proposal, in order."""
 
 
-def proposer_rule(setup: Setup) -> ProposerRule:
-    """Return the function that says which replicas may propose a block in this run."""
-    elect = setup.config.elect
-    return (
-        (lambda block, _: setup.proposers(block.view))
-        if elect is None
-        else RecentVoterProposers(elect, setup.proposers)
-    )
+def proposer_rule(setup: Setup, epoch: int) -> ProposerRule:
+    """Return the function that says which replicas may propose a block in an epoch of this run."""
+    elect, in_turn = setup.config.elect, partial(setup.proposers, epoch=epoch)
+    return (lambda block, _: in_turn(block.view)) if elect is None else RecentVoterProposers(elect, in_turn)
 
 
 class RecentVoterProposers:

@@ -209,7 +209,7 @@ def draw_handovers(protocol: str, seed: int, number: int) -> Tables:
         lie = {"kind": "byzantine", "behaviour": rng.choice(menu), "target": [f"replica/{replica}"], "window_s": [0.0]}
         lies = rng.random() < 0.4 and not facts.crashes_only and not isinstance(facts.shape, Dag)
         faults += [lie] if lies else _draw_adversary(rng, facts, replica, candidates, heal_s)
-    one_committee = {"committee": [{"on": LABORATORY, "count": n}], "consensus": {}}
+    one_committee = {"committee": [{"on": LABORATORY, "count": n}], "consensus": {"protocol": protocol}}
     recovers = all(must_recover(one_committee, facts, seats) for seats in combinations(range(n), len(faulty)))
     end_s = heal_s + max(3 * heal_s, RECOVERY * timeout_s) if recovers else 1.5 * heal_s
     tables = {
@@ -445,8 +445,11 @@ def _draw_faulty_by_plane(rng: random.Random, planes: Planes) -> list[int]:
 def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) -> bool:
     """Return True if the protocol must keep committing in this scenario while the replicas in `faulty` stay faulty.
 
-    `facts` describes the protocol. Only chained protocols may stall, because they need several honest leaders in a row.
+    `facts` describes the protocol. It may stall if it needs several honest leaders in a row, or chooses its own.
     """
+    name = tables.get("consensus", {}).get("protocol")
+    if name is not None and load_protocol(name).overrides("choose_leaders"):
+        return not faulty
     if not isinstance(facts.shape, Chained):
         return True
     if tables.get("consensus", {}).get("leaders") == "recent_voters":

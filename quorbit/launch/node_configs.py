@@ -35,6 +35,7 @@ def node_configs(
     network, rules, gossip = setup.world.network, setup.messaging, None
     mqtt = setup.scenario.mqtt
     budget_ns = round(min(mqtt.lateness_budget_ms * 1e6, AFTER_ANY_RUN_NS))
+    forecast = None if setup.forecaster is None else setup.forecaster.table
     if isinstance(rules.spreading, GossipRules):
         peers = [list(some) for some in rules.peers()]
         gossip = GossipConfig(replace(rules.spreading, peers_file=None), peers, rules.validation_ns)
@@ -54,4 +55,6 @@ def node_configs(
             gossip=gossip,
             clients=clients,
         )
-        yield msgspec.structs.replace(config, wall_clock=mqtt.clock == "wall", lateness_budget_ns=budget_ns)
+        yield msgspec.structs.replace(
+            config, wall_clock=mqtt.clock == "wall", lateness_budget_ns=budget_ns, forecast=forecast
+        )

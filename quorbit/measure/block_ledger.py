@@ -48,6 +48,8 @@ class Ledger(Observer):
         self.max_reorg_depth = 0
         self._abandoned: set[BlockId] = set()
         self.commits = 0
+        self.groups_settled = False
+        """True once a block has become final on the separate chain of a group."""
         self.rejections: Counter[str] = Counter()
         self._row: dict[BlockId, int] = {GENESIS.id: -1}
         self._proposed_ns = array("q")
@@ -210,6 +212,11 @@ class Ledger(Observer):
         copies = len(due_ns)
         self.messages[kind] += copies
         self.bytes[kind] += copies * size_bytes
+
+    def settled(
+        self, now_ns: int, replica: ReplicaId, members: tuple[ReplicaId, ...], group: bytes, block: Block
+    ) -> None:
+        self.groups_settled = True
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         self.rejections[reason] += 1

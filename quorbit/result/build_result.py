@@ -333,7 +333,13 @@ def _safety_report(
         chain = metrics.chain
         safety.append(reversals_verdict(chain.reversed, chain.committed, expect.reversals_at_most, first))
     vital = [
-        progress_verdict(watch.ledger.commits, expect.progress, sorted(setup.honest), stopped_early=account.partial),
+        progress_verdict(
+            watch.ledger.commits,
+            expect.progress,
+            sorted(setup.honest),
+            stopped_early=account.partial,
+            in_groups=watch.ledger.groups_settled,
+        ),
         something_happened_verdict(
             watch.ledger.n,
             account.deliveries,

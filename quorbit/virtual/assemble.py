@@ -94,6 +94,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
                 executor=executor,
                 valid=valid,
                 clock=clock,
+                terms=setup.terms,
             ),
             clock=clock,
             notary=notary,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -12,10 +12,10 @@ import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS, TIMEOUTS_PER_VIEW, Adversary, Schedule
 from quorbit.consensus.epochs.participant import SyncRules
+from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.pacemaker import epoch_ns
-from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica
+from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica, Term
 from quorbit.consensus.types import Committee, Planes, ReplicaId
-from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Blackhole, FaultSpec, Strike
 from quorbit.network.transport.connections import TransportConfig
@@ -26,11 +26,11 @@ from quorbit.node.run_config import RunConfig
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.mistakes import ScenarioError
-from quorbit.scenario.name_lookup import ORBIT, place_of
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
+from quorbit.world.forecasts import Forecaster, endpoint_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
 from quorbit.world.stakes import committee_with, format_stake
 
@@ -52,6 +52,8 @@ class Setup:
 
     world: World
     protocol: type[Replica]
+    planned: World | None = None
+    """The world as it was planned, if a served run has been cut short since. Forecasts remain those of the plan."""
 
     @property
     def scenario(self) -> Scenario:
@@ -108,9 +110,20 @@ class Setup:
     def view_name(self, view: int) -> str:
         return self.protocol.view_name(self.committee, view)
 
-    def proposers(self, view: int) -> Collection[ReplicaId]:
+    @cached_property
+    def forecaster(self) -> Forecaster | None:
+        """The source of predicted delays; None unless the protocol asks for them."""
+        interval_s = self.facts.forecast_interval_s
+        return None if interval_s is None else Forecaster(self.planned or self.world, interval_s)
+
+    @cached_property
+    def terms(self) -> Callable[[int], Term]:
+        """A function that gives the forecast and the leaders of each epoch's committee."""
+        return self.config.terms(self.protocol, NO_FORECAST if self.forecaster is None else self.forecaster.forecast)
+
+    def proposers(self, view: int, epoch: int = 0) -> Collection[ReplicaId]:
         """Return the replicas that are allowed to propose blocks in a view."""
-        return self.protocol.proposers(self.committee, view, self.config.leaders(self.protocol))
+        return self.protocol.proposers(self.committee, view, self.terms(epoch).leaders)
 
     @cached_property
     def honest(self) -> frozenset[int]:
@@ -245,16 +258,13 @@ def planes_of(world: World, size: int | None = None) -> Planes:
 
     Returns () if there would be only one group, or only one replica in each group.
     """
-    sky = world.constellation
 
     def plane_of(replica: int, endpoint: str) -> object:
         if size is not None:
             return replica // size
-        place = None if sky is None or place_of(endpoint) != ORBIT else sky.endpoints.index(endpoint)
-        if sky is None or place is None or sky.plane_of[place] == NO_PLANE:
-            # Outside any plane, replicas are grouped by endpoint.
-            return endpoint
-        return int(sky.shell_of[place]), int(sky.plane_of[place])
+        place = endpoint_of(world, endpoint)
+        # Outside any plane, replicas are grouped by endpoint.
+        return endpoint if place.plane is None else (place.shell, place.plane)
 
     planes: dict[object, list[ReplicaId]] = {}
     for replica, endpoint in enumerate(world.plan.endpoints):

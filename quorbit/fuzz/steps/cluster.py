@@ -26,8 +26,9 @@ from quorbit.checks.invariants import (
 from quorbit.checks.raft_guarantees import Elections
 from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, byzantine_member_factory, wrap_in_adversaries
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Persist, Send, Settled
+from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.messages import GENESIS, Block, Message, Payload
-from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine
+from quorbit.consensus.replica import NOTHING, Dag, Lottery, Recovered, Seat, StateMachine, leader_schedule
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
 from quorbit.fuzz.steps.certificates import certificate_fields
@@ -58,8 +59,9 @@ flooding is too slow to simulate."""
 
 
 def scenario_tables(script: Script) -> Tables:
-    """Return a script's committee size and protocol parameters in the form of scenario tables."""
-    return {"committee": [{"count": script.replicas}], "consensus": {"parameters": script.parameters}}
+    """Return a script's committee size, protocol and parameters in the form of scenario tables."""
+    consensus = {"protocol": script.protocol, "parameters": script.parameters}
+    return {"committee": [{"count": script.replicas}], "consensus": consensus}
 
 
 def check_script(script: Script) -> None:
@@ -98,6 +100,8 @@ class Cluster:
         self.parameters = msgspec.convert(script.parameters, self.protocol.Parameters)
         self.facts = self.protocol.facts_with(self.parameters)
         self.committee = committee_of(scenario_tables(script), self.facts)
+        self.forecast = Forecast.uniform(self.n, DELTA_NS // 2) if self.facts.forecast_interval_s else NO_FORECAST
+        self._in_turn = leader_schedule(self.protocol, self.committee, self.forecast, self.parameters)
         self.view_name = partial(self.protocol.view_name, self.committee)
         self.now_ns = 0
         self.next_leader: int | None = None
@@ -141,7 +145,7 @@ class Cluster:
         if turn not in self.leaders:
             self.leaders[turn], self.next_leader = self.next_leader, None
         chosen = self.leaders[turn]
-        return self.facts.leaders()(committee, view) if chosen is None else ReplicaId(chosen)
+        return self._in_turn(committee, view) if chosen is None else ReplicaId(chosen)
 
     def start(self, me: int) -> None:
         """Start or restart replica `me` in a new host, from its persisted state."""
@@ -246,6 +250,7 @@ class Node:
             *(self.me, cluster.committee, DELTA_NS, None, random.Random(script.seed * cluster.n + self.me)),
             *(self._payload, 1 << 10, cluster.parameters, cluster.leader),
             member=byzantine_member_factory(adversaries, Counter()),
+            forecast=cluster.forecast,
         )
         self._replica = wrap_in_adversaries(cluster.protocol, cluster.protocol, adversaries, Counter())(seat)
         return self

@@ -22,8 +22,9 @@ from quorbit.consensus.byzantine import (
     Schedule,
     all_but_last,
 )
+from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.messages import Block, Payload
-from quorbit.consensus.replica import Replica, Seat, StateMachine
+from quorbit.consensus.replica import Replica, Seat, StateMachine, leader_schedule
 from quorbit.consensus.types import Committee, ReplicaId, View
 from quorbit.fuzz.twins.reachability import Hearing
 from quorbit.fuzz.twins.schedules import Choices, Round, Space
@@ -54,6 +55,8 @@ class Arena:
         self.restarting = False
         """True if schedules may contain restarts, so plays must keep the replicas' persisted state."""
         rng, parameters = random.Random(0), protocol.Parameters()
+        forecast = Forecast.uniform(committee.n, DELAY_NS) if facts.forecast_interval_s else NO_FORECAST
+        self._in_turn = leader_schedule(protocol, committee, forecast, parameters)
         self.seats = [
             Seat(
                 me=me,
@@ -65,6 +68,7 @@ class Arena:
                 block_max_bytes=1,
                 parameters=parameters,
                 leaders=self.leader,
+                forecast=forecast,
             )
             for node, me in enumerate(self.identity)
         ]
@@ -106,7 +110,7 @@ class Arena:
 
     def rounds(self, choices: Choices) -> Rounds:
         """Return an object that tells which round of the Twins schedule `choices` applies to each view and message."""
-        return Rounds(self.schedule(choices), self.protocol, self.space.committee)
+        return Rounds(self.schedule(choices), self.protocol, self.space.committee, self._in_turn)
 
     def leader(self, committee: Committee, view: View) -> ReplicaId:
         assert self.leads is not None, "replicas ask while they play"

@@ -1,0 +1,32 @@
+"""The leaders that lower bounds assume: those whom the protocol chooses, and whom the checks expect."""
+
+from __future__ import annotations
+
+from quorbit.consensus.replica import Chained
+from quorbit.consensus.types import Committee, Leaders, ReplicaId, View, round_robin
+from quorbit.scenario.mistakes import ScenarioError
+from quorbit.world.run_settings import Setup
+
+
+def expected_leaders(setup: Setup, epoch: int = 0) -> Leaders:
+    """Return the leader of each view of a run. If only one replica may propose in a view, it counts as the leader."""
+
+    def leader(committee: Committee, view: View) -> ReplicaId:
+        try:
+            allowed = setup.proposers(view, epoch)
+            return next(iter(allowed)) if len(allowed) == 1 else setup.terms(epoch).leaders(committee, view)
+        except Exception as error:  # a protocol's own code may raise anything
+            text = f"protocol {setup.facts.name}, choosing a leader: raised {type(error).__name__}: {error}"
+            raise ScenarioError([text]) from error
+
+    return leader
+
+
+def sampled_leaders(setup: Setup) -> Leaders:
+    """Return the leaders of successive turns, for bounds that are computed without a run."""
+    if not setup.protocol.overrides("choose_leaders") and not setup.protocol.overrides("leader"):
+        return round_robin
+    lead = expected_leaders(setup)
+    # A chained protocol's bound needs the leaders of successive views.
+    stride = 1 if isinstance(setup.facts.shape, Chained) else setup.facts.views_per_turn
+    return lambda committee, turn: lead(committee, View(turn * stride))

@@ -1,0 +1,69 @@
+"""Predicts the delays of a world without its faults, for protocols that ask for a forecast."""
+
+from __future__ import annotations
+
+from functools import cached_property, lru_cache
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+import numpy as np
+
+from quorbit.consensus.forecast import Endpoint
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, NO_PLANE, UNREACHABLE, IntArray
+from quorbit.network.model import NetworkModel
+from quorbit.node.forecast_table import ForecastTable
+from quorbit.scenario.mistakes import ScenarioError
+from quorbit.scenario.name_lookup import ORBIT, place_of
+from quorbit.world.network_objects import build_delay_map, network_model_of
+
+if TYPE_CHECKING:
+    from quorbit.world.build import World
+
+MAX_DELAYS: Final = 1_000_000
+"""Limit on the delays that are sent to a real node, or cached in virtual time: 8 MB."""
+
+
+def endpoint_of(world: World, name: str) -> Endpoint:
+    """Describe the endpoint called `name`."""
+    sky, kind = world.constellation, place_of(name)
+    if sky is None or kind != ORBIT:
+        return Endpoint(name, kind)
+    index = sky.endpoints.index(name)
+    plane = int(sky.plane_of[index])
+    return Endpoint(name, kind, sky.shells[sky.shell_of[index]].name, None if plane == NO_PLANE else plane)
+
+
+class Forecaster:
+    """The source of a run's `forecast`. It computes no route until a replica asks for a delay."""
+
+    def __init__(self, world: World, interval_s: float) -> None:
+        self._world, n = world, len(world.hosts)
+        interval_ns = max(1, round(min(interval_s * 1e9, AFTER_ANY_RUN_NS)))
+        steps = max(1, -(-world.network.duration_ns // interval_ns))
+        self._table = ForecastTable([endpoint_of(world, name) for name in world.hosts], interval_ns, steps)
+        self.forecast = self._table.forecast(lru_cache(max(n, MAX_DELAYS // n))(self._row))
+
+    @cached_property
+    def _network(self) -> NetworkModel:
+        world = self._world
+        scenario = world.scenario.model_copy(update={"fault": ()})
+        plan = build_delay_map(scenario, world.whole_plan.endpoints, world.topology, (), len(world.hosts))
+        return network_model_of(scenario, plan)
+
+    def _row(self, step: int, source: int) -> IntArray:
+        (delay_ms,) = self._network.travel_ms(np.array([step * self._table.interval_ns]), np.array([source]))
+        delay_ns = np.where(np.isinf(delay_ms), UNREACHABLE, np.rint(delay_ms * 1e6))
+        return delay_ns[: len(self._table.endpoints)].astype("<i8")
+
+    @cached_property
+    def table(self) -> ForecastTable:
+        """All delays of the run, for real nodes. Raises `ScenarioError` if they are too many."""
+        n, steps = len(self._table.endpoints), self._table.steps
+        if steps * n * n > MAX_DELAYS:
+            text = (
+                f"the protocol's forecast has {steps * n * n:,} delays, and real nodes take {MAX_DELAYS:,} at most;"
+                " raise forecast_interval_s in its facts, shorten duration_s, or use fewer replicas"
+            )
+            raise ScenarioError([text])
+        rows = (self._row(step, source).tobytes() for step in range(steps) for source in range(n))
+        return msgspec.structs.replace(self._table, delay_ns=b"".join(rows))
