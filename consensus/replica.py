@@ -306,8 +306,9 @@ class Replica(ABC):
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
-        for hook in filter(cls.overrides, cls._unused_hooks):
-            raise TypeError(f"{cls.__name__} overrides {hook}, which its base protocol never calls; remove it")
+        for hook in cls._unused_hooks:
+            if overrides(cls, hook):
+                raise TypeError(f"{cls.__name__} overrides {hook}, which its base protocol never calls; remove it")
 
     def __init__(self, seat: Seat) -> None:
         self.me = seat.me
@@ -373,11 +374,6 @@ class Replica(ABC):
         because different ones often commit the same blocks.
         """
         return None
-
-    @classmethod
-    def overrides(cls, method: str) -> bool:
-        """Return True if the protocol replaces the `method` of `Replica` that has this name."""
-        return next(each for each in cls.__mro__ if method in vars(each)) is not Replica
 
     @classmethod
     def choose_leaders(cls, committee: Committee, forecast: Forecast, parameters: Any) -> Callable[[int], int]:
@@ -469,11 +465,16 @@ class Replica(ABC):
         """Handle the expiry of the timer named `timer`."""
 
 
+def overrides(protocol: type[Replica], method: str) -> bool:
+    """Return True if `protocol` replaces the `method` of `Replica` that has this name."""
+    return next(each for each in protocol.__mro__ if method in vars(each)) is not Replica
+
+
 def leader_schedule(
     protocol: type[Replica], committee: Committee, forecast: Forecast, parameters: Any, first: int = 0
 ) -> Leaders:
     """Return the leader of each view, as `protocol` chooses it. `first` skips that many turns."""
-    if not protocol.overrides("choose_leaders"):
+    if not overrides(protocol, "choose_leaders"):
         return protocol.facts.leaders(first)
     # The first look-up calls the hook, so that its errors are reported like those of a handler.
     rule = cache(lambda: protocol.choose_leaders(committee, forecast, parameters))

@@ -33,7 +33,7 @@ from quorbit.bounds.zero_load import (
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
-from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery
+from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery, overrides
 from quorbit.consensus.types import Leaders, View
 from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.metrics import BlockMetrics
@@ -272,7 +272,7 @@ def _leader_schedule(setup: Setup, ledger: Ledger, epoch: int) -> Leaders:
     without a proposal, it uses the fixed rotation.
     """
     in_turn = expected_leaders(setup, epoch)
-    if setup.config.elect is None and not setup.protocol.overrides("leader"):
+    if setup.config.elect is None and not overrides(setup.protocol, "leader"):
         return in_turn
     led = {block.view: block.proposer for block in ledger.blocks}
     return lambda committee, view: led.get(view, in_turn(committee, view))
@@ -406,7 +406,7 @@ def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
         return "certificates and blocks overtake each other, which the bound does not model"
     if isinstance(setup.facts.shape, Chained):
         pace = protocol_parameters(setup.scenario, setup.protocol)
-        if pace.block_interval_ms or not pace.propose_empty or setup.protocol.overrides("choose_wait_ns"):
+        if pace.block_interval_ms or not pace.propose_empty or overrides(setup.protocol, "choose_wait_ns"):
             return "leaders wait before they propose"
     return ""
 

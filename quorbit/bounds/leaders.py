@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorbit.consensus.replica import Chained
+from quorbit.consensus.replica import Chained, overrides
 from quorbit.consensus.types import Committee, Leaders, ReplicaId, View, round_robin
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.world.run_settings import Setup
@@ -24,7 +24,7 @@ def expected_leaders(setup: Setup, epoch: int = 0) -> Leaders:
 
 def sampled_leaders(setup: Setup) -> Leaders:
     """Return the leaders of successive turns, for bounds that are computed without a run."""
-    if not setup.protocol.overrides("choose_leaders") and not setup.protocol.overrides("leader"):
+    if not overrides(setup.protocol, "choose_leaders") and not overrides(setup.protocol, "leader"):
         return round_robin
     lead = expected_leaders(setup)
     # A chained protocol's bound needs the leaders of successive views.

@@ -15,7 +15,7 @@ import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.epochs.handover_lies import BACKDATER, LIARS
-from quorbit.consensus.replica import Chained, Dag, Lottery, ProtocolFacts, Replica
+from quorbit.consensus.replica import Chained, Dag, Lottery, ProtocolFacts, Replica, overrides
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
@@ -448,7 +448,7 @@ def must_recover(tables: Tables, facts: ProtocolFacts, faulty: Collection[int]) 
     `facts` describes the protocol. It may stall if it needs several honest leaders in a row, or chooses its own.
     """
     name = tables.get("consensus", {}).get("protocol")
-    if name is not None and load_protocol(name).overrides("choose_leaders"):
+    if name is not None and overrides(load_protocol(name), "choose_leaders"):
         return not faulty
     if not isinstance(facts.shape, Chained):
         return True

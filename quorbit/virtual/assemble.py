@@ -67,8 +67,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     name = world.scenario.consensus.protocol if protocol is None else f"{protocol.__module__}:{protocol.__qualname__}"
     protocol = protocol or load_protocol(name)
     setup = setup_of(world, protocol)
-    world = setup.world
-    config, submissions, n = setup.config, setup.submissions, setup.hosts
+    world, config, submissions, n = setup.world, setup.config, setup.submissions, setup.hosts
     contract = Contract(name, protocol, n, config.membership)
     make_scheme = Ed25519.derived if config.signatures == "ed25519" else Modelled
     notary = Notary(make_scheme(n, seed_bytes(config.seed, "keys")), DOMAIN)
