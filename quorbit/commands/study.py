@@ -14,6 +14,7 @@ from quorbit.commands.terminal import DONE, print_table, report_user_errors, war
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
+    from quorbit.study.metric_functions import MetricFunction
 
 
 def _percent(text: str) -> float:
@@ -207,9 +208,20 @@ def _compare_scenarios(paths: Sequence[Path], given: Mapping[str, Any], options:
     refuse_programs(scenarios.values())
     sweep = Sweep.of(scenarios, study.over)
     warn(merged.unused(given, sweep.over))
-    code = run_planned_study(Plan("-".join(stems), study, sweep, Design.of_names(scenarios, "Scenario")), options)
+    plan = Plan("-".join(stems), study, sweep, Design.of_names(scenarios, "Scenario"), functions=_functions_in(given))
+    code = run_planned_study(plan, options)
     _print_differences(differences(scenarios), options.form)
     return code
+
+
+def _functions_in(given: Mapping[str, Any]) -> "Sequence[MetricFunction]":
+    """Load the Python functions that `--metric` names."""
+    from quorbit.study.metric_functions import load_functions
+
+    try:
+        return load_functions(given.get("metrics", ()), Path.cwd())
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="--metric") from None
 
 
 def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], options: StudyRunOptions) -> int:
@@ -218,13 +230,14 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], option
     from quorbit.report.summary import status_marks
     from quorbit.study.analysis import analyse, name_columns, note_programs
     from quorbit.study.comparison import default_metric
-    from quorbit.study.row import row_of
+    from quorbit.study.row import row_of, with_functions
     from quorbit.study.scenario_diff import differences
 
     scenarios = {name: result.scenario for name, result in runs.items()}
     doubted = {name: status_marks(partial=result.partial, invalid=result.invalid) for name, result in runs.items()}
     warn(f"{name}: {doubt.strip()}" for name, doubt in doubted.items() if doubt)
-    rows = [row_of(result, key=result.digest, variant=name, repetition=1) for name, result in runs.items()]
+    functions = _functions_in(given)
+    rows = [with_functions(row_of(each, each.digest, name, 1), each, functions) for name, each in runs.items()]
     metric = given.get("metric") or default_metric(mined=all(map(is_mined, runs.values())))
     columns, notes = name_columns(given.get("metrics", ())), note_programs(scenarios.values())
     print_comparison(analyse(rows, metric, (), columns=columns, notes=notes), options.form)

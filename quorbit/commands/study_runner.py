@@ -73,6 +73,9 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
     if (runs := study.repeat * len(sweep.variants)) > MOST_RUNS:
         text = f"{study.repeat}: makes {runs:,} runs, and a study may have {MOST_RUNS:,}"
         raise typer.BadParameter(text, param_hint="--repeat, or study.repeat")
+    if options.scheduler is not None and plan.functions:
+        text = f"metric {plan.functions[0].name!r} is not sent to a cluster; use a formula, or run on this machine"
+        raise typer.BadParameter(text, param_hint="--scheduler")
     folder = options.out or STUDIES / plan.name
     execute = _choose_executor(options)
     check_writable(folder, "--out")
@@ -98,7 +101,7 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
         with ProgressLine("drawing repetitions") as line:
             forecast = Forecast(line, _parallel_runs(options, study))
             for count in _repetition_counts(study):
-                groups += [sweep.jobs(number) for number in range(len(groups) + 1, count + 1)]
+                groups += [plan.jobs(number) for number in range(len(groups) + 1, count + 1)]
                 _run_missing_jobs(groups, rows, execute, line, forecast)
                 if study.until is not None and is_precise(study.until / 100):
                     break

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from quorbit.emulate.log_text import without_colours
 from quorbit.emulate.log_values import read_value
 from quorbit.node.signal_handlers import handling
-from quorbit.scenario.log_formulas import Formula
+from quorbit.scenario.formulas import Formula
 
 if TYPE_CHECKING:
     from quorbit.emulate.timestamp_output import LogGrowth

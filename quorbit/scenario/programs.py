@@ -8,8 +8,8 @@ from typing import Annotated, Final
 from pydantic import AfterValidator, Field
 
 from quorbit.scenario.base import Table
+from quorbit.scenario.formulas import Formula
 from quorbit.scenario.labels import Label
-from quorbit.scenario.log_formulas import Formula
 from quorbit.scenario.quantities import Allowed, Flag, Text, Verbatim, invalid_value_reason, mistake
 
 NODE_PLACEHOLDER: Final = re.compile(r"(?<!\$)\{(number|address|place|folder)(?::(\d+))?\}")

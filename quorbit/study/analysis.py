@@ -75,7 +75,8 @@ def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = ()
 
 def name_columns(metrics: Sequence[str]) -> dict[str, str]:
     """Return {column heading: metric key} for a table that shows several metrics. A single metric gives {}."""
-    return {_heading(Metric(key)): key for key in metrics} if len(metrics) > 1 else {}
+    headings = {key: _heading(Metric(key)) for key in metrics} if len(metrics) > 1 else {}
+    return {key if [*headings.values()].count(text) > 1 else text: key for key, text in headings.items()}
 
 
 def note_programs(scenarios: Iterable[Scenario]) -> list[Caveat]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -12,7 +14,8 @@ from typing import Final, get_args, get_origin
 from quorbit.measure.result_structs import LESS, MORE, AtMost, OutOf
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.result.schema import Definition, all_keys, definitions
-from quorbit.scenario.labels import PERCENT, Label
+from quorbit.scenario.formulas import Formula
+from quorbit.scenario.labels import PERCENT, Label, label_from_name
 from quorbit.study.metric_labels import label_metric
 
 PREDICTED: Final = {
@@ -27,27 +30,55 @@ USUAL: Final = (".p50", ".value")
 SUCCESS: Final = "success_rate"
 """The share of repetitions that stayed safe and made progress. A single run has 1 or 0."""
 _UNDECLARED: Final = Definition("", float, True, True, "", "", "", False, None, None, False, ())
+_DOTTED: Final = re.compile(r"(?<![\w.])[^\W\d][\w.]*")
 Numbers = Mapping[str, float]
 """The numeric results of one run, by dotted key."""
 
 
 @dataclass(frozen=True)
 class Metric:
-    """A numeric value of a result, identified by its dotted key, such as `consensus.finality_ms.p50`."""
+    """A number for each run, identified by its key. Creating one never executes a user's code.
+
+    The key is that of a result's value, such as `consensus.finality_ms.p50`, a formula over such keys, or the name of a
+    Python function, "module:function".
+    """
 
     key: str
 
     def __post_init__(self) -> None:
         """Raise ValueError with a suggestion if the key is not a metric, so that a study fails before it runs."""
         known = list(_metric_definitions())
-        if not is_metric(self.key):
+        if _is_formula(self.key):
+            if any(part.is_success for part in self._formula[1].values()):
+                raise ValueError(f"{self.key}: {SUCCESS} cannot be in a formula, which is computed for each run")
+        elif not (_is_declared(self.key) or is_function(self.key)):
             near = sorted((each for each in known if self.key in each), key=lambda each: not each.endswith(USUAL))
             near = near or get_close_matches(self.key, known, 1)
             hint = f"did you mean {near[0]}?" if near else "quorbit schema result lists them"
             raise ValueError(f"{self.key}: is not a metric; {hint}")
 
     @cached_property
+    def _formula(self) -> tuple[Formula, dict[str, Metric]]:
+        """The formula, and the metric for each of its names. Keys such as `faults.0.effect.count` are not Python."""
+        names = {key: f"m{at}" for at, key in enumerate(_DOTTED.findall(self.key))}
+        try:
+            formula = Formula(_DOTTED.sub(lambda found: names[found[0]], self.key))
+        except ValueError:
+            formula = None
+        if formula is None or not names:
+            form = 'metrics and numbers with + - * / and brackets, such as "network.bytes / workload.final"'
+            raise ValueError(f"{self.key}: a formula must be {form}")
+        return formula, {name: Metric(key) for key, name in names.items()}
+
+    @property
+    def _is_own(self) -> bool:
+        return _is_formula(self.key) or is_function(self.key)
+
+    @cached_property
     def _definition(self) -> Definition:
+        if self._is_own:
+            parts = self._formula[1].values() if _is_formula(self.key) else ()
+            return _UNDECLARED._replace(signed=not parts or "-" in self.key or any(one.least is None for one in parts))
         return next(definition for key, definition in _metric_definitions().items() if fnmatchcase(self.key, key))
 
     @property
@@ -84,6 +115,8 @@ class Metric:
         For example, a latency covers only the final blocks out of all proposed blocks. Each pair is (result key of the
         part, `OutOf` with the key of the total).
         """
+        if _is_formula(self.key):
+            return tuple({each[0]: each for part in self._formula[1].values() for each in part.among}.values())
         own = f"{self.key.rpartition('.')[0]}.count"
         return tuple((each.got or own, each) for each in self._definition.among)
 
@@ -93,12 +126,19 @@ class Metric:
 
     def value(self, numbers: Numbers, *, ok: bool) -> float | None:
         """Return a run's value, given its metrics. A run that failed a check counts only for the success rate."""
-        return numbers.get(self.key) if ok or self.is_success else None
+        if not (ok and _is_formula(self.key)):
+            return numbers.get(self.key) if ok or self.is_success else None
+        formula, parts = self._formula
+        try:
+            value = float(formula.value({name: numbers[part.key] for name, part in parts.items()}))
+        except (KeyError, ArithmeticError, RecursionError):
+            return None
+        return value if math.isfinite(value) else None
 
     @property
     def is_share(self) -> bool:
         """True if the metric is a proportion of counted events, such as the fork rate."""
-        return self.key.endswith("_rate.value")
+        return self.key.endswith("_rate.value") and not self._is_own
 
     @property
     def is_steady(self) -> bool:
@@ -113,6 +153,8 @@ class Metric:
     @cached_property
     def label(self) -> Label:
         """The metric's display name and unit, such as "Median finality" in ms."""
+        if self._is_own:
+            return label_from_name(self.key.partition(":")[2]) if is_function(self.key) else Label(self.key)
         return label_metric(self.key, self._definition.unit)
 
     @property
@@ -122,7 +164,25 @@ class Metric:
 
 
 def is_metric(key: str) -> bool:
-    """Return True if `key`, such as "consensus.finality_ms.p50", names a numeric metric of a result."""
+    """Return True if `key` is a metric of any kind, and so not a scenario's key or a heading."""
+    if _is_formula(key):
+        return any(map(_is_declared, _DOTTED.findall(key)))
+    return _is_declared(key) or is_function(key)
+
+
+def is_function(key: str) -> bool:
+    """Return True if `key` has the form "package.module:function"."""
+    module, _, name = key.partition(":")
+    return all(part.isidentifier() for part in (*module.split("."), name))
+
+
+@cache
+def _is_formula(key: str) -> bool:
+    # A name for which a `*` stands, such as that of a type of message, may have a hyphen.
+    return bool(re.search(r"[+*/%()]| -|- |-(\d|\w+\.\w+\.)", key)) or ("-" in key and not _is_declared(key))
+
+
+def _is_declared(key: str) -> bool:
     return any(fnmatchcase(key, each) for each in _metric_definitions())
 
 

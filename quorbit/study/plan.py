@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any, Final
 
 import msgspec
@@ -18,6 +19,7 @@ from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
 from quorbit.study.findings import Caveat, Change, Findings
 from quorbit.study.metric import Metric, is_metric
+from quorbit.study.metric_functions import MetricFunction, ResultFunction, load_functions
 from quorbit.study.network_variants import worlds_of
 from quorbit.study.row import Job, Row
 from quorbit.study.saturation.curves import add_knees, check_saturable, cross_with_loads, find_knees
@@ -31,6 +33,7 @@ from quorbit.study.sweep import Sweep
 from quorbit.study.variants import design_of
 from quorbit.virtual.repeatability import find_nondeterminism
 
+_NO_OBJECTS: Final[Mapping[str, ResultFunction]] = MappingProxyType({})
 _MOST_REPEATED: Final = 4
 """Maximum number of variants in which one replica program is checked for determinism."""
 
@@ -51,10 +54,25 @@ class Plan:
     """The alternatives of a sensitivity study."""
     may_shorten: bool = False
     """True if trial runs are still to decide the length of the runs."""
+    functions: Sequence[MetricFunction] = ()
 
     @property
     def metric(self) -> str:
         return self.study.metric or next(iter(self.study.metrics), "") or metric_for(self.sweep.variants.values())
+
+    def with_functions(self, folder: Path | None, objects: Mapping[str, ResultFunction] = _NO_OBJECTS) -> Plan:
+        """Load the metrics that are Python functions, also from `folder`. Raises ValueError if that fails."""
+        study = self.study
+        metrics = (study.metric, *study.metrics, *study.columns.values(), *study.aliases.values(), study.x)
+        return replace(self, functions=load_functions((*metrics, *objects), folder, objects))
+
+    def jobs(self, repetition: int) -> list[Job]:
+        """Return the jobs of one repetition. Their keys cover the code of the `functions`."""
+        code = [(each.name, each.code) for each in self.functions]
+        return [
+            msgspec.structs.replace(job, key=digest_of([job.key, code]), functions=self.functions) if code else job
+            for job in self.sweep.jobs(repetition)
+        ]
 
     def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
         """Compute the study's findings from the results of its runs. `command` is the command line that repeats it."""
@@ -120,15 +138,19 @@ class Plan:
         study = msgspec.structs.replace(
             self.study, metric=self.study.metric or next(iter(self.study.metrics), LATENCY), x=THROUGHPUT
         )
-        return Plan(self.name, study, sweep, design, self.warnings, knees, self.notes)
+        return Plan(self.name, study, sweep, design, self.warnings, knees, self.notes, functions=self.functions)
 
 
-def plan_study(path: Path, given: Mapping[str, Any]) -> Plan:
+def plan_study(path: Path, given: Mapping[str, Any], objects: Mapping[str, ResultFunction] = _NO_OBJECTS) -> Plan:
     """Prepare a study for running. `path` is a study file or a scenario file.
 
-    `given` holds `Study` fields from the command line, which override the values in the file. Raises ValueError or
-    ScenarioError for a user's mistake.
+    `given` holds `Study` fields from the command line, which override the values in the file. `objects` has the metrics
+    that were passed as functions. Raises ValueError or ScenarioError for a user's mistake.
     """
+    return _plan(path, given).with_functions(path.absolute().parent, objects)
+
+
+def _plan(path: Path, given: Mapping[str, Any]) -> Plan:
     merged = MergedStudy.of(read_study(path), given, str(path))
     study, chosen = merged.study, merged.variants()
     variants = {one.name: merged.scenario_of(one) for one in chosen}

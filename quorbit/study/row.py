@@ -19,6 +19,7 @@ from quorbit.result.model import Result
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.stored_format import StoredFormat, installed_version
 from quorbit.study.metric import SUCCESS
+from quorbit.study.metric_functions import MetricFunction
 from quorbit.study.published_statistics import Probe
 from quorbit.study.run_key import user_code
 from quorbit.study.success import judge_success
@@ -89,6 +90,8 @@ class Job(msgspec.Struct, frozen=True):
     field."""
     code: Mapping[str, str] = {}
     """The `user_code` that `key` stands for. A worker process imports the files anew, and they may have changed."""
+    functions: Sequence[MetricFunction] = ()
+    """The user's metrics to add to `Row.numbers`. `key` must depend on their code."""
 
 
 def append_rows(file: Path, rows: Sequence[Row]) -> None:
@@ -165,10 +168,23 @@ def _run(job: Job, world: World) -> Row:
     if edited := [module for module, digest in job.code.items() if loaded.get(module, digest) != digest]:
         return error_row(job, f"{edited[0]} was edited after it was loaded; reload it, or start again", outside=True)
     if job.probe is None:
-        return row_of(simulate(job.scenario, sky=world), job.key, job.variant, job.repetition)
+        result = simulate(job.scenario, sky=world)
+        return with_functions(row_of(result, job.key, job.variant, job.repetition), result, job.functions)
     result, value = job.probe.run(job.scenario, world)
     row = row_of(result, job.key, job.variant, job.repetition)
     return msgspec.structs.replace(row, numbers={**row.numbers, **dict(_numbers({job.probe.statistic: value}))})
+
+
+def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]) -> Row:
+    """Add the values of a user's metrics to a run's row. One that fails gives a warning, and the run is not reused."""
+    values, problems = {}, []
+    for function in functions if row.ok else ():
+        try:
+            values[function.name] = function(result)
+        except ValueError as error:
+            problems.append(str(error))
+    numbers, warnings = {**row.numbers, **dict(_numbers(values))}, [*row.warnings, *problems]
+    return msgspec.structs.replace(row, numbers=numbers, warnings=warnings, outside=row.outside or bool(problems))
 
 
 def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:

@@ -15,7 +15,8 @@ from pyarrow import parquet
 from quorbit.scenario.overrides import settings_of
 from quorbit.study.analysis import reanalyse
 from quorbit.study.findings import AxisScale, Findings
-from quorbit.study.metric import Metric
+from quorbit.study.metric import Metric, is_function
+from quorbit.study.metric_functions import ResultFunction, name_function
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Job, Row, run_jobs
 from quorbit.study.run_table import rows_in_table, tabulate_factors, tabulate_runs
@@ -110,7 +111,10 @@ def reanalyse_stored(folder: Path, stored: Findings, metrics: Sequence[str] = ()
     file = folder / TABLE_FILE
     if not file.is_file() or has_mismatched_runs(folder, stored):
         raise ValueError(f"{file}: does not have the runs of this study; quorbit sweep rewrites it")
-    return reanalyse(stored, rows_in_table(parquet.read_table(file), stored.design), metrics, x)
+    table = parquet.read_table(file)
+    if lacking := [key for key in metrics if is_function(key) and key not in table.column_names]:
+        raise ValueError(f"{lacking[0]}: this study has no values of it; quorbit sweep --metric computes them")
+    return reanalyse(stored, rows_in_table(table, stored.design), metrics, x)
 
 
 def load_study(folder: str | Path) -> StudyResult:
@@ -126,7 +130,7 @@ def run_study(
     *,
     vary: Mapping[str, Sequence[object]] | None = None,
     set: Mapping[str, object] | None = None,  # noqa: A002 - as in `load_scenario`
-    metrics: Sequence[str] = (),
+    metrics: Sequence[str | ResultFunction] = (),
     repeat: int | None = None,
     out: str | Path | None = None,
     workers: int = 1,
@@ -136,7 +140,8 @@ def run_study(
 
     `source` is a study file, or a scenario whose keys take the values in `vary`. Runs already stored in the folder are
     reused. Each variant runs `repeat` times; a study file's precision target, `until`, is ignored.
-    `sensitivity` changes one assumption at a time, as `--sensitivity` does.
+    `sensitivity` changes one assumption at a time, as `--sensitivity` does. `metrics` are keys, formulas over keys, or
+    functions of a `Result`; runs are reused only if a function is named as "module:function".
 
     With several `workers`, a script must call this under `if __name__ == "__main__":`. Raises ValueError or
     ScenarioError for invalid input.
@@ -149,9 +154,14 @@ def run_study(
         "repeat": repeat,
         "sensitivity": sensitivity,
     }
-    keys = tuple(Metric(key).key for key in metrics)
+    keys = tuple(Metric(each).key if isinstance(each, str) else name_function(each) for each in metrics)
+    objects = {key: each for key, each in zip(keys, metrics, strict=True) if not isinstance(each, str)}
+    if twice := [key for key in objects if keys.count(key) > 1]:
+        raise ValueError(f"two metrics are called {twice[0]}; give each function its own name")
     shown = {"metric": "", "metrics": keys, "columns": {}, "aliases": {}} if metrics else {}
-    plan = plan_study(Path(source), {key: value for key, value in given.items() if value} | shown)
+    plan = plan_study(Path(source), {key: value for key, value in given.items() if value} | shown, objects)
+    if workers != 1 and (held := [each.name for each in plan.functions if each.held]):
+        raise ValueError(f'metric {held[0]!r} needs workers=1; or name it as "module:function", and do not import it')
     folder = Path(out) if out is not None else Path("studies", plan.name)
     check_replaceable(folder)
     folder.mkdir(parents=True, exist_ok=True)
@@ -163,7 +173,7 @@ def run_study(
         return rows.of(jobs)
 
     plan = plan.with_determinism_checked().with_trials(run)
-    groups = [plan.sweep.jobs(number) for number in range(1, plan.study.repeat + 1)]
+    groups = [plan.jobs(number) for number in range(1, plan.study.repeat + 1)]
     for _ in run_missing_jobs(groups, rows, execute):
         pass
     jobs = [job for group in groups for job in group]

@@ -20,7 +20,7 @@ from quorbit.network.delay_map import MatrixDelays
 from quorbit.report.figures.event_timeline import event_durations, event_summary, event_timeline
 from quorbit.report.page.emulation_page import answer_from_events, event_latency_header, event_latency_rows
 from quorbit.scenario import make_scenario
-from quorbit.scenario.log_formulas import Formula
+from quorbit.scenario.formulas import Formula
 from quorbit.scenario.programs import LogEvent
 from tests.realtime.emulations import in_orbit
 

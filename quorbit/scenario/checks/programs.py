@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from quorbit.scenario.log_formulas import Formula
+from quorbit.scenario.formulas import Formula
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.programs import NODE_PLACEHOLDER, Program, is_file_name

@@ -1,4 +1,4 @@
-"""Arithmetic formulas over values extracted from a log line, such as `epoch * 8 + slot`."""
+"""Arithmetic formulas over named values, such as `epoch * 8 + slot`: those of a log line, or the metrics of a run."""
 
 from __future__ import annotations
 

@@ -1,0 +1,92 @@
+"""A user's Python functions of a `Result` as metrics of a study. Only running a study loads them, never reading one."""
+
+from __future__ import annotations
+
+import math
+import secrets
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from hashlib import blake2b
+from numbers import Real
+from pathlib import Path
+from types import MappingProxyType
+
+from quorbit.node.contract import PROTOCOL_EXCEPTIONS
+from quorbit.node.protocol_registry import check_one_version, import_class
+from quorbit.node.protocol_source import loaded_source
+from quorbit.result.model import Result
+from quorbit.study.metric import is_function
+
+ResultFunction = Callable[[Result], float | None]
+
+
+@dataclass(frozen=True)
+class MetricFunction:
+    """A function that gives a number for a run's result, or None."""
+
+    name: str
+    """The metric's key, "package.module:function"."""
+    code: str
+    """A hash of the loaded source of its module, and of those that this imports from its folder. It is random if that
+    source is unknown, so that no stored run is reused."""
+    folder: Path | None = None
+    held: ResultFunction | None = None
+    """The function itself, if its source is unknown. Otherwise each process imports it."""
+
+    @classmethod
+    def load(cls, name: str, folder: Path | None) -> MetricFunction:
+        """Import a function, also searching `folder`. Raises ValueError if that fails."""
+        module, _, attribute = name.partition(":")
+        source = loaded_source(module)
+        # The file of a module that the user imported or reloaded may have changed since.
+        unknown = module in sys.modules and (source is None or not source.is_current())
+        found = getattr(sys.modules[module], attribute, None) if unknown else _import(name, folder)
+        if not callable(found):
+            raise ValueError(f"metric {name!r} is not a function")
+        if unknown or (source := loaded_source(module)) is None:
+            return cls(name, secrets.token_hex(16), held=found)
+        contents = sorted((each, content) for each, (_, content) in source.files.items())
+        return cls(name, blake2b(repr(contents).encode(), digest_size=16).hexdigest(), folder)
+
+    def __call__(self, result: Result) -> float | None:
+        """Return the function's value. Raises ValueError with a sentence for the user if there is something wrong."""
+        if self.held is None and MetricFunction.load(self.name, self.folder).code != self.code:
+            raise ValueError(f"metric {self.name!r} was edited after it was loaded; start again")
+        function = self.held or _import(self.name, self.folder)
+        try:
+            value = function(result)  # type: ignore[operator]
+        except PROTOCOL_EXCEPTIONS as error:
+            raise ValueError(f"metric {self.name!r} raised {type(error).__name__}: {error}") from error
+        if value is not None and not isinstance(value, Real):
+            raise ValueError(f"metric {self.name!r} returned a {type(value).__name__}; return a number or None")
+        return float(value) if value is not None and math.isfinite(value) else None
+
+
+def _import(name: str, folder: Path | None) -> object:
+    try:
+        found = import_class(f"metric {name!r}", name, folder)
+        check_one_version(f"metric {name!r}", name, folder)
+    except LookupError as error:
+        raise ValueError(str(error)) from error
+    return found
+
+
+def name_function(function: ResultFunction) -> str:
+    """Return the key of a function that was passed as an object. Raises ValueError if it has no name."""
+    name = f"{getattr(function, '__module__', None) or '__main__'}:{getattr(function, '__name__', '')}"
+    if not is_function(name):
+        raise ValueError(f"{function!r}: a metric needs a name, so define it with def")
+    return name
+
+
+def load_functions(
+    metrics: Iterable[str], folder: Path | None, objects: Mapping[str, ResultFunction] = MappingProxyType({})
+) -> tuple[MetricFunction, ...]:
+    """Load the functions among `metrics`. `objects` has those that were passed as such, whose state no hash covers."""
+    return tuple(
+        MetricFunction(name, secrets.token_hex(16), held=objects[name])
+        if name in objects
+        else MetricFunction.load(name, folder)
+        for name in sorted(set(filter(is_function, metrics)))
+    )
