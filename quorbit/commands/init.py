@@ -1,4 +1,4 @@
-"""`quorbit init`: writes a starter protocol or application with its scenario into a folder."""
+"""`quorbit init`: writes a starter protocol, variant or application with its scenario into a folder."""
 
 import os
 from importlib.resources import files
@@ -24,6 +24,13 @@ APPLICATION_FILES = {
     "test_my_application.py": "what it promises",
 }
 """The same for `--application`. These files are in the subfolder `application`."""
+VARIANT_FILES = {
+    "my_variant.py": "the variant: well-placed replicas lead",
+    "scenario.toml": "a run of it in orbit",
+    "study.toml": "its comparison with the original",
+    "test_my_variant.py": "what it promises",
+}
+"""The same for `--from`. These files are in the subfolder `variant`, and are written for HotStuff."""
 _SHARED = {"scenario.toml": "a run of it in orbit", "README.md": "how to run, fuzz and compare it"}
 LANGUAGES = {
     "python": FILES,
@@ -48,15 +55,25 @@ def init(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="Folder to write to. It is created if necessary.")],
     application: Annotated[bool, typer.Option("--application", help="Write an application, not a protocol.")] = False,
     language: Annotated[str, typer.Option(metavar="|".join(LANGUAGES), help="Language of the protocol.")] = "python",
+    base: Annotated[
+        str | None, typer.Option("--from", metavar="PROTOCOL", help="Write a variant of this built-in protocol.")
+    ] = None,
 ) -> int:
     """Write a starter protocol or application."""
+    if base is not None and (application or language != "python"):
+        text = f"{base}: a variant is a protocol in Python; leave out --application and --language"
+        raise typer.BadParameter(text, param_hint="--from")
+    changes = {} if base is None else _changes_for(base)
     if language not in LANGUAGES:
         raise typer.BadParameter(f"{language}: must be one of {', '.join(LANGUAGES)}", param_hint="--language")
     if application and language != "python":
         raise typer.BadParameter(f"{language}: applications are in Python; leave it out", param_hint="--language")
     starter, names, page = files("quorbit.starter"), LANGUAGES[language], "writing-a-protocol"
     test = command_line("pytest", folder)
-    if application:
+    if base is not None:
+        starter, names = starter / "variant", VARIANT_FILES
+        test += f", {command_line('quorbit', 'sweep', folder / 'study.toml')}"
+    elif application:
         starter, names, page = starter / "application", APPLICATION_FILES, "applications"
     elif language != "python":
         starter, page = starter / language, "any-language"
@@ -67,9 +84,26 @@ def init(
         raise typer.BadParameter(f"{', '.join(there)} {exist} already; nothing was written", param_hint="DIR")
     with report_write_errors(folder, "DIR"), atomic_folder(folder) as unfinished:
         for name in names:
-            (unfinished / name).write_bytes(starter.joinpath(name).read_bytes())
+            text = starter.joinpath(name).read_text(encoding="utf-8")
+            for old, new in changes.items():
+                text = text.replace(old, new)
+            (unfinished / name).write_bytes(text.encode())
     for name, what in names.items():
         print(f"{folder / name!s:<32} {what}")
     print(f"\nnext: {command_line('quorbit', 'run', folder / 'scenario.toml')}, {test}")
-    print(f"docs/{page}.md in Quorbit's repository explains it{' line by line' * (language == 'python')}")
+    how = " line by line" if language == "python" and base is None else ""
+    print(f"docs/{page}.md in Quorbit's repository explains it{how}")
     return DONE
+
+
+def _changes_for(base: str) -> dict[str, str]:
+    """Return the replacements that turn the variant of HotStuff into one of the built-in protocol `base`."""
+    from quorbit.node.protocol_registry import BUILT_IN
+
+    # The variant chooses leaders, and miners have none.
+    led = [name for name in BUILT_IN if name != "longest_chain"]
+    if base not in led:
+        why = "has no leaders to choose" if base in BUILT_IN else "is not a built-in protocol"
+        raise typer.BadParameter(f"{base} {why}; use one of {', '.join(led)}", param_hint="--from")
+    module, _, name = BUILT_IN[base].partition(":")
+    return {"HotStuff": name, "quorbit.consensus.protocols.hotstuff": module, "=hotstuff,": f"={base},"}

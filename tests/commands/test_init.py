@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import runpy
+import sys
 from pathlib import Path
 
 import pytest
 
+from quorbit import run_study
 from quorbit.cli import main
-from quorbit.commands.init import FILES
+from quorbit.commands.init import FILES, VARIANT_FILES
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 
 STARTER = Path(__file__).parents[2] / "quorbit/starter"
 
@@ -46,3 +50,40 @@ def test_where_nothing_can_be_written(tmp_path: Path, capsys: pytest.CaptureFixt
     (tmp_path / "file").write_text("")
     assert main(["init", str(tmp_path / where)]) == 2
     assert f"{where}: cannot be written: {why}" in capsys.readouterr().err
+
+
+@pytest.fixture
+def variant_of(tmp_path):
+    def write(base):
+        assert main(["init", str(tmp_path), "--from", base]) == 0
+        return tmp_path
+
+    yield write
+    sys.modules.pop("my_variant", None)
+
+
+@pytest.mark.parametrize("base", [name for name in BUILT_IN if name != "longest_chain"])
+def test_a_variant_derives_from_the_chosen_protocol(variant_of, base):
+    folder = variant_of(base)
+    assert sorted(path.name for path in folder.iterdir()) == sorted(VARIANT_FILES)
+    assert runpy.run_path(folder / "my_variant.py")["MyVariant"].__bases__ == (load_protocol(base),)
+    assert f"consensus.protocol={base},my_variant" in (folder / "study.toml").read_text()
+
+
+@pytest.mark.validate
+def test_a_variant_passes_its_tests_and_its_study_runs(variant_of):
+    folder = variant_of("hotstuff")
+    tests = [test for name, test in runpy.run_path(folder / "test_my_variant.py").items() if name.startswith("test_")]
+    assert [test() for test in tests] == [None, None]
+    study = run_study(folder / "study.toml", set={"duration_s": 2}, repeat=2, out=folder / "out")
+    assert [mean is not None for mean in study.table()["mean"].to_pylist()] == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("options", "why"),
+    [("hotstuf", "is not a built-in"), ("longest_chain", "has no leaders"), ("pbft --language go", "leave out")],
+)
+def test_a_variant_that_cannot_be_written(tmp_path, capsys, options, why):
+    assert main(["init", str(tmp_path), "--from", *options.split()]) == 2
+    assert why in capsys.readouterr().err
+    assert not any(tmp_path.iterdir())

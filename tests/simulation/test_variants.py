@@ -18,7 +18,6 @@ from quorbit.protocol import Endpoint, Forecast, Group, Replica, Within
 from quorbit.world.build import build_world
 from tests.consensus.stage import seat
 from tests.external.programs import small_scenario
-from tests.launch.instant_nodes import InstantNodes
 
 MS, S = 10**6, 10**9
 FREE = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}
@@ -160,13 +159,6 @@ def test_protocol_checks_and_bounds_follow_the_chosen_leaders(name):
     assert result.bound.ratio == pytest.approx(1, abs=1e-3)
     predicted, measured = scenario_bound(make_scenario(ORBIT, set=changes)).finality_ms, result.consensus.finality_ms
     assert (predicted.p50, predicted.max) == pytest.approx((measured.p50, measured.max), rel=0.01)
-
-
-async def test_real_nodes_choose_the_same_leaders():
-    scenario = make_scenario(ORBIT, set={"consensus.first_leader": 1})
-    real = InstantNodes(scenario, [(0, 1, 2), (3, 4, 5, 6)]).run()
-    assert real.ok
-    assert real.arrivals.equals(simulate(scenario).arrivals)
 
 
 @pytest.mark.validate

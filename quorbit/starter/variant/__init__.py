@@ -1,0 +1,1 @@
+"""The variant that `quorbit init --from` writes. The command replaces HotStuff by the chosen protocol."""
