@@ -26,7 +26,7 @@ import msgspec
 
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.types import ReplicaId
-from quorbit.node.applications.abci import AbciError, AbciParameters
+from quorbit.node.applications.abci import AbciApplication, AbciError, AbciParameters
 from quorbit.node.applications.history import AppliedBlock, History, StateTransfer
 from quorbit.node.applications.interface import Application, Context, FinalBlock, Reply
 from quorbit.node.applications.registry import ApplicationConfig
@@ -118,6 +118,8 @@ class Executor(ApplicationCaller):
         """Functions that are called with each block once it is applied and durable, except in a replay."""
         self.max_state_bytes = sys.maxsize
         """The size of the largest state that the replica can send to a peer."""
+        self.abci: AbciApplication | None = None
+        """The application as last started, if it is an ABCI application."""
         self._me, self._trace = me, trace
         self._context = Context(self.parameters, config.clients, me)
         self._instance: Application | None = None
@@ -138,6 +140,7 @@ class Executor(ApplicationCaller):
         """Create the application, and replay the stored final blocks that it has not applied yet."""
         self.now_ns = now_ns
         self._instance = instance = self.call("__init__", self.application, self._context)
+        self.abci = instance if isinstance(instance, AbciApplication) else None
         position, length = self.call("last_position", instance.last_position), self.history.length
         wanted = f"a position from 0 to {length}, the replica's last; remove the state of an earlier run"
         self.position = self.expect(

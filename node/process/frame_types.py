@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from quorbit.node.signing import SIGNATURE_BYTES, SigningKey, is_signed
+from quorbit.node.trace_observers import Execution
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -104,6 +105,10 @@ class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=4):
     blocks: tuple[bytes, ...] = ()
     """Encoded block events (proposed, received, committed) since the last heartbeat; empty unless the run is watched
     live."""
+    executions: tuple[Execution, ...] = ()
+    """The outcomes of the blocks applied since the last heartbeat; empty unless the chain is served."""
+    ignored: dict[str, int] = {}
+    """Each kind of answer of an ABCI application that has had no effect, with the height of the first."""
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True, tag=5):
@@ -125,6 +130,8 @@ class RunStatus(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """Nodes whose reports are complete, and which may exit."""
     end_ns: int | None = None
     """The time since the start at which a stopped run ends; None for at once."""
+    violation: str = ""
+    """The safety violation after which the nodes of a served chain confirm no transactions; empty without one."""
 
 
 class LastWill(msgspec.Struct, frozen=True, array_like=True, tag=8):

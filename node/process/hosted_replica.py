@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from quorbit.node.applications.history import AppliedBlock
 from quorbit.node.process.frame_types import LAUNCHER, Body, Heartbeat, Piece, RetainedRequest
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
@@ -76,6 +77,7 @@ class HostedReplica:
         """Send the replica's view, height and delivery lateness to the launcher."""
         runner = self.runner
         assert runner is not None, "a replica is configured before it reports"
+        abci = None if runner.executor is None else runner.executor.abci
         heartbeat = Heartbeat(
             up=runner.up,
             view=runner.progress.view,
@@ -84,10 +86,18 @@ class HostedReplica:
             lateness_us=round(runner.lateness.at(0.99)),
             refused=self.counters.refused,
             blocks=tuple(runner.blocks),
+            executions=tuple(runner.progress.executions),
+            ignored={} if abci is None else abci.ignored,
         )
         runner.blocks.clear()
+        runner.progress.executions.clear()
         runner.forget_old_messages()
         self.tell_launcher(heartbeat)
+
+    def report_applied(self, applied: AppliedBlock) -> None:
+        """Send a heartbeat at once if a block has transactions, so that diverged states are noticed before the next."""
+        if applied.block.transactions:
+            self.send_heartbeat()
 
     def request_retained(self) -> None:
         """Ask the launcher to publish this replica's configuration and the run's status again.

@@ -166,6 +166,8 @@ class Node:
             each.runner = self._runners[each.number] = ReplicaRunner(
                 each.config.result(), shared, each.store, each.counters, each.signer, each.publish
             )
+            if common.rpc is not None and each.runner.executor is not None:
+                each.runner.executor.listeners.append(each.report_applied)
         return shared
 
     async def _until_started(self) -> None:
@@ -284,5 +286,7 @@ class Node:
         self._stop_if_told()
 
     def _stop_if_told(self) -> None:
+        for runner in self._runners.values() if self._status.violation else ():
+            runner.halt(self._status.violation)
         if self._status.stopped and self._clock is not None:
             self._clock.stop(self._status.end_ns)

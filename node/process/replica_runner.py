@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable
 from functools import partial
 
@@ -36,7 +36,7 @@ from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.process.timed_host import TimedHost
 from quorbit.node.process.trace_log import ArrivalLog, BlockLog, TraceLog, record_decoder
 from quorbit.node.random_streams import python_random
-from quorbit.node.trace_observers import Observer, Trace
+from quorbit.node.trace_observers import Execution, Observer, Trace
 from quorbit.node.transactions.client_intake import Admission
 from quorbit.node.transactions.mempool import payload_judge
 
@@ -46,6 +46,9 @@ RESEND_WINDOW_NS = 60_000_000_000
 MAX_STATE_BYTES = 8_000_000
 """The largest application state that a node sends to a new voter. With one block, it must fit into a frame."""
 
+MAX_REPORTED_EXECUTIONS = 1000
+"""Limit on the outcomes of blocks in one heartbeat. A replay after a restart can have many more."""
+
 Delivery = tuple[int, object]
 """A received message and how to deliver it: 0 for a direct message, or 1 plus the `step` of a `GossipCopy`."""
 
@@ -53,9 +56,14 @@ Delivery = tuple[int, object]
 class ReplicaProgress(Observer):
     """An observer that tracks a replica's current view and committed height, for the node's status reports."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, served: bool) -> None:
         self.view = 0
         self.height = 0
+        self.executions = deque[Execution](maxlen=MAX_REPORTED_EXECUTIONS if served else 0)
+        """The outcomes of the blocks applied since the last heartbeat."""
+
+    def applied(self, now_ns: int, replica: ReplicaId, execution: Execution) -> None:
+        self.executions.append(execution)
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
         self.view = view
@@ -101,7 +109,9 @@ class ReplicaRunner:
     ) -> None:
         me, n = config.replica, config.run.hosts
         self.me = me
-        self.progress = ReplicaProgress()
+        self.progress = ReplicaProgress(served=config.rpc is not None)
+        self.halt: Callable[[str], None] = lambda violation: None
+        """A function that stops the confirmation of clients' transactions, after a safety violation."""
         self.lateness = Lateness()
         self.blocks: list[bytes] = []
         """Encoded block events since the last heartbeat; filled only if the run is watched live."""

@@ -1,15 +1,15 @@
 """The HTTP server for a node's RPC methods.
 
-It listens only on the loopback interface, and limits the number of connections and the size of requests.
+It listens only on the loopback interface, and limits connections, requests, unsent replies and idle time.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from http import HTTPStatus
-from typing import ClassVar, Final
+from typing import ClassVar, Final, cast
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -28,7 +28,10 @@ from quorbit.node.rpc.settings import LOOPBACK
 
 MAX_BODY_BYTES, MAX_URL_BYTES, MAX_CONNECTIONS, READ_TIMEOUT_S = 1_000_000, 1 << 20, 900, 10.0
 """The defaults of CometBFT: `max_body_bytes`, `max_header_bytes`, `max_open_connections`, and its read timeout."""
-IDLE_TIMEOUT_S: Final = 75.0
+IDLE_TIMEOUT_S: Final = 10.0
+"""Time that a client has to read its reply and to send its next request. CometBFT allows as much for each."""
+MAX_UNSENT_BYTES, SMALL_REPLY_BYTES = 32 << 20, 64 << 10
+"""While the unsent replies of a process exceed the first size, replies above the second are replaced by an error."""
 RESERVED_FILES: Final = 100
 """File descriptors that clients cannot take, so that the process can still reach its broker and its stores."""
 _MAX_PARAMETERS: Final = 100
@@ -40,20 +43,36 @@ Travel = Callable[[bool], Awaitable[None]]
 class _Connection(web.RequestHandler):
     """A client's HTTP connection. Even a malformed HTTP request is answered with a JSON-RPC error."""
 
-    open_count: ClassVar[int] = 0
-    """The connections of all servers in this process, which share its file descriptors."""
+    opened: ClassVar[dict[_Connection, asyncio.Transport]] = {}
+    """The connections of all servers in this process, which share its file descriptors and its memory."""
+    travelling_bytes = 0
+    """The size of the reply that is crossing the modelled network."""
+    _idle_timer: asyncio.TimerHandle | None = None
+
+    @classmethod
+    def unsent_bytes(cls) -> int:
+        return sum(each.travelling_bytes + transport.get_write_buffer_size() for each, transport in cls.opened.items())
+
+    def set_idle(self, idle: bool) -> None:
+        """Start or stop the timer that closes the connection, and discards what the client has not read."""
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        if idle and self in self.opened:
+            self._idle_timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT_S, self.opened[self].abort)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         import resource  # only Unix has it
 
         super().connection_made(transport)
-        _Connection.open_count += 1
+        self.opened[self] = cast("asyncio.Transport", transport)
+        self.set_idle(True)
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if _Connection.open_count > min(MAX_CONNECTIONS, files - RESERVED_FILES if files > 0 else MAX_CONNECTIONS):
+        if len(self.opened) > min(MAX_CONNECTIONS, files - RESERVED_FILES if files > 0 else MAX_CONNECTIONS):
             transport.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        _Connection.open_count -= 1
+        del self.opened[self]
+        self.set_idle(False)
         super().connection_lost(exc)
 
     def handle_error(
@@ -73,22 +92,20 @@ async def listen(port: int, methods: Mapping[str, Method], travel: Travel) -> As
     """
     loop = asyncio.get_running_loop()
 
-    async def handle(request: web.BaseRequest) -> web.Response:
+    async def handle(request: web.BaseRequest) -> web.StreamResponse:
         if (why := _why_foreign(request.headers, port)) is not None:
             return _refusal(HTTPStatus.FORBIDDEN, why)
         if request.method not in ("GET", "HEAD", "POST"):
             return _refusal(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or POST")
+        if (websocket := web.WebSocketResponse(compress=False, max_msg_size=MAX_BODY_BYTES)).can_prepare(request).ok:
+            return await _refuse_websocket(websocket, request)
+        connection = cast("_Connection", request.protocol)
+        connection.set_idle(False)
         try:
-            body = await _read_body(request)
-        except RpcError as error:
-            return _json_response(error.response(), HTTPStatus.BAD_REQUEST)
-        try:
-            await travel(False)
-            response = await _dispatch(methods, request, body)
-            await travel(True)
-        except RpcError as error:
-            return _json_response(error.response(), HTTPStatus.INTERNAL_SERVER_ERROR)
-        return response
+            return await _answer(connection, request, methods, travel)
+        finally:
+            connection.travelling_bytes = 0
+            connection.set_idle(True)
 
     server = web.Server(handle, handler_cancellation=True)
 
@@ -98,7 +115,6 @@ async def listen(port: int, methods: Mapping[str, Method], travel: Travel) -> As
             loop=loop,
             access_log=None,  # type: ignore[arg-type]  # aiohttp documents None as no log
             auto_decompress=False,
-            keepalive_timeout=IDLE_TIMEOUT_S,
             max_line_size=MAX_URL_BYTES,
         )
 
@@ -110,6 +126,39 @@ async def listen(port: int, methods: Mapping[str, Method], travel: Travel) -> As
         listener.close()
         server.pre_shutdown()
         await server.shutdown(0.1)
+
+
+async def _answer(
+    connection: _Connection, request: web.BaseRequest, methods: Mapping[str, Method], travel: Travel
+) -> web.Response:
+    try:
+        body = await _read_body(request)
+    except RpcError as error:
+        return _json_response(error.response(), HTTPStatus.BAD_REQUEST)
+    try:
+        await travel(False)
+        response = await _dispatch(methods, request, body)
+        if (response.content_length or 0) > SMALL_REPLY_BYTES and connection.unsent_bytes() > MAX_UNSENT_BYTES:
+            dropped = RpcError("the request was executed, and its reply is dropped: too many large replies are unsent")
+            response = _json_response(dropped.response(), HTTPStatus.SERVICE_UNAVAILABLE)
+        connection.travelling_bytes = response.content_length or 0
+        await travel(True)
+    except RpcError as error:
+        return _json_response(error.response(), HTTPStatus.INTERNAL_SERVER_ERROR)
+    return response
+
+
+async def _refuse_websocket(websocket: web.WebSocketResponse, request: web.BaseRequest) -> web.WebSocketResponse:
+    """Accept a websocket, and answer each of its requests with an error until the connection's idle timeout."""
+    # If the handshake itself were refused, CosmJS would repeat it for ever, without a word.
+    await websocket.prepare(request)
+    refusal = RpcError(f"websockets are not supported; use http://{request.host}", METHOD_NOT_FOUND)
+    async for message in websocket:
+        request_id = None
+        with suppress(ValueError, LookupError, TypeError, RecursionError, msgspec.DecodeError):
+            request_id = msgspec.json.decode(message.data)["id"]
+        await websocket.send_str(msgspec.json.encode(refusal.response(request_id)).decode())
+    return websocket
 
 
 def _why_foreign(headers: Mapping[str, str], port: int) -> str | None:

@@ -16,6 +16,7 @@ from quorbit.node.applications.abci import (
     AbciConnection,
     AbciError,
     AbciParameters,
+    AbciVersionError,
     Request,
 )
 from quorbit.node.applications.execution import ApplicationError
@@ -24,7 +25,7 @@ from quorbit.node.process.replica_runner import ReplicaRunner
 from quorbit.node.rpc.http_server import listen
 from quorbit.node.rpc.json_rpc import RpcError
 from quorbit.node.rpc.methods import RpcMethods
-from quorbit.node.rpc.settings import url_of
+from quorbit.node.rpc.settings import NOT_EXECUTED, url_of
 
 
 @asynccontextmanager
@@ -37,6 +38,7 @@ async def serve_rpc(runner: ReplicaRunner) -> AsyncIterator[None]:
     assert settings is not None, "the replica is served"
     assert executor is not None, "a served replica has an application"
     methods = RpcMethods(runner.me, runner.config.endpoint, settings, executor, runner.submit)
+    runner.halt = methods.halt
     async with AsyncExitStack() as stack:
         try:
             if isinstance(executor.parameters, AbciParameters):
@@ -45,6 +47,8 @@ async def serve_rpc(runner: ReplicaRunner) -> AsyncIterator[None]:
                 probe = stack.enter_context(closing(AbciConnection(executor.parameters.addresses[runner.me])))
                 await asyncio.to_thread(probe.call_when_ready, Request.INFO, *VERSIONS)
             await stack.enter_async_context(listen(settings.port, methods.table(), partial(_travel, runner)))
+        except AbciVersionError as error:
+            raise ApplicationError(str(error)) from None
         except AbciError as error:
             remedy = f"it must listen there and answer within {CONNECT_TIMEOUT_S:g} s of the start"
             raise ApplicationError(f"{error}; {remedy}") from None
@@ -63,8 +67,8 @@ async def _travel(runner: ReplicaRunner, is_reply: bool) -> None:
     if route is not None:
         delay_ns = route.delay_ns(runner.passed_ns, is_reply)
         if delay_ns is None:
-            lost = "; the request was executed, and its reply is lost" if is_reply else ""
+            lost = "; the request was executed, and its reply is lost" if is_reply else NOT_EXECUTED
             raise RpcError(f"there is no route between {route.location} and {config.endpoint} at this time{lost}")
         await asyncio.sleep(delay_ns * config.time_scale / 1e9)
     if not is_reply and not runner.up:
-        raise RpcError("the replica is down")
+        raise RpcError(f"the replica is down{NOT_EXECUTED}")

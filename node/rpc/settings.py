@@ -12,6 +12,8 @@ from quorbit.node.applications.abci import Genesis
 LOOPBACK: Final = "127.0.0.1"
 FIRST_PORT, PORT_STEP = 26657, 10
 """Node 0 listens on CometBFT's RPC port. The step skips 26658, on which ABCI applications listen by default."""
+NOT_ADMITTED, NOT_EXECUTED = "error on broadcastTxCommit: ", "; the request was not executed"
+"""The beginning and the end of errors after which a transaction is certainly not in the mempool."""
 
 
 def url_of(port: int) -> str:

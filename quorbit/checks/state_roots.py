@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from quorbit.checks.invariants import Check
+from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.effects import Reason
 from quorbit.consensus.messages import Block
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.node.trace_observers import Execution
 
 _RESTORE = "restore() must rebuild all state, and snapshot() must save it"
+_RECENT_POSITIONS = 2000
 
 
 class StateRoots(Check):
@@ -55,7 +57,7 @@ class StateRoots(Check):
             return
         self.seen += 1
         other, expected = self._first[position]
-        same_replies = execution.replies_hash == expected.replies_hash or execution.restored or expected.restored
+        same_replies = _same_replies(expected, execution)
         if execution.root == expected.root and same_replies:
             return
         if self._lowest_difference is not None and position >= self._lowest_difference:
@@ -66,6 +68,28 @@ class StateRoots(Check):
         blocks = [BlockId(block) for block in dict.fromkeys((expected.block, execution.block)) if block]
         sentence = _describe_difference(other, expected, replica, execution)
         self.violate(sentence, now_ns, [*dict.fromkeys((other, replica))], blocks)
+
+
+class RecentExecutions:
+    """Compares honest replicas' blocks, state roots and replies while a chain is served, in bounded memory."""
+
+    def __init__(self, honest: frozenset[int]) -> None:
+        self._honest = honest
+        self._first = BoundedDict[int, tuple[ReplicaId, Execution]](_RECENT_POSITIONS)
+
+    def difference(self, replica: ReplicaId, found: Execution) -> str | None:
+        """Describe how `found` differs from the first outcome at its position, or return None if it does not."""
+        if replica in self._honest:
+            other, expected = self._first.keep(found.position, (replica, found))
+            if expected.block != found.block:
+                return f"position {found.position}: replicas {other} and {replica} committed different blocks"
+            if expected.root != found.root or not _same_replies(expected, found):
+                return _describe_difference(other, expected, replica, found)
+        return None
+
+
+def _same_replies(expected: Execution, found: Execution) -> bool:
+    return found.replies_hash == expected.replies_hash or found.restored or expected.restored
 
 
 def _describe_difference(first: ReplicaId, expected: Execution, second: ReplicaId, found: Execution) -> str:

@@ -5,18 +5,22 @@ import os
 import sys
 import time
 from base64 import b64decode, b64encode
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from typing import Annotated, Any, Final
 from urllib.parse import urlsplit
 
 import typer
 
-from quorbit.commands.terminal import DONE, FAILED, print_line
+from quorbit.commands.terminal import DONE, FAILED, INTERRUPTED, INVALID, print_line
+from quorbit.node.applications.interface import transaction_hash
 from quorbit.node.applications.ledger import USED_NONCE, account_key, address_of, sign_transfer
-from quorbit.node.rpc.settings import FIRST_PORT, PORT_STEP, url_of
+from quorbit.node.rpc.settings import FIRST_PORT, NOT_ADMITTED, NOT_EXECUTED, PORT_STEP, url_of
 
 NONCE_ATTEMPTS: Final = 8
 """Number of nonces that a transfer tries. A node may not know yet of the account's latest transfers."""
+LOOKUP_S, LOOKUP_INTERVAL_S = 20.0, 0.5
+"""For how long, and how often, a transfer that got no answer is looked up."""
 
 Node = Annotated[
     str, typer.Option(metavar="N|URL", help="The node to ask: its number, or the URL that quorbit serve printed.")
@@ -25,6 +29,10 @@ Node = Annotated[
 
 class NodeRefusedError(Exception):
     """A node answered a request with a JSON-RPC error."""
+
+
+class NoNodeError(typer.BadParameter):
+    """Nothing listens at the node's address, so the request was not sent."""
 
 
 def transfer(
@@ -44,12 +52,19 @@ def transfer(
             nonce, memo = min(first + attempt, 2**64 - 1), os.urandom(8)
             transaction = sign_transfer(account_key(sender), address_of(recipient), amount, nonce, memo)
             began_s = time.monotonic()
-            result = _call(node, "broadcast_tx_commit", tx=b64encode(transaction).decode())
-            refusal = result["check_tx"] if result["check_tx"]["code"] else result["tx_result"]
+            try:
+                result = _commit(node, transaction)
+            except KeyboardInterrupt:
+                _print_unknown(node, transaction)
+                return INTERRUPTED
+            if result is None:
+                _print_unknown(node, transaction)
+                return INVALID
+            refusal = result["check_tx"] if result.get("check_tx", {}).get("code") else result["tx_result"]
             if refusal["code"] != USED_NONCE.code:
                 break
     except NodeRefusedError as error:
-        print(f"the transfer is not confirmed: {error}", file=sys.stderr)
+        print(f"the transfer was not made: {error}", file=sys.stderr)
         return FAILED
     if refusal["code"]:
         print(f"the transfer was refused: {refusal['log']}", file=sys.stderr)
@@ -58,6 +73,35 @@ def transfer(
     final = f"final in block {result['height']} after {taken_ms:,.0f} ms"
     print_line(f"{sender} paid {amount:,} to {recipient}: {final}\nhash {result['hash']}")
     return DONE
+
+
+def _commit(node: str, transaction: bytes) -> dict[str, Any] | None:
+    """Submit a transaction, and return the result of `broadcast_tx_commit` or `tx`; None if the outcome is unknown.
+
+    Raises `NodeRefusedError` or `NoNodeError` only if the transaction has certainly not entered a mempool.
+    """
+    encoded, hashed = b64encode(transaction).decode(), b64encode(transaction_hash(transaction)).decode()
+    try:
+        return _call(node, "broadcast_tx_commit", tx=encoded)
+    except (NodeRefusedError, typer.BadParameter) as error:
+        if isinstance(error, NoNodeError) or str(error).startswith(NOT_ADMITTED) or str(error).endswith(NOT_EXECUTED):
+            raise
+        print(f"no confirmation yet ({error}); looking for the transfer for {LOOKUP_S:g} s", file=sys.stderr)
+    deadline_s = time.monotonic() + LOOKUP_S
+    while time.monotonic() < deadline_s:
+        with suppress(NodeRefusedError, typer.BadParameter):
+            return _call(node, "tx", hash=hashed)
+        # A node that died may have lost it. The same bytes are never applied twice.
+        with suppress(NodeRefusedError, typer.BadParameter):
+            _call(node, "broadcast_tx_async", tx=encoded)
+        time.sleep(LOOKUP_INTERVAL_S)
+    return None
+
+
+def _print_unknown(node: str, transaction: bytes) -> None:
+    (host, port), hashed = _address_of_node(node), transaction_hash(transaction).hex().upper()
+    advice = f"before you repeat it, ask a node: curl 'http://{host}:{port}/tx?hash=0x{hashed}'"
+    print(f"the outcome is unknown: the transfer may be paid, now or later; {advice}\nhash {hashed}", file=sys.stderr)
 
 
 def balance(
@@ -98,7 +142,7 @@ def _call(node: str, method: str, **parameters: str) -> dict[str, Any]:
         return dict(response["result"])
     except ConnectionRefusedError:
         why = f"{node}: no node listens at {host}:{port}; start one with quorbit serve ledger"
-        raise typer.BadParameter(why, param_hint="--node") from None
+        raise NoNodeError(why, param_hint="--node") from None
     except ConnectionError:
         raise NodeRefusedError("the node closed the connection") from None
     except (OSError, HTTPException, ValueError, LookupError, TypeError):

@@ -308,8 +308,13 @@ def _run_nodes(scenario: "Scenario", given: _NodeOptions, begin_live: "BeginLive
         return launch_with_progress(scenario, world, options, begin_live(world) if begin_live is not None else None)
 
 
-def launch_with_progress(scenario: "Scenario", world: "World", options: "Options", view: "LiveView | None") -> "Result":
-    """Run the nodes of a scenario, while updating the live `view` and a table in the terminal."""
+def launch_with_progress(
+    scenario: "Scenario", world: "World", options: "Options", view: "LiveView | None", warned: Sequence[str] = ()
+) -> "Result":
+    """Run the nodes of a scenario, while updating the live `view` and a table in the terminal.
+
+    Warnings that are in `warned` by the end are not printed again.
+    """
     from quorbit.launch import LaunchError
     from quorbit.launch.launcher import simulate_on_nodes
 
@@ -326,7 +331,7 @@ def launch_with_progress(scenario: "Scenario", world: "World", options: "Options
             table.clear()
     if view is not None:
         view.finish(result)
-    warn(warning for warning in result.warnings if warning not in world.warnings)
+    warn(warning for warning in result.warnings if warning not in (*world.warnings, *warned))
     return result
 
 

@@ -12,12 +12,13 @@ import typer
 from quorbit.commands.options import ArtefactsFolder, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.run import build_with_progress, launch_with_progress, print_and_store, start_live_view
 from quorbit.commands.run_folder import RUNS, run_folder
-from quorbit.commands.terminal import check_writable, print_line, report_user_errors
+from quorbit.commands.terminal import check_writable, print_line, report_user_errors, warn
 from quorbit.commands.unix_only import why_no_nodes
 
 if TYPE_CHECKING:
     from quorbit.launch.launcher import NodesProgress
     from quorbit.launch.serving import Serving
+    from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
 
@@ -54,7 +55,7 @@ def serve(
     if find_spec("aiohttp") is None:
         raise typer.BadParameter('serving needs the package aiohttp: pip install "quorbit[serve]"')
     from quorbit.launch.access import broker_named
-    from quorbit.launch.launcher import Options
+    from quorbit.launch.launcher import ENDED_BY_ERROR, Options
     from quorbit.launch.supported_on_nodes import check_for_nodes
     from quorbit.report.globe.scene import why_no_globe
     from quorbit.world.build import build_world
@@ -68,16 +69,25 @@ def serve(
         raise typer.BadParameter(str(error), param_hint="mqtt.broker") from None
     world = build_with_progress(loaded)
     serving = _choose_serving(world, port, location)
+
+    def store(result: "Result") -> int:
+        folder = out or run_folder(scenario.stem, result.scenario, "serve")
+        return print_and_store(result, folder, out, as_json=False, report=False, verbose=False)
+
     with ExitStack() as cleanup:
         view = None
         if live and why_no_globe(loaded) is None:
             # The globe gets a world of its own, because its thread and the launcher's both compute links.
             view = start_live_view(cleanup, build_world(loaded, warn=False), open_ended=True)
-        announcement = _Announcement(serving)
-        options = Options(progress=announcement, broker=broker, serving=serving)
-        result = launch_with_progress(loaded, world, options, view)
-        folder = out or run_folder(scenario.stem, result.scenario, "serve")
-        return print_and_store(result, folder, out, as_json=False, report=False, verbose=False)
+        announcement, kept = _Announcement(serving), list["Result"]()
+        options = Options(progress=announcement, broker=broker, serving=serving, keep=kept.append)
+        try:
+            return store(launch_with_progress(loaded, world, options, view, announcement.warned))
+        finally:
+            for result in kept:  # the error is printed after its partial result
+                printed = (*world.warnings, *announcement.warned, ENDED_BY_ERROR)
+                warn(warning for warning in result.warnings if not warning.startswith(printed))
+                store(result)
 
 
 def _load_to_serve(file: Path, settings: "tuple[str, ...]", location: str | None) -> "Scenario":
@@ -122,9 +132,10 @@ def _choose_serving(world: "World", first_port: int, location: str | None) -> "S
 
 
 class _Announcement:
-    """A progress callback that prints the nodes' URLs once, when the chain has started."""
+    """A progress callback that prints the nodes' URLs once the chain has started, and each new warning."""
 
     def __init__(self, serving: "Serving") -> None:
+        self.warned: list[str] = []
         self._serving = serving
         self._printed = False
         self._calls = 0
@@ -132,6 +143,8 @@ class _Announcement:
     def __call__(self, progress: "NodesProgress") -> None:
         from quorbit.node.rpc.settings import url_of
 
+        warn(new := progress.warnings[len(self.warned) :])
+        self.warned += new
         if self._printed or progress.virtual_s <= 0:
             return
         self._calls += 1

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
+import select
 import signal
 import sys
 import threading
@@ -34,7 +35,7 @@ from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
 from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
-from quorbit.node.process.frame_types import run_name
+from quorbit.node.process.frame_types import Heartbeat, run_name
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.world.resource_estimate import check_processes
@@ -61,6 +62,8 @@ BY_HAND_REPORT_TIMEOUT_S = 30.0
 EXIT_TIMEOUT_S = 5.0
 """Time that processes may take to exit; the cleanup process ends those that are left."""
 PROGRESS_INTERVAL_S = 0.5
+ENDED_BY_ERROR = "an error ended the chain: "
+"""The beginning of the warning in the partial result of a served chain that has failed."""
 
 
 @dataclass(frozen=True)
@@ -73,6 +76,8 @@ class NodesProgress:
     nodes: Sequence[NodeStatus]
     blocks: Sequence[Sequence[bytes]] = ()
     """Each node's block records so far, if `Options.watched` is set. The lists keep growing."""
+    warnings: Sequence[str] = ()
+    """The warnings of a served chain so far. The result has them too."""
 
 
 @dataclass(frozen=True)
@@ -97,27 +102,49 @@ class Options:
     """The address of this machine on which a broker that the launcher starts accepts connections."""
     serving: Serving | None = None
     """If set, the nodes answer RPC requests, and Ctrl-C is the ordinary end of the run."""
+    keep: Callable[[Result], None] = lambda result: None
+    """Callback that receives the blocks so far as a partial result, before the error that ended a served chain."""
 
 
 class Interruption:
-    """A context in which SIGINT and SIGTERM do nothing but set `requested`."""
+    """A context in which SIGINT, SIGTERM and SIGHUP do nothing but set `requested`.
+
+    After SIGHUP, output to a closed terminal or pipe is discarded, so that printing cannot lose the result.
+    """
 
     def __init__(self) -> None:
-        self.requested = False
+        self.requested = self._hung_up = False
 
     def __enter__(self) -> Interruption:
         # Python lets only the main thread handle signals.
         main = threading.current_thread() is threading.main_thread()
-        numbers = (signal.SIGINT, signal.SIGTERM) if main else ()
+        numbers = [signal.SIGINT, signal.SIGTERM] if main else []
+        if main and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
+            numbers.append(signal.SIGHUP)
         self._before = {number: signal.signal(number, self._request) for number in numbers}
         return self
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._before.items():
             signal.signal(number, handler)
+        if self._hung_up:
+            _discard_closed_output()
 
     def _request(self, number: int, frame: object) -> None:
         self.requested = True
+        if number == signal.SIGHUP:
+            self._hung_up = True
+            _discard_closed_output()
+
+
+def _discard_closed_output() -> None:
+    """Redirect stdout and stderr to the null device if their other end is closed."""
+    outputs = select.poll()
+    for descriptor in (1, 2):
+        outputs.register(descriptor, select.POLLHUP | select.POLLERR)
+    with open(os.devnull, "wb") as null:
+        for descriptor, _ in outputs.poll(0):
+            os.dup2(null.fileno(), descriptor)
 
 
 def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None = None) -> Result:
@@ -143,9 +170,10 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
             gathered = asyncio.run(run.gather())
         except* (ProtocolError, BrokerError, NodeFailedError, LaunchError) as errors:
             by_protocol = errors.subgroup(ProtocolError)
-            if by_protocol is not None:
-                raise ProtocolError(run.explain(by_protocol)) from None
-            raise LaunchError(run.explain(errors)) from None
+            message = run.explain(by_protocol or errors)
+            with suppress(LaunchError, BreachError):  # the first error is the one to report
+                run.keep_blocks(message)
+            raise (LaunchError if by_protocol is None else ProtocolError)(message) from None
         if gathered is None:
             raise KeyboardInterrupt
         if not gathered.partial and run.served is None:
@@ -231,6 +259,7 @@ class _Run:
         self.served = None if serving is None else ServedRun(setup, serving, self._members, cleanup, configs)
         first_configs = list(configs()) if self.served is None else self.served.configs_at(0)
         self._channel = LauncherChannel(self._access.launcher, run, key, first_configs)
+        self._channel.on_heartbeat = self._inspect
         self._by_hand: dict[int, list[str]] = {}
         """The arguments of `quorbit node` for each replica that the user starts."""
         self._nodes: list[NodeSupervisor] = []
@@ -254,6 +283,31 @@ class _Run:
         """
         message = _first_error_message(errors)
         return message if self.served is None else message + self.served.application_log(message)
+
+    def keep_blocks(self, error: str) -> None:
+        """Pass the blocks in the nodes' stores to `Options.keep`, after `error` has ended a served chain."""
+        if self.served is None or not self._channel.start_unix_ns:
+            return
+        self._stopped_unix_ns = time.time_ns()
+        self.served.end(self._channel.start_unix_ns)
+        for i, supervisor in self._supervisors.items():
+            collection = self._channel.collections[i]
+            collection.node_report = collection.node_report or asyncio.run(supervisor.process.read_report(i))
+        warnings = [ENDED_BY_ERROR + error.partition("\n")[0], *self._warnings]
+        result = fold_nodes(self.served.setup, replace(self._gathered(partial=True), warnings=warnings, killed=True))
+        if len(result.blocks):
+            self._options.keep(result)
+
+    @property
+    def _warnings(self) -> list[str]:
+        return [] if self.served is None else list(self.served.warnings.values())
+
+    def _inspect(self, replica: int, heartbeat: Heartbeat) -> None:
+        if self.served is not None and (violation := self.served.inspect(replica, heartbeat)) is not None:
+            self._channel.halt(violation)
+            self._options.tell(
+                f"safety check failed: {violation}\nthe nodes confirm nothing more; Ctrl-C ends the chain"
+            )
 
     def _have_reported(self, replicas: Sequence[int]) -> bool:
         return all(map(self._channel.has_report, replicas))
@@ -306,6 +360,7 @@ class _Run:
             refused=channel.refused,
             outages=list(channel.link.outages),
             grouping=self._grouping,
+            warnings=self._warnings,
         )
 
     def _executed_crashes_ns(self, replica: int) -> list[int]:
@@ -430,7 +485,8 @@ class _Run:
             for i, supervisor in self._supervisors.items():
                 nodes[i] = replace(nodes[i], pid=supervisor.process.pid, restarts=supervisor.restarts)
             virtual_s = min(since_start_s / self._time_scale, duration_s)
-            self._options.progress(NodesProgress(virtual_s, duration_s, nodes, channel.blocks))
+            with suppress(OSError):  # a terminal is closed before its SIGHUP arrives
+                self._options.progress(NodesProgress(virtual_s, duration_s, nodes, channel.blocks, self._warnings))
             await asyncio.sleep(PROGRESS_INTERVAL_S)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import accumulate
@@ -88,6 +88,7 @@ class LauncherChannel:
         """Number of frames that the launcher has dropped, by reason."""
         self.refused_by: dict[int, Mapping[str, int]] = {}
         """Frames that each node has dropped, by reason."""
+        self.on_heartbeat: Callable[[int, Heartbeat], None] = lambda replica, heartbeat: None
         self._members = dict(enumerate(configs[0].members))
         self._signer = FrameSigner(run, LAUNCHER, time.time_ns(), key)
         self._status = RunStatus()
@@ -135,6 +136,10 @@ class LauncherChannel:
     def stop(self, end_ns: int | None = None) -> None:
         """Tell all nodes to end the run at `end_ns` after its start, or now if that is None."""
         self._update(msgspec.structs.replace(self._status, stopped=True, end_ns=end_ns))
+
+    def halt(self, violation: str) -> None:
+        """Tell the nodes of a served chain to confirm no more transactions, because of a safety `violation`."""
+        self._update(msgspec.structs.replace(self._status, violation=violation))
 
     def reconfigure(self, configs: Sequence[NodeConfig]) -> None:
         """Publish new configurations for the nodes. A long run uses this to send them the upcoming network delays."""
@@ -212,6 +217,7 @@ class LauncherChannel:
             self._publish_status()
 
     def _on_heartbeat(self, replica: int, heartbeat: Heartbeat) -> None:
+        self.on_heartbeat(replica, heartbeat)
         self.refused_by[replica] = heartbeat.refused
         self.blocks[replica] += heartbeat.blocks
         if self._served:

@@ -87,6 +87,9 @@ class Gathered:
     """Function that estimates the time scale that the run needs. It is called only for a run that was too late."""
     workers: Sequence[WorkerReport] = ()
     """The Dask workers on which nodes ran; empty for a run on one machine."""
+    warnings: Sequence[str] = ()
+    killed: bool = False
+    """True if an error ended the run, so that the nodes' traces end at different times."""
 
 
 class _CountTraffic(Observer):
@@ -145,7 +148,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     watch, usage = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     account = total(accounts if clients is None else [*accounts, clients.counters])
-    missed = undelivered(traces, reached_ns)
+    missed = undelivered(traces, _deliveries_known_until_ns(traces) if gathered.killed else reached_ns)
     down = missed.down + (0 if clients is None else clients.down)
     lateness = _lateness(traces)
     outages = [(emulated_ns(a) / 1e9, emulated_ns(b) / 1e9) for a, b in [*gathered.outages, *account.outages]]
@@ -172,6 +175,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
             more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=[
+                *gathered.warnings,
                 *_late_starts(traces, gathered.windows_down),
                 *_simulated_crashes(gathered.grouping),
                 *_slow_handlers(mqtt, account, len(watch.ledger.blocks)),
@@ -180,6 +184,15 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             records=list(_kept_records(traces)),
         ),
     )
+
+
+def _deliveries_known_until_ns(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> int:
+    """Return the time up to which all nodes had stored their deliveries when they were killed."""
+    last = (
+        next((each for each in reversed(records) if isinstance(each, DeliveredRecord)), None)
+        for records in traces.values()
+    )
+    return min((record.now_ns for record in last if record is not None), default=0) - 1
 
 
 def _observe(

@@ -1,6 +1,7 @@
 """Launcher support for `quorbit serve`, which runs a chain that answers RPC requests until the user stops it.
 
-It claims the ports, starts any ABCI applications, and keeps sending the nodes their upcoming network delays.
+It claims the ports, starts any ABCI applications, keeps sending the nodes their upcoming network delays, and compares
+their states.
 """
 
 from __future__ import annotations
@@ -18,11 +19,14 @@ from typing import Final
 
 import msgspec
 
+from quorbit.checks.state_roots import RecentExecutions
+from quorbit.consensus.types import ReplicaId
 from quorbit.launch.cleanup import CleanupProcess, last_exit_code, tail
 from quorbit.launch.launcher_channel import LauncherChannel
 from quorbit.network.arrays import UNREACHABLE
 from quorbit.node.applications.abci import AbciParameters, Genesis, parse_address
 from quorbit.node.applications.execution import ApplicationError
+from quorbit.node.process.frame_types import Heartbeat
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.rpc.settings import LOOPBACK, ClientRoute, RpcSettings
 from quorbit.scenario.application import expand_abci_placeholders
@@ -95,6 +99,9 @@ class ServedRun:
         """The log file of each application that was started here, by its address, in the order of replicas."""
         self._restarted: set[int] = set()
         """The replicas whose application was restarted together with their node."""
+        self.warnings: dict[str, str] = {}
+        """A warning for each kind of answer of the application that has been ignored."""
+        self._executions, self._safe = RecentExecutions(setup.honest), True
         self._genesis = Genesis(
             chain_id="quorbit",
             unix_ns=round((scenario.start or datetime.now(UTC)).timestamp() * 1e6) * 1000,
@@ -135,6 +142,17 @@ class ServedRun:
             await asyncio.sleep(LOOKAHEAD_S / 3)
             # In a thread, so that the launcher can still crash nodes on schedule.
             channel.reconfigure(await asyncio.to_thread(self.configs_at, self._passed_ns(channel.start_unix_ns)))
+
+    def inspect(self, replica: int, heartbeat: Heartbeat) -> str | None:
+        """Note the warnings in a node's heartbeat. Return the chain's first safety violation, if it reveals that."""
+        for kind, height in heartbeat.ignored.items():
+            when = f"at height {height}" if height else "from InitChain"
+            self.warnings.setdefault(kind, f"the application returned {kind} {when}; Quorbit ignores all such answers")
+        for execution in heartbeat.executions if self._safe else ():
+            if (violation := self._executions.difference(ReplicaId(replica), execution)) is not None:
+                self._safe = False
+                return violation
+        return None
 
     def end(self, start_unix_ns: int) -> int | None:
         """Make the run end shortly from now, and return its new end time in ns since the start.

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import signal
 import socket
 import time
 import weakref
@@ -12,13 +13,17 @@ import pytest
 
 from quorbit.cli import main
 from quorbit.launch.cleanup_process import RestartedCommand
+from quorbit.launch.launcher import Interruption
 from quorbit.launch.launcher_channel import SERVED_RECORD_BYTES, SERVED_RECORDS, _latest_records
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.serving import ServedRun, Serving, claim_ports
 from quorbit.node.applications.execution import ApplicationError
+from quorbit.node.process.frame_types import Heartbeat
 from quorbit.node.process.lifecycle import shorten_collection_pauses
 from quorbit.node.process.node_config import pack, unpack
 from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.signal_handlers import handling
+from quorbit.node.trace_observers import Execution
 from quorbit.scenario import load_scenario
 from quorbit.scenario.load import with_cities
 from quorbit.world.build import build_world
@@ -85,6 +90,41 @@ def test_a_command_that_exits_is_reported_unless_it_ended_with_its_node(tmp_path
     assert run.application_log(str(caught.value)).endswith("log ends:\nno such option")
     run.restart_applications([1])
     run.check_application_started(1)
+
+
+def heartbeat(*executions, **ignored):
+    return Heartbeat(True, 0, 0, 0, 0, {}, executions=executions, ignored=ignored)
+
+
+def test_the_first_difference_between_honest_replicas_is_reported_once():
+    first = Execution(1, b"block", b"root")
+    for change, cause in (
+        ({"root": b"other"}, "the application is not deterministic"),
+        ({"replies_hash": b"other"}, "gave different replies"),
+        ({"block": b"other"}, "committed different blocks"),
+    ):
+        run = served_run(fault=[{"kind": "byzantine", "behaviour": "equivocate", "target": "replica/3"}])
+        same, other = heartbeat(first), heartbeat(first._replace(**change))
+        assert [run.inspect(3, other), run.inspect(0, same), run.inspect(1, same)] == [None] * 3
+        assert cause in run.inspect(2, other)
+        assert run.inspect(1, other) is None
+
+
+def test_each_kind_of_ignored_answer_gets_one_warning():
+    run = served_run()
+    run.inspect(0, heartbeat(validators=0))
+    run.inspect(1, heartbeat(validators=0, events=5))
+    assert [each.partition(";")[0] for each in run.warnings.values()] == [
+        "the application returned validators from InitChain",
+        "the application returned events at height 5",
+    ]
+
+
+@pytest.mark.parametrize("nohup", [False, True])
+def test_sighup_ends_a_run_unless_it_is_ignored(nohup):
+    with handling(signal.SIGHUP, signal.SIG_IGN if nohup else lambda *_: None), Interruption() as interruption:
+        signal.raise_signal(signal.SIGHUP)
+    assert interruption.requested != nohup
 
 
 def test_a_served_node_frees_old_reference_cycles():

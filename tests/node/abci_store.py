@@ -2,10 +2,12 @@
 
 The transaction `KEY=NUMBER` adds to a counter, so one that is applied twice shows. Text after a semicolon is ignored.
 With a folder, the state survives a restart. The query `/calls` lists the heights that this process has finalised.
+The key `random` makes the state differ between replicas, `remove` removes a validator, and `crash` fails in Commit.
 """
 
 import asyncio
 import json
+import os
 import sys
 from hashlib import sha256
 from pathlib import Path
@@ -24,7 +26,9 @@ class Counters(SimpleApp):
         self.pending, self.calls, self.requests = None, [], {}
 
     async def info(self, request):
-        return types.ResponseInfo(last_block_height=self.height, last_block_app_hash=root_of(self.values))
+        return types.ResponseInfo(
+            app_version=7, last_block_height=self.height, last_block_app_hash=root_of(self.values)
+        )
 
     async def init_chain(self, request):
         self.requests["init_chain"] = request
@@ -44,13 +48,17 @@ class Counters(SimpleApp):
         values, results = dict(self.values), []
         for transaction in request.txs:
             key, _, number = transaction.decode().partition(";")[0].partition("=")
-            values[key] = values.get(key, 0) + int(number)
+            values[key] = values.get(key, 0) + int(number) + (os.getpid() if key == "random" else 0)
             event = types.Event("add", [types.EventAttribute("key", key, True)])
             results.append(types.ExecTxResult(data=b"%d" % values[key], gas_used=3, events=[event]))
         self.pending = request.height, values
-        return types.ResponseFinalizeBlock(tx_results=results, app_hash=root_of(values))
+        removed = self.requests["init_chain"].validators[:1] if "remove" in values else []
+        updates = [types.ValidatorUpdate(pub_key=each.pub_key, power=0) for each in removed]
+        return types.ResponseFinalizeBlock(tx_results=results, app_hash=root_of(values), validator_updates=updates)
 
     async def commit(self, request):
+        if "crash" in self.pending[1]:
+            raise ValueError("a faulty commit")
         self.height, self.values = self.pending
         if self.file is not None:
             with self.file.open("a") as file:  # replacing a file would wait for the disk

@@ -8,12 +8,13 @@ from traceback import extract_stack
 
 import msgspec
 import pytest
+from abci import types
 from abci.protocol import Protocol
 from abci.server import Server
 
 from quorbit.consensus.messages import GENESIS
 from quorbit.node.applications import abci
-from quorbit.node.applications.abci import AbciConnection, AbciError, AbciParameters, Request
+from quorbit.node.applications.abci import AbciConnection, AbciError, AbciParameters, AbciVersionError, Request
 from quorbit.node.applications.execution import ApplicationError, Executor
 from quorbit.node.applications.protobuf import Fields, encode_message
 from quorbit.node.applications.registry import ApplicationConfig
@@ -120,7 +121,9 @@ def test_a_failure_in_a_block_names_the_applications_address_and_no_source_line(
         with pytest.raises(ApplicationError) as caught:
             commit(executor, (b"a=1",), (b"a=no number",))
         subject = f"replica 0 at 0 s, after block 1: the ABCI application at {address}"
-        assert str(caught.value) == f"{subject} failed in FinalizeBlock: it closed the connection"
+        cause, _, hint = str(caught.value).partition("; ")
+        assert cause == f"{subject} failed in FinalizeBlock: it closed the connection"
+        assert hint.startswith("Quorbit calls neither PrepareProposal nor ProcessProposal")
         assert str(executor.blame(["apply"], "has not returned", extract_stack())) == f"{subject} has not returned"
 
 
@@ -158,6 +161,76 @@ def test_a_wrong_response_is_reported_with_the_address(response, reason):
         with pytest.raises(AbciError, match=f"{address} failed in Info: .*{reason}"):
             AbciConnection(address).call(Request.INFO)
         thread.join()
+
+
+def test_the_applications_version_reaches_the_rpc():
+    with listening(Counters()) as address, executing(address) as executor:
+        commit(executor, ())
+        methods = RpcMethods(0, "", RpcSettings(0, CHAIN, 1), executor, None)
+        status, block, info = (asyncio.run(each()) for each in (methods.status, methods.block, methods.abci_info))
+    assert status["node_info"]["protocol_version"]["app"] == block["block"]["header"]["version"]["app"] == "7"
+    assert (info["response"]["app_version"], info["response"]["last_block_height"]) == ("7", "1")
+
+
+@pytest.mark.parametrize("changes", [False, True])
+def test_ignored_answers_are_noted_with_their_first_height_unless_they_change_nothing(changes):
+    class Talkative(Counters):
+        async def init_chain(self, request):
+            await super().init_chain(request)
+            request.consensus_params.block.max_gas += 2 * changes
+            return types.ResponseInitChain(
+                consensus_params=request.consensus_params, validators=request.validators[changes:]
+            )
+
+        async def finalize_block(self, request):
+            response = await super().finalize_block(request)
+            response.consensus_param_updates = self.requests["init_chain"].consensus_params
+            response.events = [types.Event("block", [])] * changes
+            return response
+
+        async def commit(self, request):
+            await super().commit(request)
+            return types.ResponseCommit(retain_height=int(changes))
+
+    with listening(Talkative()) as address, executing(address) as executor:
+        commit(executor, (), (b"remove=1",) * changes, ())
+    expected = {"other consensus parameters": 0, "other validators": 0, "validator updates": 2}
+    expected |= dict.fromkeys(("consensus parameter updates", "block events", "a retain_height"), 1)
+    assert executor.abci.ignored == (expected if changes else {})
+
+
+def test_the_sockets_wait_longer_than_the_users_limit(monkeypatch):
+    for limit, least_s in (("120", 121), ("inf", 86_400)):
+        monkeypatch.setenv("QUORBIT_PATIENCE_S", limit)
+        with listening(Counters()) as address, executing(address) as executor:
+            assert executor.abci._blocks._socket.gettimeout() > least_s
+
+
+def test_an_application_for_tendermint_0_34_is_named_at_once():
+    # As abci/server/socket_server.go of 0.34: a length is a signed varint, and an odd one is negative.
+    def answer():
+        for _ in range(2):
+            with server.accept()[0] as connection:
+                if connection.recv(100) == b"\x04" + encode_message((2, b"")):
+                    connection.sendall(b"\x04" + encode_message((3, b"")))
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        thread = threading.Thread(target=answer)
+        thread.start()
+        connection = AbciConnection(f"tcp://127.0.0.1:{server.getsockname()[1]}")
+        with pytest.raises(AbciVersionError, match=r"Tendermint 0\.34 or earlier; Quorbit needs ABCI 2\.0"):
+            connection.call_when_ready(Request.INFO, *abci.VERSIONS)
+        thread.join()
+
+
+def test_an_application_without_finalize_block_is_named():
+    class Older(Counters):
+        async def finalize_block(self, request):
+            raise NotImplementedError
+
+    named = pytest.raises(ApplicationError, match=r"ABCI 1\.0 \(CometBFT 0\.37\) lacks FinalizeBlock")
+    with listening(Older()) as address, executing(address) as executor, named:
+        commit(executor, ())
 
 
 def test_protobuf_follows_the_examples_of_its_specification():

@@ -5,13 +5,20 @@ Expected encodings and error texts are those of CometBFT 0.38: `rpc/core` and `r
 
 import asyncio
 import json
+import shutil
+import socket
+import subprocess
 from base64 import b64encode
+from contextlib import suppress
 from hashlib import sha256
+from pathlib import Path
 
+import aiohttp
 import pytest
 
 from quorbit.application import account_key, address_of, sign_transfer
 from quorbit.cli import main
+from quorbit.commands import ledger_client
 from quorbit.consensus.messages import GENESIS
 from quorbit.node.applications.execution import Executor
 from quorbit.node.applications.registry import ApplicationConfig
@@ -19,7 +26,7 @@ from quorbit.node.handler_timeout import OverdueError
 from quorbit.node.rpc import http_server
 from quorbit.node.rpc.json_rpc import RpcError
 from quorbit.node.rpc.methods import RpcMethods, format_time
-from quorbit.node.rpc.settings import ClientRoute, RpcSettings
+from quorbit.node.rpc.settings import NOT_EXECUTED, ClientRoute, RpcSettings
 from quorbit.node.store import MemoryArchive
 from quorbit.node.trace_observers import Trace
 from quorbit.node.transactions.client_intake import Admission
@@ -215,6 +222,12 @@ MALFORMED = [
     *[(f"/block?height={height}", b"", 500, -32603) for height in (0, -1, 1)],
     ("/tx", b"", 500, -32603),
     ("/tx?hash=0x00", b"", 500, -32603),
+    *[(target, b"", 500, -32603) for target in ("/block_results", "/validators?height=2", "/validators?page=2")],
+    *[("/", call("tx_search", {"query": query}), 200, -32603) for query in ("", "app.key='a'", "tx.hash='0'")],
+    *[
+        ("/", call("tx_search", {"query": "tx.height=1", **more}), 200, -32603)
+        for more in ({"prove": True}, {"order_by": "x"})
+    ],
     ("/status", b"a=1&" * 1000, 500, -32600),
     ("/status?" + "a" * (1 << 20), b"", 400, -32600),
 ]
@@ -307,6 +320,187 @@ async def test_a_sender_that_cannot_pay_gets_one_sentence(node, capsys):
         words = ["transfer", sender, "carol", "5", "--node", f"http://127.0.0.1:{node.port}"]
         assert await asyncio.to_thread(main, words) == code
         assert reason in capsys.readouterr().err
+
+
+async def test_transactions_are_searched_by_hash_and_by_height_in_pages(node, monkeypatch):
+    async def search(query, **more):
+        result = (await node.call("tx_search", {"query": query, **more}))["result"]
+        return [(int(each["height"]), each["index"]) for each in result["txs"]], int(result["total_count"])
+
+    assert await search(f"tx.hash='{HASH}'") == ([], 0)  # CosmJS polls until there is one
+    node.commit(b"a", PAYMENT)
+    node.commit()
+    node.commit(*(b"%d" % number for number in range(101)))
+    by_url = (await node.get(f"/tx_search?query=%22tx.hash='{HASH.lower()}'%22"))["result"]
+    assert by_url == {"txs": [(await node.get(f"/tx?hash=0x{HASH}"))["result"]], "total_count": "1"}
+    for query in ("tx.height=1", "tx.height < 3", "tx.height>=1 AND tx.height<=2"):
+        assert await search(query) == ([(1, 0), (1, 1)], 2)
+    assert await search("tx.height=4") == await search("tx.height>3") == ([], 0)
+    assert await search("tx.height>1") == ([(3, index) for index in range(30)], 101)
+    assert await search("tx.height=3", page="2", per_page="500") == ([(3, 100)], 101)
+    assert await search("tx.height>0", per_page="1", order_by="desc") == ([(3, 100)], 103)
+    error = (await node.call("tx_search", {"query": "tx.height=3", "page": "5"}))["error"]
+    assert error["data"] == "page should be within [1, 4] range, given 5"
+    monkeypatch.setattr("quorbit.node.rpc.methods.MAX_SEARCHED_BLOCKS", 2)
+    assert "covers 3 blocks" in (await node.call("tx_search", {"query": "tx.height>0"}))["error"]["data"]
+
+
+async def test_health_info_validators_and_the_results_of_a_block(node):
+    assert (await node.get("/health"))["result"] == {}
+    submitted = (await node.get('/broadcast_tx_async?tx="x"'))["result"]
+    assert (submitted["code"], submitted["hash"]) == (0, sha256(b"x").hexdigest().upper())  # although its check fails
+    node.commit(PAYMENT, b"x")
+    root = base64(node.executor.root)
+    assert (await node.get("/abci_info"))["result"]["response"] == {
+        "last_block_height": "1",
+        "last_block_app_hash": root,
+    }
+    results = (await node.get("/block_results"))["result"]
+    assert (results["height"], [each["code"] for each in results["txs_results"]]) == ("1", [0, 1])
+    listed = (await node.get("/validators?per_page=1"))["result"]
+    assert (listed["block_height"], listed["count"], listed["total"]) == ("2", "1", "2")
+    assert (listed["validators"][0]["address"], listed["validators"][0]["voting_power"]) == (
+        CHAIN.address(1).hex().upper(),
+        "3",
+    )
+
+
+@pytest.mark.validate
+async def test_the_high_level_client_of_cosmjs_gets_its_confirmation(node, tmp_path):
+    async def run(*words):
+        return await asyncio.to_thread(subprocess.run, words, capture_output=True, text=True, timeout=150, check=False)
+
+    if not (shutil.which("node") and shutil.which("npm")):
+        pytest.skip("Node.js is not installed")
+    install = ["npm", "install", "--prefix", str(tmp_path), "--ignore-scripts", "--no-audit", "--fetch-retries=0"]
+    if (await run(*install, "@cosmjs/stargate@0.39.0", "@cosmjs/tendermint-rpc@0.39.0")).returncode:
+        pytest.skip("npm cannot install CosmJS")
+    script, url = (
+        shutil.copy(Path(__file__).with_name("stargate_client.cjs"), tmp_path),
+        f"http://127.0.0.1:{node.port}",
+    )
+    node.commit()  # CosmJS rejects the status of a chain without blocks
+    done = await run("node", script, url, PAYMENT.hex())
+    assert done.returncode == 0, done.stderr
+    assert json.loads(done.stdout) == {
+        "chain": "quorbit",
+        "code": 0,
+        "heights": [2, 2, 2],
+        "hashes": [HASH, HASH],
+        "missing": None,
+        "results": 1,
+        "powers": [3, 1],
+        "submitted": 32,
+        "websocket": f"websockets are not supported; use {url}",
+    }
+
+
+async def test_each_request_on_a_websocket_is_refused(node):
+    async with (
+        aiohttp.ClientSession() as session,
+        session.ws_connect(f"ws://127.0.0.1:{node.port}/websocket") as client,
+    ):
+        for request, request_id in (('{"id": 7, "method": "subscribe"}', 7), ("{", None), ("[]", None)):
+            await client.send_str(request)
+            response = await client.receive_json()
+            assert (response["id"], response["error"]["code"]) == (request_id, -32601)
+
+
+async def test_a_node_confirms_nothing_after_a_safety_violation(node):
+    node.halted = True
+    waiting = asyncio.create_task(node.methods.broadcast_tx_commit(PAYMENT))
+    await asyncio.sleep(0)
+    node.methods.halt("two roots")
+    node.commit(PAYMENT)
+    with pytest.raises(RpcError, match="a safety check has failed: two roots"):
+        await waiting
+    broadcasts = [f'/broadcast_tx_{mode}?tx="x"' for mode in ("async", "sync", "commit")]
+    for target in (*broadcasts, f"/tx?hash=0x{HASH}", '/tx_search?query="tx.height=1"', "/health"):
+        assert (await node.get(target))["error"]["data"].endswith("two roots")
+    assert "result" in await node.get('/abci_query?path="balance"&data="bob"')
+
+
+async def until(condition):
+    async with asyncio.timeout(100):
+        while not condition():
+            await asyncio.sleep(0.005)
+
+
+async def test_idle_connections_are_closed_but_not_one_that_waits_for_a_commit(node, monkeypatch):
+    node.halted = True
+    waiting = asyncio.create_task(node.call("broadcast_tx_commit", {"tx": base64(PAYMENT)}))
+    await until(lambda: node.methods._waiting)
+    monkeypatch.setattr(http_server, "IDLE_TIMEOUT_S", 0.02)
+    for request in (b"", b"GET /sta", b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n"):
+        reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
+        writer.write(request)
+        with suppress(ConnectionResetError):
+            await asyncio.wait_for(reader.read(), 60)  # it returns when the node closes the connection
+        writer.transport.abort()
+    node.commit(PAYMENT)
+    assert (await waiting)["result"]["height"] == "1"
+
+
+async def test_unsent_replies_are_limited_and_discarded_with_their_connection(node, monkeypatch):
+    node.commit(bytes(700_000))
+    monkeypatch.setattr(http_server, "MAX_UNSENT_BYTES", 1_000_000)
+    batch = json.dumps([{"id": 1, "method": "block"}] * 10)
+    with socket.create_connection(("127.0.0.1", node.port)) as deaf:
+        deaf.sendall(f"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(batch)}\r\n\r\n{batch}".encode())
+        await until(lambda: http_server._Connection.unsent_bytes() > 1_000_000)
+        status, response = await node.http("/block")
+        assert (status, response["error"]["code"]) == (503, -32603)
+        assert "result" in await node.get("/status")
+    await until(lambda: not http_server._Connection.opened)
+    monkeypatch.setattr(http_server, "IDLE_TIMEOUT_S", 0.05)
+    with socket.create_connection(("127.0.0.1", node.port)) as deaf:
+        deaf.sendall(f"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(batch)}\r\n\r\n{batch}".encode())
+        await until(lambda: http_server._Connection.opened)
+        await until(lambda: not http_server._Connection.opened)
+    assert http_server._Connection.unsent_bytes() == 0
+
+
+async def pay(node, capsys):
+    code = await asyncio.to_thread(main, ["transfer", "alice", "dave", "25", "--node", f"http://127.0.0.1:{node.port}"])
+    return code, "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize("kept", [True, False])
+async def test_a_transfer_whose_node_dies_is_looked_up_and_paid_once(node, capsys, monkeypatch, kept):
+    def die(transaction):
+        node.methods._submit = node.submit
+        for transport in http_server._Connection.opened.values():
+            transport.abort()
+        return node.submit(transaction) if kept else Admission(None)
+
+    monkeypatch.setattr(ledger_client, "LOOKUP_INTERVAL_S", 0.001)
+    node.methods._submit = die
+    code, text = await pay(node, capsys)
+    assert (code, text[:41]) == (0, "alice paid 25 to dave: final in block 1 a")
+    assert node.executor.query("balance", b"dave").data == b"25"
+
+
+async def test_an_unknown_outcome_is_not_a_failure_and_comes_with_the_hash(node, capsys, monkeypatch):
+    sent = []
+    monkeypatch.setattr(ledger_client, "LOOKUP_S", 0)
+    node.methods._settings = RpcSettings(0, CHAIN, 0.001)
+    node.methods._submit = lambda transaction: sent.append(transaction) or Admission(None)
+    code, text = await pay(node, capsys)
+    assert code == 3
+    assert "the outcome is unknown" in text
+    assert text.endswith(f"hash {sha256(sent[0]).hexdigest().upper()}\n")
+
+
+@pytest.mark.parametrize(("error", "code"), [(f"no route{NOT_EXECUTED}", 1), ("its reply is lost", 3), (None, 130)])
+def test_only_a_transfer_that_was_not_executed_has_failed(capsys, monkeypatch, error, code):
+    def call(node, method, **parameters):
+        raise KeyboardInterrupt if error is None else ledger_client.NodeRefusedError(error)
+
+    monkeypatch.setattr(ledger_client, "LOOKUP_S", 0)
+    monkeypatch.setattr(ledger_client, "_query_number", lambda *_: (0, "1"))
+    monkeypatch.setattr(ledger_client, "_call", call)
+    assert ledger_client.transfer("alice", "bob", 1) == code
+    assert ("the outcome is unknown" in capsys.readouterr().err) == (code != 1)
 
 
 def test_a_route_gives_the_delay_in_effect():

@@ -2,6 +2,7 @@
 
 import json
 import os
+import pty
 import re
 import shutil
 import signal
@@ -24,7 +25,8 @@ from benchmarks.serve import served
 from quorbit.application import account_key, address_of, sign_transfer
 from quorbit.cli import main
 from quorbit.node.process.replica_runner import RESEND_WINDOW_NS
-from tests.realtime.nodes import descendants, processes, until
+from quorbit.result.model import Result
+from tests.realtime.nodes import LAUNCHED, descendants, processes, until
 
 pytestmark = [pytest.mark.realtime, pytest.mark.validate]
 STORE = Path(__file__).parents[1] / "node" / "abci_store.py"
@@ -147,6 +149,64 @@ def test_an_application_that_does_not_start_is_reported_with_its_log(tmp_path):
     done = subprocess.run([*serve, settings], cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 2
     assert re.search(r"exited with code 1 instead of listening.*log ends:\nno such option", done.stderr, re.DOTALL)
+
+
+def two_nodes(folder, *settings):
+    """Write a scenario with two replicas in a laboratory, and return the arguments that serve it."""
+    file = folder / "two.toml"
+    file.write_text('[[committee]]\non = "laboratory"\ncount = 2\n[network]\nmodel = "fixed"\ndelay_ms = 20\n')
+    consensus = 'consensus={protocol="tendermint", delta_ms=500, parameters={block_interval_ms=100}}'
+    return str(file), "--no-live", "--set", consensus, *settings
+
+
+ON_STORE = f"application={{command={json.dumps([sys.executable, str(STORE), '{port}'])}}}"
+
+
+@pytest.mark.tolerant
+def test_ignored_answers_and_diverged_states_are_printed_while_the_chain_is_served(tmp_path):
+    with served(tmp_path, *two_nodes(tmp_path, ON_STORE), nodes=2) as chain:
+        removed = until(lambda: get(chain.urls[0], '/broadcast_tx_commit?tx="remove=1"'), "a confirmation")
+        warning = f"the application returned validator updates at height {removed['height']}"
+        until(lambda: warning in chain.log(), "the warning")
+        get(chain.urls[0], '/broadcast_tx_sync?tx="random=1"')
+        until(lambda: "safety check failed" in chain.log(), "the failed check")
+        for url in chain.urls:
+            until(lambda url=url: get(url, "/health") is None, "the halt")
+            assert get(url, '/broadcast_tx_commit?tx="a=1"') is None
+            assert query(url, "/", "remove") == 1
+        result = chain.stop()
+    assert (chain.process.returncode, result.ok, result.partial) == (1, False, False)
+    assert chain.log().count(warning) == sum(warning in each for each in result.warnings) == 1
+
+
+@pytest.mark.tolerant
+def test_an_error_of_the_application_leaves_the_blocks_so_far(tmp_path):
+    with served(tmp_path, *two_nodes(tmp_path, ON_STORE), nodes=2) as chain:
+        confirmed = until(lambda: get(chain.urls[0], '/broadcast_tx_commit?tx="a=1"'), "a confirmation")
+        get(chain.urls[0], '/broadcast_tx_sync?tx="crash=1"')
+        chain.process.communicate(timeout=150)
+    result = Result.read(tmp_path / "out")
+    assert (chain.process.returncode, result.partial, result.safety.violations) == (2, True, [])
+    assert result.blocks["final"].to_numpy().sum() >= int(confirmed["height"])
+    assert "never arrived" not in chain.log()
+    assert re.search("failed in Commit.*neither PrepareProposal", chain.log())
+    assert any(each.startswith("an error ended the chain") for each in result.warnings)
+
+
+@pytest.mark.tolerant
+def test_a_closed_terminal_leaves_a_result(tmp_path):
+    arguments = *two_nodes(tmp_path, 'application.name="ledger"'), "--port", "0", "--out", str(tmp_path / "out")
+    terminal, inside = pty.openpty()
+    with open(terminal, "rb", buffering=0) as screen:
+        words = ["env", "--default-signal=HUP", sys.executable, "-m", "quorbit", "serve", *arguments]
+        LAUNCHED.append(process := subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=inside, stderr=inside))
+        os.close(inside)
+        shown = b""
+        while b"Ctrl-C ends it" not in shown:
+            shown += screen.read(4096)
+    process.send_signal(signal.SIGHUP)
+    assert process.wait(150) in (0, 3)
+    assert not Result.read(tmp_path / "out").partial
 
 
 def test_cosmjs_uses_the_chain(tmp_path):
