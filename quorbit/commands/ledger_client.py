@@ -19,8 +19,8 @@ from quorbit.node.rpc.settings import FIRST_PORT, NOT_ADMITTED, NOT_EXECUTED, PO
 
 NONCE_ATTEMPTS: Final = 8
 """Number of nonces that a transfer tries. A node may not know yet of the account's latest transfers."""
-LOOKUP_S, LOOKUP_INTERVAL_S = 20.0, 0.5
-"""For how long, and how often, a transfer that got no answer is looked up."""
+LOOKUP_S, LOOKUP_INTERVAL_S, RESEND_S = 20.0, 0.5, 10.0
+"""For how long and how often a transfer that got no answer is looked up, and after what time it is sent again."""
 
 Node = Annotated[
     str, typer.Option(metavar="N|URL", help="The node to ask: its number, or the URL that quorbit serve printed.")
@@ -53,13 +53,14 @@ def transfer(
             transaction = sign_transfer(account_key(sender), address_of(recipient), amount, nonce, memo)
             began_s = time.monotonic()
             try:
-                result = _commit(node, transaction)
+                outcome = _commit(node, transaction)
             except KeyboardInterrupt:
                 _print_unknown(node, transaction)
                 return INTERRUPTED
-            if result is None:
+            if outcome is None:
                 _print_unknown(node, transaction)
                 return INVALID
+            result = outcome
             refusal = result["check_tx"] if result.get("check_tx", {}).get("code") else result["tx_result"]
             if refusal["code"] != USED_NONCE.code:
                 break
@@ -87,13 +88,15 @@ def _commit(node: str, transaction: bytes) -> dict[str, Any] | None:
         if isinstance(error, NoNodeError) or str(error).startswith(NOT_ADMITTED) or str(error).endswith(NOT_EXECUTED):
             raise
         print(f"no confirmation yet ({error}); looking for the transfer for {LOOKUP_S:g} s", file=sys.stderr)
-    deadline_s = time.monotonic() + LOOKUP_S
+    deadline_s, resent = time.monotonic() + LOOKUP_S, False
     while time.monotonic() < deadline_s:
         with suppress(NodeRefusedError, typer.BadParameter):
             return _call(node, "tx", hash=hashed)
-        # A node that died may have lost it. The same bytes are never applied twice.
-        with suppress(NodeRefusedError, typer.BadParameter):
-            _call(node, "broadcast_tx_async", tx=encoded)
+        if not resent and time.monotonic() > deadline_s - LOOKUP_S + RESEND_S:
+            # A node that died may have lost it. The same bytes are never applied twice.
+            resent = True
+            with suppress(NodeRefusedError, typer.BadParameter):
+                _call(node, "broadcast_tx_async", tx=encoded)
         time.sleep(LOOKUP_INTERVAL_S)
     return None
 

@@ -474,6 +474,7 @@ async def test_a_transfer_whose_node_dies_is_looked_up_and_paid_once(node, capsy
         return node.submit(transaction) if kept else Admission(None)
 
     monkeypatch.setattr(ledger_client, "LOOKUP_INTERVAL_S", 0.001)
+    monkeypatch.setattr(ledger_client, "RESEND_S", 0)
     node.methods._submit = die
     code, text = await pay(node, capsys)
     assert (code, text[:41]) == (0, "alice paid 25 to dave: final in block 1 a")
