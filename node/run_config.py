@@ -92,6 +92,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     signatures: Literal["ed25519", "modelled"]
     cpu: Cpu
     """Costs of signing, verifying, hashing and executing on the modelled CPU."""
+    cpus: tuple[Cpu, ...] = ()
+    """The costs of the first hosts, where groups of replicas have their own. All share `cpu.verification`."""
     conditions: ChannelConfig
     """The network model's parameters and its faults."""
     adversaries: tuple[Adversary, ...] = ()
@@ -121,6 +123,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
     def scheduled(self) -> Adversary | None:
         """The adversary that dictates the leader and the network partitions of each round; None if there is none."""
         return next((adversary for adversary in self.adversaries if adversary.schedule is not None), None)
+
+    def cpu_of(self, host: int) -> Cpu:
+        return self.cpus[host] if host < len(self.cpus) else self.cpu
 
     def rounds(self, protocol: type[Replica], later: Leaders | None = None) -> Rounds | None:
         """Return the leaders and partitions that an adversary dictates, or None. `later` leads after its last round."""

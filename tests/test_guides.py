@@ -109,8 +109,9 @@ def test_the_scripts_that_are_shown_are_the_examples() -> None:
 
 
 @pytest.mark.validate
-def test_the_code_prints_what_is_shown() -> None:
+def test_the_code_prints_what_is_shown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Blocks run one after the other, as in a notebook."""
+    monkeypatch.chdir(tmp_path)
     names: dict[str, object] = {"__name__": "__main__"}
 
     def run(block: re.Match[str]) -> str:

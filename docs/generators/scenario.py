@@ -22,6 +22,7 @@ _SECTIONS = (
     ("`[consensus]`", "Consensus"),
     ("`[consensus.epochs]`", "Epochs"),
     ("`[[committee]]`", "CommitteeTable"),
+    ("`[committee.compute]`", "GroupCompute"),
     ("`[[follower]]`", "Follower"),
     ('`[[shell]]` with `pattern = "walker_delta"`, the default, or `"walker_star"`', "WalkerDelta", "WalkerStar"),
     ('`[[shell]]` with `pattern = "elements"`', "Elements"),

@@ -182,7 +182,7 @@ class ReplicaRunner:
             notary=shared.notary,
             store=self._store,
             trace=trace,
-            cpu=config.cpu,
+            cpu=config.cpu_of(self.me),
             contract=shared.contract,
             windows_down=self.config.simulated_windows(boot_ns),
             executor=self.executor,

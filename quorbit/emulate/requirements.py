@@ -25,7 +25,9 @@ SUPPORTS: Final = frozenset(
     }
 )
 """Features that act on the programs and their packets."""
-_OF_REPLICAS: Final = frozenset({Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS})
+_OF_REPLICAS: Final = frozenset(
+    {Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.UNEQUAL_CPUS, Feature.RECENT_VOTERS}
+)
 UP_TO_PROGRAMS: Final = _OF_REPLICAS | {
     *(Feature.MULTICAST, Feature.FLOODING, Feature.GOSSIP, Feature.GOSSIP_PUSH, Feature.GOSSIP_TIMERS),
     *(Feature.SHREDS, Feature.COMPACT_BLOCKS, Feature.TRANSPORT, Feature.LANES),

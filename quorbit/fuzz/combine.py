@@ -46,7 +46,7 @@ TRANSPORTS = ("tcp", "tcp", "quic", *[None] * 7)
 """The choices for a scenario's transport. With None, the transport is drawn from the schema like any other key."""
 NOT_FROM_SCHEMA = ("seed", "duration_s", "consensus", "client", "follower", "application", "fault", "expect", "mqtt")
 """Top-level scenario keys that are not filled from the schema: other code draws them, or they are left out."""
-OPTIONAL_TABLES = ("batches",)
+OPTIONAL_TABLES = ("batches", "compute")
 """Tables that turn a feature on by being present. They are drawn as rarely as any other key."""
 SHARES = (0.05, 0.2, 0.5)
 """The choices for the fraction of keys that a scenario sets. Some scenarios set few keys, because one feature may hide

@@ -68,7 +68,7 @@ def split_finality(result: Result) -> FinalityParts | None:
         return FinalityParts(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
     scenario = result.scenario
     processors_ns = transport_ns = 0.0
-    if cpu_of(scenario).takes_time:
+    if any(cpu_of(scenario, group).takes_time for group in range(len(scenario.committee))):
         scenario = _without_processors(scenario)
         processors_ns = above_ns * _share_saved(result, scenario)
     if result.network.transport is not None:
@@ -112,7 +112,8 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
 def _without_processors(scenario: Scenario) -> Scenario:
     no_time = {key: 0.0 for key, value in scenario.compute if isinstance(value, float)}  # messages keep their sizes
     compute = scenario.compute.model_copy(update={"signatures": "modelled", **no_time})
-    return scenario.model_copy(update={"compute": compute})
+    committee = tuple(table.model_copy(update={"compute": None}) for table in scenario.committee)
+    return scenario.model_copy(update={"compute": compute, "committee": committee})
 
 
 def _without_transport(scenario: Scenario) -> Scenario:
@@ -136,9 +137,11 @@ def _share_saved(result: Result, free: Scenario) -> float:
         nonlocal made
         made = progress.blocks
 
-    # Transport and loss do not affect routes, so the run's world can be reused.
+    # Transport, loss and processors do not affect routes, so the run's world can be reused.
     world = setup_of(result).world
-    world = replace(world, scenario=world.scenario.model_copy(update={"network": free.network}))
+    world = replace(
+        world, scenario=world.scenario.model_copy(update={"network": free.network, "committee": free.committee})
+    )
     try:
         rerun_ns, least_ns = _blocks_with_valid_bounds(
             simulate(free, sky=world, progress=count, enough=lambda: made >= RERUN_BLOCKS)

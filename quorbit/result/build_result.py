@@ -161,7 +161,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         arrivals=arrivals_table(metrics),
         links=links_table(account.carried),
         loads=loads_table(account.carried),
-        replicas=replicas_table(setup, metrics, account.carried),
+        replicas=replicas_table(setup, metrics, account.carried, account.work),
         messages=messages_table(messages, account.reached_ns),
         events=events_table(watch.recorder.disturbances, turns),
         records=records_table(account.records),

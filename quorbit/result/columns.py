@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     import pyarrow
     from pyarrow import Table
 
+    from quorbit.node.cpu import Work
+
 COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
     "blocks": {
         "block": "Hash of the block, in hexadecimal digits.",
@@ -73,6 +75,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "sent_bytes": "Bytes that it sent. This and the next two columns are null for real nodes before Quorbit 0.3.",
         "peak_bytes_per_s": "Bytes that it sent in its busiest second.",
         "received_bytes": "Bytes that it received.",
+        "cpu_ns": "Time for which its modelled CPU worked; null in runs of Quorbit 0.3 and earlier.",
     },
     "messages": {
         "sender": "Replica that sent the message.",
@@ -176,8 +179,8 @@ def loads_table(carried: NetworkUsage) -> Table:
     return _table("loads", rows[loads.link], begin_ns, begin_ns + loads.window_ns, loads.messages, loads.bytes)
 
 
-def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Table:
-    """Build the table `replicas`: each replica's endpoint, weight, final blocks and traffic."""
+def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage, work: Sequence[Work]) -> Table:
+    """Build the table `replicas`: each replica's endpoint, weight, final blocks, traffic and CPU time."""
     import pyarrow as pa
 
     n, membership, weights = setup.hosts, setup.config.membership, setup.committee.weights
@@ -194,6 +197,7 @@ def replicas_table(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -
         pa.array(carried.sent_bytes or unknown, pa.int64()),
         pa.array(carried.peak_bytes or unknown, pa.int64()),
         pa.array(carried.received_bytes or unknown, pa.int64()),
+        pa.array([each.busy_ns for each in work], pa.int64()),
     )
 
 

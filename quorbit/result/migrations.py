@@ -101,10 +101,21 @@ def _without_future_arrivals(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "messages": messages_table(_table(found, "messages"), end_ns)}
 
 
+def _with_cpu_times(found: dict[str, Any]) -> dict[str, Any]:
+    """Migrate a stored result from format 5 to 6: the table `replicas` gets the null column `cpu_ns`."""
+    import pyarrow as pa
+
+    replicas = _table(found, "replicas")
+    if "cpu_ns" not in replicas.column_names:
+        replicas = replicas.append_column("cpu_ns", pa.nulls(len(replicas), pa.int64()))
+    return {**found, "replicas": replicas}
+
+
 MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
     3: _with_checks_that_apply,
     4: _without_future_arrivals,
+    5: _with_cpu_times,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

@@ -42,7 +42,7 @@ else:
 
 TABLES: Final = tuple(COLUMNS)
 """Names of a result's tables. Each is stored as NAME.parquet, not in `result.json`."""
-FILES: Final = RunFiles("result.json", StoredFormat("result", 5, MIGRATIONS), TABLES, "quorbit run")
+FILES: Final = RunFiles("result.json", StoredFormat("result", 6, MIGRATIONS), TABLES, "quorbit run")
 SCHEMA: Final = FILES.format.name
 
 
@@ -248,7 +248,7 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     loads: Table
     """One row for each link and second in which it carried anything."""
     replicas: Table
-    """One row for each replica and follower, with its part of the final chain and its bandwidth."""
+    """One row for each replica and follower, with its part of the final chain, its traffic and its CPU time."""
     messages: Table
     """One row for each receiver of a message that was kept."""
     events: Table

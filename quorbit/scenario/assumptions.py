@@ -207,10 +207,34 @@ def _placement(scenario: Scenario) -> Assumption | None:
     return Assumption(text, "committee.select", others)
 
 
-def _processors(scenario: Scenario) -> Assumption:
-    compute = scenario.compute
+_PROCESSORS: Final = {
+    "radiation_hardened": ("radiation-hardened processors", "A GR740, scaled from a server by published benchmarks."),
+    "server": ("a server's processors", "Measured on one core of an AMD EPYC."),
+}
+"""The name and the source of each preset as an alternative."""
+
+
+def _describe_processor(who: str, compute: Compute) -> str:
     times = f"{compute.sign_us:g} µs to sign and {compute.verify_us:g} µs to verify a signature"
     execution = f"{compute.execute_us:g} µs per transaction" if compute.execute_us else "no time"
+    return f"{who} takes {times}. Execution takes {execution}."
+
+
+def _processors_by_group(scenario: Scenario) -> Assumption:
+    groups = dict(enumerate(scenario.group_computes))
+    text = " ".join(_describe_processor(f"Each replica of committee[{at}]", each) for at, each in groups.items())
+    soft = [at for at in groups if shells_of(scenario.committee[at]) and groups[at].preset != "radiation_hardened"]
+    preset = "radiation_hardened" if soft else "server"
+    changed = soft or [at for at in groups if groups[at].preset != preset]
+    name, source = _PROCESSORS[preset]
+    other = Alternative(name, [f'committee.{at}.compute={{preset="{preset}"}}' for at in changed], source)
+    return Assumption(text, "committee.compute", [other] * bool(changed))
+
+
+def _processors(scenario: Scenario) -> Assumption:
+    if any(table.compute is not None for table in scenario.committee):
+        return _processors_by_group(scenario)
+    compute = scenario.compute
     hardened = _is_in_orbit(scenario) and compute.preset != "radiation_hardened"
     preset = "radiation_hardened" if hardened else "server"
     # A preset fills in only the keys that are left out, so the scenario's own times must be replaced one by one.
@@ -220,13 +244,9 @@ def _processors(scenario: Scenario) -> Assumption:
     new = preset_times(preset, compute.verification)
     replaced = [key for key in new if key in own and not (hardened and (own[key] or 0) > new[key])]
     settings = [f"compute.preset={preset}", *(f"compute.{key}={new[key]:.10g}" for key in replaced)]
-    other = (
-        Alternative("radiation-hardened processors", settings, "A GR740, scaled from a server by published benchmarks.")
-        if hardened
-        else Alternative("a server's processors", settings, "Measured on one core of an AMD EPYC.")
-    )
-    text = f"Each replica takes {times}. Execution takes {execution}."
-    return Assumption(text, "compute", [other] * (preset != compute.preset))
+    name, source = _PROCESSORS[preset]
+    others = [Alternative(name, settings, source)] * (preset != compute.preset)
+    return Assumption(_describe_processor("Each replica", compute), "compute", others)
 
 
 def _block_size(scenario: Scenario) -> Assumption:

@@ -1,11 +1,13 @@
 """Computing time of replicas: the `[compute]` table and its presets."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from types import MappingProxyType
-from typing import Annotated, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
+
+from pydantic import Field
 
 from quorbit.consensus.replica import ProtocolFacts
-from quorbit.scenario.base import Table
+from quorbit.scenario.base import Table, with_fields
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Choice, MicrosecondsOrZero
 
@@ -48,6 +50,35 @@ class Compute(Table):
     receives them, before they enter its mempool."""
     execute_us: Annotated[MicrosecondsOrZero, Label("Execution time per transaction")] = 0.0
     """Time in µs to execute one transaction, once its block is committed. The commit itself does not wait for it."""
+
+    def for_group(self, own: "GroupCompute | None") -> "Compute":
+        """Return the times of a `[[committee]]` table's replicas, given the table's own `compute`."""
+        return self if own is None else self.model_copy(update={key: each for key, each in own if each is not None})
+
+
+class _GroupPreset(Table):
+    preset: Annotated[Annotated[Literal["server", "radiation_hardened"], Choice()] | None, Label("Processor")] = None
+    """Processor that supplies the defaults of all keys below. When left out, `[compute]` supplies them."""
+
+
+if TYPE_CHECKING:  # the generated keys are read through `Compute.for_group`
+    GroupCompute = _GroupPreset
+else:
+    GroupCompute = with_fields(
+        _GroupPreset,
+        {
+            key: (
+                Annotated[MicrosecondsOrZero | None, next(each for each in field.metadata if isinstance(each, Label))],
+                Field(default=None, description=f"As `compute.{key}`, for the replicas of this group."),
+            )
+            for key, field in Compute.model_fields.items()
+            if "_us" in key
+        },
+        "GroupCompute",
+        __name__,
+        "Processing time of the replicas of one `[[committee]]` table. The kind of signatures and the method of"
+        " verification decide what is sent, so all replicas take them from `[compute]`.",
+    )
 
 
 VERIFICATION_KEYS: Final[Mapping[str, tuple[str, ...]]] = MappingProxyType(
@@ -98,26 +129,34 @@ def preset_times(preset: str | None, verification: str) -> Mapping[str, float]:
     return _PRESETS.get(preset or "", {}).get(verification, {})
 
 
-def fill_in_compute(tables: dict[str, object], facts: ProtocolFacts | None) -> None:
+def fill_in_compute(tables: dict[str, object], groups: Iterable[dict[str, Any]], facts: ProtocolFacts | None) -> None:
     """Fill in the missing keys of a scenario's `[compute]` table, such as the CPU time to verify a signature.
 
     The defaults depend on the table's `preset` and `verification` keys, and on how the protocol verifies signatures.
-    `facts` describes the protocol, and is None if the protocol is unknown.
+    `facts` describes the protocol, and is None if the protocol is unknown. `groups` are the `[[committee]]` tables,
+    whose own `compute` is filled in too.
     """
     aggregates = facts is not None and facts.aggregates
     compute = tables.setdefault("compute", {}) if aggregates else tables.get("compute")
-    if not isinstance(compute, dict):
-        return
+    compute = compute if isinstance(compute, dict) else {}
     if aggregates:
         compute.setdefault("verification", "aggregate")
     # With a preset, "published" stands for the verification method that the protocol declares.
     if compute.get("verification") == "published" and "preset" in compute:
         compute["verification"] = "single" if facts is None else facts.published_verification
-    preset, verification = compute.get("preset"), compute.get("verification", "single")
+    verification = compute.get("verification", "single")
+    _fill_in_times(compute, verification, Compute.model_fields["verify_us"].default)
+    for group in groups:
+        if isinstance(own := group.get("compute"), dict):
+            _fill_in_times(own, verification, None)
+
+
+def _fill_in_times(compute: dict[str, object], verification: object, usual_verify_us: float | None) -> None:
+    preset = compute.get("preset")
     if isinstance(preset, str) and isinstance(verification, str):
         for key, time_us in preset_times(preset, verification).items():
             compute.setdefault(key, time_us)
-    verify_us = compute.get("verify_us", Compute.model_fields["verify_us"].default)
+    verify_us = compute.get("verify_us", usual_verify_us)
     if verification == "aggregate" and isinstance(verify_us, int | float):
         compute.setdefault("aggregate_base_us", verify_us)
         compute.setdefault("aggregate_us", verify_us * _COST_PER_SIGNER)

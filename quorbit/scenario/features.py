@@ -54,6 +54,7 @@ class Feature(Enum):
     APPLICATION = "an application"
     SIGNATURE_TIME = "CPU time for signatures"
     PAYLOAD_TIME = "CPU time for transactions"
+    UNEQUAL_CPUS = "processors that differ between replicas"
     RECENT_VOTERS = "leaders drawn from recent voters"
 
     EPOCHS = "epochs"
@@ -234,6 +235,7 @@ SWITCHES: Final[Mapping[str, Switch | Choices]] = {
     **{f"compute.{key}": Switch(Feature.SIGNATURE_TIME) for key in _SIGNATURE_COSTS},
     "compute.hash_us_per_mb": Switch(Feature.PAYLOAD_TIME),
     "compute.execute_us": Switch(Feature.PAYLOAD_TIME),
+    "committee.compute": Switch(Feature.UNEQUAL_CPUS),
     "consensus.leaders": {"in_turn": None, "recent_voters": Feature.RECENT_VOTERS},
     "fault.kind": {
         "crash": Feature.CRASHES,
@@ -260,6 +262,7 @@ DETAILS: Final = (
     | _keys("consensus.epochs", "length_s select count near file lead_s state_bytes")
     | _keys("follower", "on select count")
     | _keys("committee", "region receiver")
+    | _keys("committee.compute", f"preset {' '.join(_SIGNATURE_COSTS)} hash_us_per_mb execute_us")
     | _keys("network", "delay_mean_ms delay_std_ms validation_us message_lifetime_s")
     | _keys("", "network.nodes network.bookings network.bookings_start network.satellite_names ground_station.setup_s")
     | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")

@@ -145,7 +145,7 @@ def _build(
         fill_in_abci_name(application)
     protocol = try_load_protocol(tables, folder)
     convert_integer_parameters(tables, protocol)
-    fill_in_compute(tables, None if protocol is None else protocol.facts)
+    fill_in_compute(tables, _tables(tables, "committee"), None if protocol is None else protocol.facts)
     fill_in_access(tables)
     _fill_in_rates(tables)
     duration_blocks = tables.get("duration_blocks")

@@ -19,7 +19,7 @@ from quorbit.network.space.conditions import CONDITIONS, Condition
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.application import ApplicationTable
 from quorbit.scenario.base import Table, key_fields, with_fields
-from quorbit.scenario.compute import Compute
+from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.constellations import CONSTELLATION_TITLES, CONSTELLATIONS
 from quorbit.scenario.epoch_keys import Epochs, Follower, Names
 from quorbit.scenario.fault_kinds import FAULTS
@@ -154,6 +154,8 @@ class CommitteeTable(Table):
     receiver: Annotated[Text | None, Label("Receiver type")] = None
     """Type of these replicas as receivers of compact blocks: a name from `network.compact.receiver`, or "whole" for
     replicas that send and receive only full blocks. When left out, the shares in `network.compact` apply."""
+    compute: GroupCompute | None = None
+    """Time that the processors of this group take. When left out, `[compute]` applies."""
 
 
 _Number = Annotated[int, Strict(), AS_INTEGER]
@@ -410,6 +412,11 @@ class Scenario(Table):
 
     _sources: Sources = PrivateAttr(default_factory=lambda: Sources("scenario"))
     _duration_blocks: object = PrivateAttr(default=None)
+
+    @property
+    def group_computes(self) -> list[Compute]:
+        """The processing times that apply to each `[[committee]]` table."""
+        return [self.compute.for_group(table.compute) for table in self.committee]
 
     @property
     def byzantine_relays(self) -> bool:

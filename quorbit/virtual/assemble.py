@@ -99,7 +99,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
             notary=notary,
             store=store_class(),
             trace=trace,
-            cpu=config.cpu,
+            cpu=config.cpu_of(i),
             contract=contract,
             windows_down=setup.down[i],
             executor=executor,
@@ -110,7 +110,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
         ballots.hosts = hosts
     membership = config.membership
     for follower in () if membership is None else membership.follower_set - membership.terms.keys():
-        hosts[follower].replace_processor(UncachedProcessor(config.cpu))
+        hosts[follower].replace_processor(UncachedProcessor(config.cpu_of(follower)))
     intake = None if lanes is None else build_intake(setup, lanes, hosts, clock, trace)
     messaging = build_messaging(setup.messaging, world.network, config.seed, clock, stack, hosts, intake, ballots)
     for host in hosts:

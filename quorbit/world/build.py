@@ -63,6 +63,7 @@ class World:
     - `whole_plan`: the delays between all hosts, including later voters and non-voters, followed by the clients.
     - `committee_tables`: the `[[committee]]` table of each replica of the first committee.
     - `membership`: which hosts vote in which epoch. None if all hosts always vote.
+    - `groups`: the number of each host's `[[committee]]` table. It ends before the hosts that only follow.
     - `episodes`: the periods in which each of the scenario's faults is active.
     """
 
@@ -76,6 +77,7 @@ class World:
     directory: Directory
     episodes: tuple[Episodes, ...]
     membership: Membership | None = None
+    groups: tuple[int, ...] = ()
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -318,7 +320,9 @@ def build_world(
     if constellation is not None:
         # Record the start time, which may come from the element sets, so that the run can be repeated.
         scenario = scenario.model_copy(update={"start": constellation.start})
-    found = tables, tuple(warnings), directory, episodes, placement.membership
+    numbers = {id(table): number for number, table in enumerate(scenario.committee)}
+    groups = tuple(numbers[id(table)] for table in (*tables, *placement.later_tables))
+    found = tables, tuple(warnings), directory, episodes, placement.membership, groups
     return World(scenario, constellation, topology, plan, whole_plan, *found)
 
 

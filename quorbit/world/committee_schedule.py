@@ -49,6 +49,8 @@ class Placement:
     """The `[[committee]]` table of each voter of the first committee. These voters are the first hosts."""
     membership: Membership | None = None
     """None if all hosts always vote."""
+    later_tables: Sequence[CommitteeTable] = ()
+    """The tables of the hosts that come next, which vote in later epochs."""
 
 
 class Geometry:
@@ -126,7 +128,8 @@ def place_hosts(scenario: Scenario, constellation: Constellation | None) -> tupl
         length_ns=None if epochs is None else max(1, seconds(epochs.length_s)),
         followers=tuple(followers),
     )
-    return Placement(hosts, [tables[candidate] for candidate in committees[0]], membership), mistakes
+    chosen, voters = [tables[candidate] for candidate in kept], len(committees[0])
+    return Placement(hosts, chosen[:voters], membership, chosen[voters:]), mistakes
 
 
 def _schedule(

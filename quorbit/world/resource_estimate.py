@@ -412,13 +412,17 @@ def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -
     yield Need(("network", "transport", "kind"), network.transport.kind, what, float(count * each_bytes))
 
 
+def _least_sign_us(scenario: Scenario) -> float:
+    return min(each.sign_us for each in scenario.group_computes or [scenario.compute])
+
+
 def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, replicas: int) -> Iterator[Need]:
     """Estimate the CPU time for simulating extremely short timeouts or intervals.
 
     A timer is assumed to fire at most once in the time that a replica needs to sign a message.
     """
-    consensus, compute, delay_s = scenario.consensus, scenario.compute, _delay_s(scenario)
-    signing_s = max(compute.sign_us / 1e6, 1e-9)
+    consensus, sign_us, delay_s = scenario.consensus, _least_sign_us(scenario), _delay_s(scenario)
+    signing_s = max(sign_us / 1e6, 1e-9)
 
     def repeated(path: KeyPath, value: object, what: str, period_s: float, messages: int) -> Iterator[Need]:
         if period_s < _EXTREME_PERIOD_S:
@@ -441,7 +445,7 @@ def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, r
             yield from repeated(("fault", number, "delay_ms"), delay_ms, "restarts", delay_ms / 1e3, replicas**2)
     if interval_s := getattr(parameters, "block_interval_s", 0):
         yield from repeated((*PARAMETERS, "block_interval_s"), interval_s, "blocks", interval_s, replicas**2)
-    elif facts.responsive.startswith("yes") and _is_unpaced(parameters) and not (delay_s >= 1e-6 or compute.sign_us):
+    elif facts.responsive.startswith("yes") and _is_unpaced(parameters) and not (delay_s >= 1e-6 or sign_us):
         yield from repeated(("compute", "sign_us"), 0, "blocks on a network without delay", 2 * delay_s, replicas)
 
 
@@ -451,7 +455,7 @@ def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
     if window == 1 or not _is_unpaced(parameters):
         return
     round_trips = scenario.duration_s / max(3 * _delay_s(scenario), _SHORTEST_PACE_S)
-    signed = scenario.duration_s / max(scenario.compute.sign_us / 1e6, 1e-9)
+    signed = scenario.duration_s / max(_least_sign_us(scenario) / 1e6, 1e-9)
     blocks = max(window, min(window * round_trips, signed))
     what, cpu_s = (
         f"{_format_count(blocks)} blocks, {window:,} of them in flight at once,",

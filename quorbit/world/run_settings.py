@@ -154,6 +154,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         full_blocks=scenario.workload.block_bytes is not None,
         signatures=scenario.compute.signatures,
         cpu=cpu_of(scenario),
+        cpus=_cpus_of(world),
         conditions=replace(conditions_of(world), transport=_transport_of(world)),
         adversaries=adversaries_of(world, protocol),
         membership=world.membership,
@@ -214,9 +215,17 @@ def _draws_leaders(scenario: Scenario, protocol: type[Replica]) -> bool:
     return drawn
 
 
-def cpu_of(scenario: Scenario) -> Cpu:
-    """Convert `[compute]` to the CPU costs of signing, verifying, hashing and executing, as integers."""
-    compute = scenario.compute
+def _cpus_of(world: World) -> tuple[Cpu, ...]:
+    tables = world.scenario.committee
+    if all(table.compute is None for table in tables):
+        return ()
+    cpus = [cpu_of(world.scenario, group) for group in range(len(tables))]
+    return tuple(cpus[group] for group in world.groups)
+
+
+def cpu_of(scenario: Scenario, group: int | None = None) -> Cpu:
+    """Convert `[compute]`, or that of the `[[committee]]` table number `group`, to CPU costs in integers."""
+    compute = scenario.compute if group is None else scenario.group_computes[group]
     assert compute.verification != "published", "loading a scenario replaces it"
 
     def rounded(cost_us: float | None) -> int:

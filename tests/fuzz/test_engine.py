@@ -61,7 +61,7 @@ def test_everything_on_the_menus_is_combined_within_what_protocols_must_bear() -
 
 def test_stations_that_no_shell_talks_to_keep_their_places_in_the_committee() -> None:
     tables = combine(sorted(PROTOCOLS), 77, 51)
-    assert {"on": "ground", "select": "all"} in tables["committee"]
+    assert ("ground", "all") in [(each["on"], each["select"]) for each in tables["committee"]]
     assert is_within_fault_bound(tables, facts_of(tables))
 
 

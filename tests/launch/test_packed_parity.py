@@ -41,6 +41,9 @@ CASES = {
         "workload": {"share": "all"},
         "fault": [CRASH],
     },
+    "unequal processors": {
+        "committee": [{"on": "laboratory", "count": 3, "compute": {"verify_us": each}} for each in (10, 2000)]
+    },
     "tcp": {"network": {"transport": {"kind": "tcp", "lanes": "by_type"}}, "client": CLIENTS},
 }
 QUICK = {"small mempools, slow hashing and a crash", "pull gossip with clients and a crash"}
@@ -73,6 +76,7 @@ async def test_packed_replicas_give_the_results_of_virtual_time(case):
     assert ours["faults"] == theirs["faults"]
     assert ours["network"] == {key: value for key, value in theirs["network"].items() if key not in VIRTUAL_ONLY}
     assert real.messages == ideal.messages
+    assert real.replicas["cpu_ns"] == ideal.replicas["cpu_ns"]
     assert any("simulated inside" in each for each in real.warnings) == (CRASH in CASES[case].get("fault", ()))
 
 

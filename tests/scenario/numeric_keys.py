@@ -76,10 +76,13 @@ _USES = (
     (r"workload\.(transaction|block_max|block)_bytes", [(LABORATORY,), (ORBIT, _LINKS)]),
     (r"workload\.(mempool|share).*|client\..*", [(LABORATORY, _CLIENT)]),
     (
-        r"compute\.batch.*",
+        r"(committee\.0\.)?compute\.batch.*",
         [(LABORATORY, "consensus.protocol=jolteon", 'compute={preset="server",verification="batch"}')],
     ),
-    (r"compute\.aggregate.*", [(LABORATORY, "consensus.protocol=jolteon", "compute.verification=aggregate")]),
+    (
+        r"(committee\.0\.)?compute\.aggregate.*",
+        [(LABORATORY, "consensus.protocol=jolteon", "compute.verification=aggregate")],
+    ),
     (r"fault\.0\.(after_s|protons.*)", [(ORBIT, _fault('kind="crash",during="belt"', "all"))]),
     (
         r"fault\.0\.(crashes_per_day|reboot_s)",

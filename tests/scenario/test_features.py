@@ -33,7 +33,7 @@ def test_every_scenario_key_is_classified_once():
     classified = Counter([*SWITCHES, *DETAILS, *ALL_ENGINES])
     keys = scenario_keys().keys()
     assert not keys - classified.keys(), "classify these keys in quorbit/scenario/features.py"
-    tables = {"application", "client", "consensus.epochs", "follower", "workload.batches"}
+    tables = {"application", "client", "committee.compute", "consensus.epochs", "follower", "workload.batches"}
     assert classified.keys() - keys == tables, "only these tables are no keys"
     assert max(classified.values()) == 1
 

@@ -381,6 +381,10 @@ def check_verification(places: Places) -> Iterator[Mistake]:
             elif value not in (None, ABSENT) and verification != compute.verification:
                 text = f'belongs to verification = "{verification}", not to verification = "{compute.verification}"'
                 yield Mistake(("compute", key), text, value)
+            for number, table in enumerate(places.draft.committee if verification != compute.verification else ()):
+                if (value := getattr(getattr(table, "compute", None), key, None)) is not None:
+                    text = f'needs compute.verification = "{verification}"'
+                    yield Mistake(("committee", number, "compute", key), text, value)
 
 
 def check_mqtt(places: Places) -> Iterator[Mistake]:
