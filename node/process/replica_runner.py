@@ -177,6 +177,7 @@ class ReplicaRunner:
                 executor=self.executor,
                 clock=clock,
                 valid=payload_judge(shared.mempool),
+                terms=shared.terms,
             ),
             clock=clock,
             notary=shared.notary,

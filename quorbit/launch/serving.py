@@ -167,7 +167,7 @@ class ServedRun:
         scenario = world.scenario.model_copy(update={"duration_s": max(end_s, shortest_s)})
         end_ns = seconds(scenario.duration_s)
         episodes = tuple(tuple(each for each in fault if each.window.begin_ns <= end_ns) for fault in world.episodes)
-        self.setup = Setup(replace(world, scenario=scenario, episodes=episodes), self.setup.protocol)
+        self.setup = Setup(replace(world, scenario=scenario, episodes=episodes), self.setup.protocol, world)
         return end_ns if now_ns > 0 and end_s >= shortest_s else None
 
     def check_application_started(self, replica: int) -> None:

@@ -18,6 +18,7 @@ from quorbit.protocol import Endpoint, Forecast, Group, Replica, Within
 from quorbit.world.build import build_world
 from tests.consensus.stage import seat
 from tests.external.programs import small_scenario
+from tests.launch.instant_nodes import InstantNodes
 
 MS, S = 10**6, 10**9
 FREE = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}
@@ -279,3 +280,10 @@ def test_a_run_in_which_only_groups_commit_says_so():
     result, _ = run(LABORATORY, Shards, duration_s=0.1)
     (sentence,) = result.safety.violations
     assert "only groups settled blocks, and Quorbit measures one chain" in sentence
+
+
+async def test_real_nodes_choose_the_same_leaders():
+    scenario = make_scenario(ORBIT, set={"consensus.first_leader": 1})
+    real = InstantNodes(scenario, [(0, 1, 2), (3, 4, 5, 6)]).run()
+    assert real.ok
+    assert real.arrivals.equals(simulate(scenario).arrivals)
