@@ -138,9 +138,13 @@ class Mempool:
         return (
             payload.first == parent.payload.end
             and payload.count >= 0
-            and payload.end <= max(self.arrived(now_ns), parent.payload.end)
+            and (not payload.count or self._have_arrived(payload.end, now_ns))
             and payload.size_bytes == payload.count * self._transaction_bytes
         )
+
+    def _have_arrived(self, count: int, now_ns: int) -> bool:
+        # A very slow CPU judges a block long after the run's end. Drawing all arrivals until then could take hours.
+        return count <= bisect_right(self._arrivals_ns, now_ns) or count <= self.arrived(now_ns)
 
 
 class PartitionedMempool(Mempool):

@@ -88,3 +88,7 @@ def test_the_assumption_names_each_group_and_its_alternative_replaces_their_time
     assert "committee[0] takes 24 µs" in text
     assert "committee[1] takes 10000 µs" in text
     assert [each.sign_us for each in make_scenario(given, other.settings).group_computes] == [24, 24]
+
+
+def test_a_signature_that_outlasts_the_run_does_not_draw_transactions_until_it_is_done():
+    assert run((4, {"sign_us": 1e15})).consensus.committed_blocks == 0
