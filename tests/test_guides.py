@@ -47,7 +47,7 @@ def test_the_smallest_scenario_runs(tmp_path: Path) -> None:
 
 def test_satellites_from_a_file_fly_as_shown(tmp_path: Path) -> None:
     (shown,) = re.findall(
-        r"^```toml\n(.*?)^```$", (ROOT / "docs/files.md").read_text("utf-8"), re.DOTALL | re.MULTILINE
+        r"^```toml\n(\[\[committee.*?)^```$", (ROOT / "docs/files.md").read_text("utf-8"), re.DOTALL | re.MULTILINE
     )
     (tmp_path / "mine.toml").write_text(shown, encoding="utf-8")
     (elements,) = (ROOT / "tests/releases").glob("c8e8b30/scenarios/data/flying.tle")

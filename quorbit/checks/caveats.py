@@ -184,8 +184,8 @@ def clustered_placement(world: World) -> Iterator[RunCaveat]:
 
 def _ideal_ground_links(world: World) -> Iterator[RunCaveat]:
     """Yield caveats if the replicas talk through satellites, and the defaults of ground links decide their delays."""
-    scenario, network = world.scenario, world.scenario.network
-    if network.store_and_forward or network.hybrid or any(table.on != GROUND for table in scenario.committee):
+    scenario, network, waits = world.scenario, world.scenario.network, world.network.contacts is not None
+    if waits or network.hybrid or any(table.on != GROUND for table in scenario.committee):
         return
     delay_ns = world.plan.at(0).mean_delay_ns
     if not (delay_ns > 0).any():

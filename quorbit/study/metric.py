@@ -179,6 +179,8 @@ def is_function(key: str) -> bool:
 @cache
 def _is_formula(key: str) -> bool:
     # A name for which a `*` stands, such as that of a type of message, may have a hyphen.
+    if key in _metric_definitions():
+        return False
     return bool(re.search(r"[+*/%()]| -|- |-(\d|\w+\.\w+\.)", key)) or ("-" in key and not _is_declared(key))
 
 

@@ -158,9 +158,9 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         conditions=replace(conditions_of(world), transport=_transport_of(world)),
         adversaries=adversaries_of(world, protocol),
         membership=world.membership,
-        sync=None if world.membership is None else _sync_rules_of(scenario, protocol),
+        sync=None if world.membership is None else _sync_rules_of(world, protocol),
         application=application_config_of(scenario),
-        answer_bytes_per_s=_share_of_link(scenario, min(committee.n, MAX_ANSWER_SHARES)),
+        answer_bytes_per_s=_share_of_link(world, min(committee.n, MAX_ANSWER_SHARES)),
         downtimes=tuple(_downtimes(world)) if crashes else (),
     )
 
@@ -174,24 +174,26 @@ def slowest_bits_per_s(scenario: Scenario, *, ground: bool = True) -> float:
     return min([1e9 * rate for rate in gbps] + [1e6 * rate for rate in mbps], default=math.inf)
 
 
-def _share_of_link(scenario: Scenario, parts: int) -> int | None:
+def _share_of_link(world: World, parts: int) -> int | None:
     """Return one of `parts` equal shares of the hosts' slowest link, in bytes per second; None without queues."""
-    if scenario.network.model != "links":
+    if not world.network.hop_by_hop:
         return None
+    scenario = world.scenario
     shells = {each.name for each in scenario.shell}
     in_orbit = shells >= {each.on for each in scenario.committee} | {each.on for each in scenario.follower}
     bits_per_s = slowest_bits_per_s(scenario, ground=not in_orbit)
     return None if math.isinf(bits_per_s) else max(1, round(bits_per_s / 8 / parts))
 
 
-def _sync_rules_of(scenario: Scenario, protocol: type[Replica]) -> SyncRules:
+def _sync_rules_of(world: World, protocol: type[Replica]) -> SyncRules:
     """Compute the timeouts and sizes with which non-voting hosts fetch the chain and prepare to join a committee."""
+    scenario = world.scenario
     parameters, delta_ns = protocol_parameters(scenario, protocol), milliseconds(scenario.consensus.delta_ms)
     interval_ms = sum(getattr(parameters, name, 0) for name in ("block_interval_ms", "timeout_commit_ms"))
     # A healthy chain grows at least once per block interval and view timeout, and a proof takes 2 Δ to arrive.
     retry_ns = milliseconds(interval_ms) + view_ns_of(scenario, protocol.facts) + 2 * delta_ns
     epochs = scenario.consensus.epochs
-    rules = SyncRules(retry_ns=retry_ns, delta_ns=delta_ns, answer_bytes_per_s=_share_of_link(scenario, SYNC_SHARES))
+    rules = SyncRules(retry_ns=retry_ns, delta_ns=delta_ns, answer_bytes_per_s=_share_of_link(world, SYNC_SHARES))
     if epochs is None:
         return rules
     lead_ns, state_bytes = seconds(min(epochs.lead_s, epochs.length_s)), epochs.state_bytes or 0

@@ -79,6 +79,8 @@ FIRST = NodeCounters(
     refused={"replayed": 1},
     affected={0: 5, 2: 1},
     work=Work(sign_ns=1, verify_ns=2, hash_ns=3, execute_ns=4, undone_ns=5, messages=6, queued_ns=70, queued_max_ns=30),
+    slow_handlers=2,
+    slow_handlers_ns=9,
     resent=4,
     outages=[(5, 6)],
     cpu_s=1.5,
@@ -106,6 +108,8 @@ def test_a_total_adds_everything_up_and_takes_the_most_memory() -> None:
         work=Work(
             sign_ns=11, verify_ns=2, hash_ns=3, execute_ns=4, undone_ns=5, messages=26, queued_ns=110, queued_max_ns=40
         ),
+        slow_handlers=2,
+        slow_handlers_ns=9,
         resent=5,
         outages=[(5, 6), (1, 2), (7, 8)],
         cpu_s=1.75,

@@ -187,6 +187,7 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
         **common,
         name="nodes",
         broker="amqtt",
+        clock="model",
         time_scale=1.0,
         lateness_ms=LatenessPercentiles(p50=0.1, p99=2.0, max=math.inf),
         undelivered=1,
