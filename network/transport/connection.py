@@ -235,9 +235,15 @@ class Connection:
         # Long use leaves nothing of a window that shrinks in every pause. Only steady traffic keeps it open.
         if rules.restarts and was_idle:
             return
-        # Under loss the window settles only after some twenty losses.
-        for_losses = math.ceil(25 * rules.segment_bytes / (path.loss * size_bytes)) if path.loss else 0
         earlier, at_ns = Connection(replace(rules.cold, restart_after_idle=False), self._rng), LONG_AGO_NS / 1e3
+        losses = 25  # a new connection settles only after so many
+        if path.loss and not earlier.control.measures_rate:
+            # A loss at the peak of Reno's sawtooth (Mathis et al., CCR 1997) saves most of them. Small messages do not
+            # open the window that far.
+            earlier.control.window = min(math.sqrt(8 / (3 * path.loss)), 2 * size_bytes / rules.segment_bytes)
+            earlier.control.on_loss(at_ns, at_ns)
+            losses = 3
+        for_losses = math.ceil(losses * rules.segment_bytes / (path.loss * size_bytes)) if path.loss else 0
         for _ in range(min(max(for_losses, FEWEST_REHEARSALS), MOST_REHEARSALS)):
             at_ns = earlier.send(at_ns, size_bytes, path) + path.round_trip_ns
             if at_ns == math.inf:

@@ -38,6 +38,20 @@ def test_losses_have_already_shrunk_the_window():
     assert warm_ms > 3 * last_of(1, WARM, 100_000)
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize(("rules", "loss"), [(TUNED, 1e-3), (TUNED, 1e-4), (TransportRules(kind="quic"), 1e-3)])
+def test_few_rehearsals_give_the_window_of_long_use_under_rare_loss(rules, loss, monkeypatch):
+    used, path = Connection(rules, random.Random(0)), Path(40e6, 80e6, 0.08, loss)
+    taken_ms = [(used.send(at_ns, 10**6, path) - at_ns) / 1e6 for at_ns in range(0, 900 * 10**10, 10**10)]
+    warm = replace(rules, warm=True)
+    warm_ms = mean(last_of(1, warm, 10**6, loss, seed) for seed in range(60))
+    assert warm_ms == pytest.approx(mean(taken_ms[200:]), rel=0.15)
+    sent, send = [], Connection.send
+    monkeypatch.setattr(Connection, "send", lambda *given: sent.append(given) or send(*given))
+    last_of(1, warm, 10**6, loss)
+    assert len(sent) < 6e-3 / loss + 2
+
+
 @pytest.mark.parametrize(("gap_ns", "expected_ms"), [(100e6, 40), (1e9, 440)])
 def test_only_steady_votes_keep_the_window_of_default_tcp_open(gap_ns, expected_ms):
     connection = Connection(TransportRules(warm=True))
