@@ -293,8 +293,7 @@ class ReplicaRunner:
         assert self._clock is not None, "start() comes first"
         assert self._host is not None, "start() comes first"
         if self._host.up:
-            late_ns = self._clock.passed_ns - max(due_ns, self._host.free_ns)
-            self._lateness_us.append(max(0, late_ns // 1000))
+            self._lateness_us.append(self._host.lateness_ns(due_ns) // 1000)
             self.lateness.add(self._lateness_us[-1])
         handler, parcel = delivery
         self._handlers[handler](parcel, due_ns)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from quorbit.consensus.effects import Effect
 from quorbit.consensus.messages import Message
@@ -14,6 +15,9 @@ from quorbit.node.wire import Envelope
 if TYPE_CHECKING:
     from quorbit.network.mqtt.realtime import RealTimeClock
     from quorbit.node.process.node_counters import NodeCounters
+
+_MOST_EVENTS: Final = 1024
+"""The number of recent events for which a message may have waited without counting as late."""
 
 
 class TimedHost(Host):
@@ -30,24 +34,34 @@ class TimedHost(Host):
         self._real_clock, self._wall, self._slack_ns, self._counters = clock, wall, slack_ns, counters
         self._began: tuple[int, int] | None = None
         """The wall clock and the host's clock when the running handler began."""
-        self._finished_ns = 0
+        self._worked: deque[tuple[int, int]] = deque(maxlen=_MOST_EVENTS * wall)
+        """The wall clock at the beginning and the end of each recent event; empty under the model's clock."""
 
-    @property
-    def free_ns(self) -> int:
-        """The end of the replica's own work so far. A message that waits for it is not late."""
-        return max(self.processor.busy_until_ns, self._finished_ns)
+    def lateness_ns(self, due_ns: int) -> int:
+        """Return how late a message is if it is delivered now. Waiting for the replica's own work does not count."""
+        since_ns = max(due_ns, self.processor.busy_until_ns)
+        late_ns = self._real_clock.passed_ns - since_ns
+        for began_ns, ended_ns in reversed(self._worked):
+            if ended_ns <= since_ns:
+                break
+            late_ns -= ended_ns - max(began_ns, since_ns)
+        return max(0, late_ns)
 
     def deliver(self, envelope: Envelope, due_ns: int) -> int | None:
         self._follow_wall_clock()
-        self._began = self._real_clock.passed_ns, max(self._now_ns, due_ns)
+        began_ns = self._real_clock.passed_ns
+        self._began = began_ns, max(self._now_ns, due_ns)
         verified_ns = super().deliver(envelope, due_ns)
         self._end_handler()
+        self._worked.append((began_ns, self._real_clock.passed_ns))
         return verified_ns
 
     def _fire(self, timer: Timer, due_ns: int) -> None:
         if self._timers.get(timer.name) is timer:
             self._follow_wall_clock()
+            began_ns = self._real_clock.passed_ns
             super()._fire(timer, due_ns)
+            self._worked.append((began_ns, self._real_clock.passed_ns))
 
     def _call(
         self, event: Event, handler: Callable[Details, Answer], *details: Details.args, **more: Details.kwargs
@@ -79,5 +93,4 @@ class TimedHost(Host):
 
     def _follow_wall_clock(self) -> None:
         if self._wall:
-            self._finished_ns = self._real_clock.passed_ns
-            self._now_ns = max(self._now_ns, self._finished_ns)
+            self._now_ns = max(self._now_ns, self._real_clock.passed_ns)

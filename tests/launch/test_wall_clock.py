@@ -1,6 +1,7 @@
 """The two clocks of real nodes, with voters that take 60 ms for each proposal."""
 
 import time
+from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
@@ -80,6 +81,29 @@ async def test_the_modelled_cpu_is_a_minimum_by_the_wall_clock():
     assert wall.consensus.finality_ms == model.consensus.finality_ms
     assert wall.consensus.finality_ms.p50 > 700
     assert model.warnings == []
+
+
+@pytest.mark.parametrize("clock", ["model", "wall"])
+async def test_a_message_is_late_although_the_replica_has_just_handled_another(clock):
+    class Behind(InstantNodes):
+        """A machine that runs everything 20 ms late, and takes no time for it."""
+
+        passed_ns = property(lambda self: self.now_ns + 20_000_000, lambda self, value: None)
+
+    result = Behind(scenario("pbft", duration_s=1, **{"mqtt.clock": clock}), ALONE).run()
+    assert result.engine.lateness_ms.p50 == pytest.approx(20, rel=0.05)
+
+
+async def test_a_message_that_waits_for_a_slow_handler_is_not_late():
+    nodes = InstantNodes(scenario("hotstuff", **{"mqtt.clock": "wall"}), ALONE)
+    host = nodes.replicas[0].runner._host
+    host._replica = SimpleNamespace(receive=lambda *_: setattr(nodes, "passed_ns", 10 + SLOW_NS) or [])
+    nodes.passed_ns = 10
+    host.deliver(SimpleNamespace(valid=True, sender=1, message=None), 10)
+    nodes.passed_ns += 5
+    assert [host.lateness_ns(due_ns) for due_ns in (0, 20, SLOW_NS + 13)] == [15, 5, 2]
+    host._replica = None
+    nodes.run()
 
 
 def test_the_clock_needs_real_nodes(capsys):
