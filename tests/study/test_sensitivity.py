@@ -36,8 +36,8 @@ def planned(source, *settings, vary=()):
     return plan_study(Path(source), {"sensitivity": True, "settings": settings, "vary": vary})
 
 
-def made_up(plan, finality_ms):
-    """Analyse three repetitions with a finality for each variant's name. With None, nothing is committed."""
+def made_up(plan, finality_ms, repeat=3):
+    """Analyse repetitions with a finality for each variant's name. With None, nothing is committed."""
 
     def row(name, number):
         value = finality_ms(name, number)
@@ -45,7 +45,7 @@ def made_up(plan, finality_ms):
         numbers |= {"network.messages": 1.0, "network.bytes": 1.0} | ({FINALITY: value} if value else {})
         return Row(key="", variant=name, repetition=number, ok=value is not None, numbers=numbers, digest=str(value))
 
-    return plan.analyse([row(name, number) for name in plan.design.variants for number in range(3)])
+    return plan.analyse([row(name, number) for name in plan.design.variants for number in range(repeat)])
 
 
 def test_each_large_effect_in_the_docs_is_declared_with_an_alternative():
@@ -107,8 +107,8 @@ def single():
 def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():
     study = single()
     assert study.sentences[0].startswith(
-        "Median finality is 100.0 ± 2.5 ms as written; with another phasing, the chain stops; 3 of 10 changes move it"
-        " clearly by more than 10 %: radiation-hardened processors (500 ms, 5.0 times), "
+        "Median finality is 100.0 ± 2.5 ms as written; with another phasing, the chain stops; 3 of 9 other changes move"
+        " it clearly by more than 10 %: radiation-hardened processors (500 ms, 5.0 times), "
     )
     assert study.sentences[1].startswith("3 repetitions are too few to tell the effect of random placement")
     assert study.sentences[2] == "The other 5 move it by at most 4 %."
@@ -121,6 +121,18 @@ def test_a_stop_comes_first_then_large_effects_and_the_rest_has_its_margin():
     (warning,) = study.describe_warnings()
     assert "--until" in warning
     assert msgspec.convert(study.to_dict(), Findings) == study
+
+
+def test_no_change_is_ruled_out_or_named_beyond_what_the_repetitions_show():
+    def finality_ms(spread):
+        return lambda name, number: (100.0 + 100 * ("hotstuff" in name)) * (spread[number] if "random" in name else 1)
+
+    assert "none of 10 changes moves it by more" in made_up(planned("smoke"), finality_ms((0.99, 1, 1.01))).answer
+    assert "none of 10 changes moves it clearly by" in made_up(planned("smoke"), finality_ms((0.94, 1, 1.06))).answer
+    assert "This is one repetition" in made_up(planned("smoke"), finality_ms((1,)), repeat=1).verdict
+    both = planned("smoke", vary=("consensus.protocol=pbft,hotstuff",))
+    assert "move most with random placement" in made_up(both, finality_ms((1.4, 1.5, 1.6))).verdict
+    assert "move most" not in made_up(both, finality_ms((0.7, 1.5, 3))).verdict
 
 
 def compared():

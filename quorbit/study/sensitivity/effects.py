@@ -196,18 +196,23 @@ class _Analyst:
             return
         clauses = [f"{writer.noun} is {writer.value(name)} as written", *_group_by_summary(by["stops"])]
         large = [f"{each.change} ({self._describe_size(each)})" for each in by["large"]]
-        count = f"{len(large) or 'none'} of {counted(tried, 'change')} {'move' if large[1:] else 'moves'} it"
-        clearly = " clearly" if by["unsure"] else ""
+        small = [found for each in by["small"] if (found := self.contrasts[each.variants[0]]).compared]
+        valued = len(large) + len(by["unsure"]) + len(by["small"])
+        among = counted(valued, "other change" if by["stops"] else "change")
+        count = f"{len(large) or 'none'} of {among} {'move' if large[1:] else 'moves'} it"
+        clearly = " clearly" if by["unsure"] or any(each.margin > LARGE for each in small) else ""
         listed = f": {join_words(large)}" if large else ""
         yield f"{'; '.join(clauses)}; {count}{clearly} by more than {100 * LARGE:.0f} %{listed}"
         if unsure := [self.contrasts[each.variants[0]] for each in by["unsure"]]:
             writer.unsettled += [each for each in unsure if not math.isnan(each.ratio)]
             few = f"{self.comparison.repetitions} repetitions are too few to tell the effect"
             yield f"{few} of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
-        if small := [found for each in by["small"] if (found := self.contrasts[each.variants[0]]).compared]:
+        if small:
             other = "the other" if len(small) < tried else "all"
             who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
             yield f"{who} it by at most {writer.format_margin(small)}"
+        if self.comparison.repetitions < 2:
+            yield "this is one repetition, so differences may be random"
 
     def _describe_size(self, effect: Effect) -> str:
         (ratio,), value = effect.ratios, self.writer.value(effect.variants[0], interval=False)
@@ -219,7 +224,8 @@ class _Analyst:
         first = f"in {self.writer.noun}, {verdict} as written{margin} and under {under} changes"
         yield "; ".join([first, *_group_by_summary([*by["stops"], *by["other_verdict"], *by["unsure"]])])
         effects = (each for outcome in ("other_verdict", "unsure", "same_verdict") for each in by[outcome])
-        large = sorted((each for each in effects if self._size(each) > 1 + LARGE), key=self._size, reverse=True)
+        clear = (each for each in effects if any(self._judge(name).outcome == "large" for name in each.variants))
+        large = sorted(clear, key=self._size, reverse=True)
         spans = [(each, sorted(ratio[0] for ratio in each.ratios if ratio)) for each in large[:MOST_NAMED]]
         named = [
             f"{each.change} ({' to '.join(dict.fromkeys(map(format_ratio, (span[0], span[-1]))))} times)"
