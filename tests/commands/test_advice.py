@@ -28,6 +28,7 @@ FILES = {
     "elements.toml": "duration_s = 0.1\ncommittee = [{ on = 's1', count = 1 }]\n[[shell]]\npattern = 'elements'\n"
     "[consensus]\nprotocol = 'longest_chain'\n[expect]\nprogress = false\n",
 }
+ELEMENTS = shlex.quote(str(Path(__file__).parents[1] / "network/iridium_excerpt.tle"))
 ADVISING = {
     "study/saturation/curves.py": "sweep traced.toml --saturate --repeat 1",
     "study/plan.py": "sweep programs.toml --repeat 1",
@@ -42,8 +43,22 @@ ELSEWHERE = {
         "study/tables.py",
         "scenario/overrides.py",
         "cli.py",
+        "commands/options.py",
     ),  # no errors
 }
+PRINTING = {
+    "commands/run.py": ("run lab.toml --set seed=5", "err", "--repeat 1", 0),
+    "commands/scenarios.py": (
+        "scenarios --copy starlink_elements",
+        "out",
+        "duration_s=0.1 committee.0.count=1 consensus.protocol=longest_chain expect.progress=false",
+        0,
+    ),
+    "commands/sky_domains.py": ("sky smoke --domains --set duration_s=2", "out", "", 1),
+    "commands/sky.py": None,  # it adds the user's settings to the command above
+}
+"""For each module whose output ends in a command with `--set`: a command that prints it and on which stream, options that
+make the advised command quick, and its exit code."""
 
 
 @pytest.fixture(autouse=True)
@@ -58,12 +73,12 @@ def _files(tmp_path, monkeypatch):
 def test_no_advice_of_a_setting_is_left_out():
     root, found = Path(quorbit.__file__).parent, set()
     for file in (Path(at, name) for at, _, names in os.walk(root, followlinks=True) for name in names):
-        if file.suffix == ".py" and "commands" not in file.parts and "--set" in (text := file.read_text("utf-8")):
+        if file.suffix == ".py" and "--set" in (text := file.read_text("utf-8")):
             nodes = list(ast.walk(ast.parse(text)))
             docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
             if any(isinstance(each, ast.Constant) and "--set" in str(each.value) for each in set(nodes) - docstrings):
                 found.add(file.relative_to(root).as_posix())
-    assert found - ELSEWHERE == ADVISING.keys()
+    assert found - ELSEWHERE == ADVISING.keys() | PRINTING.keys()
 
 
 @pytest.mark.validate
@@ -71,9 +86,16 @@ def test_no_advice_of_a_setting_is_left_out():
 def test_an_advised_setting_makes_the_command_work(command, capsys):
     assert main(command.split()) == 2
     advice = re.search(r"--set .*", capsys.readouterr().err)[0]
-    elements = Path(__file__).parents[1] / "network/iridium_excerpt.tle"
-    advice = advice.replace("NAME", "pbft").replace("PATH", shlex.quote(str(elements)))
+    advice = advice.replace("NAME", "pbft").replace("PATH", ELEMENTS)
     assert main([*command.split(), *shlex.split(advice)]) == 0
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("command", "stream", "quick", "code"), [each for each in PRINTING.values() if each])
+def test_a_printed_command_does_what_it_promises(command, stream, quick, code, capsys):
+    assert main(command.split()) == 0
+    advice = re.findall(r"quorbit (.*--set .*)", getattr(capsys.readouterr(), stream))[-1]
+    assert main([*shlex.split(advice.replace("PATH", ELEMENTS)), *quick.split()]) == code
 
 
 def test_a_study_given_to_run_names_the_command_that_takes_it(capsys, monkeypatch):
