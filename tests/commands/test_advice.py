@@ -57,7 +57,7 @@ PRINTING = {
     "commands/sky_domains.py": ("sky smoke --domains --set duration_s=2", "out", "", 1),
     "commands/sky.py": None,  # it adds the user's settings to the command above
 }
-"""For each module whose output ends in a command with `--set`: a command that prints it and on which stream, options that
+"""For each module that prints a command with `--set`: a command that prints it and on which stream, options that
 make the advised command quick, and its exit code."""
 
 
