@@ -69,6 +69,16 @@ def test_the_knee_is_the_known_capacity(settings, capacity, bottleneck, tmp_path
 
 
 @pytest.mark.validate
+def test_blocks_that_grow_for_the_whole_run_make_the_knee_uncertain(capsys):
+    """A full block would take 50 s to execute, so the runs of 2 s that suit the clients' own load never settle."""
+    settings = [CLIENTS, "compute.execute_us=5000", "workload.block_max_bytes=10000000"]
+    assert main(["sweep", "lab.toml", "--saturate", "--repeat=1", "--workers=1", "--set", *settings]) == 0
+    said = " ".join(capsys.readouterr().out.split())
+    assert "the bottleneck is the processor" in said
+    assert "its value is uncertain" in said
+
+
+@pytest.mark.validate
 def test_each_variant_gets_a_curve_from_the_command_line(capsys):
     command = "sweep lab.toml --saturate --vary network.delay_ms=20,40 --repeat 1 --workers 1 --format json"
     assert main(command.split()) == 0

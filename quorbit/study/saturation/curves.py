@@ -122,7 +122,7 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
         notes.append(Caveat("draining", draining, "the runs are too short for a steady state", _DRAINING))
     if rough := [each.label for each in capacities if each.transactions_per_s and not knees[each.name].bracketed]:
         whose = f" of {join_words(rough)}" if any(rough) else ""
-        text = f"The search did not close in on the knee{whose}, so its value is uncertain."
+        text = f"The search did not close in on the knee{whose}, so its value is uncertain. Longer runs may help."
         notes.append(Caveat("unbracketed", [], "", text, marked=False))
 
     def noted(measure: Measure) -> Measure:

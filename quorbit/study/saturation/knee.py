@@ -53,7 +53,8 @@ class Knee:
     gain: float = 1.0
     """The factor by which doubling the `bottleneck` resource raises the throughput."""
     bracketed: bool = True
-    """True if the search converged: it found a failing load that is at most `BRACKET` times a sustained load."""
+    """True if the search converged: it found a failing load that is at most `BRACKET` times a sustained load, in
+    runs that reached a steady state."""
 
 
 def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scenario:
@@ -103,17 +104,21 @@ def search_knee(scenario: Scenario) -> Search[Knee]:
         else:
             rate = max(0.9 * achieved, failed / 4)
     bracketed = failed <= BRACKET * sustained
-    excess = None
+    excess, measure = None, _throughput
     if scenario.client:
         if math.isinf(failed):
             return Knee(best, duration_s, bracketed=False)
         excess = 2 * failed  # fills every block
-        full = _throughput((yield with_load(scenario, excess, duration_s)))
-    if best > BRACKET * full:  # smaller blocks do better than full ones
+        filled = yield with_load(scenario, excess, duration_s)
+        if _throughput(filled) > BRACKET * _whole_throughput(filled):
+            # Blocks still grow. Each counts before it is executed, so the throughput after the warm-up is too high.
+            measure, bracketed = _whole_throughput, False
+        full = measure(filled)
+    if best > BRACKET * full and measure is _throughput:  # smaller blocks do better than full ones
         return Knee(best, duration_s, TIMEOUTS if _has_timeouts(row) or not full else "", bracketed=bracketed)
     gains = {"": LEAST_GAIN}
     for resource, doubled in _double_each_resource(scenario) if full else ():
-        gains[resource] = _throughput((yield with_load(doubled, excess, duration_s))) / full
+        gains[resource] = measure((yield with_load(doubled, excess, duration_s))) / full
     resource = max(gains, key=gains.__getitem__)
     return Knee(best, duration_s, resource, gains[resource] if resource else 1.0, bracketed)
 
@@ -145,6 +150,10 @@ def _startup_s(row: Row, duration_s: float) -> float:
 
 def _throughput(row: Row) -> float:
     return row.numbers.get(THROUGHPUT, 0.0) if row.ok else 0.0
+
+
+def _whole_throughput(row: Row) -> float:
+    return row.numbers.get("consensus.transactions_per_s", 0.0) if row.ok else 0.0
 
 
 def _has_timeouts(row: Row) -> bool:
