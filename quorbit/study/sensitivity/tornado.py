@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import textwrap
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from matplotlib.lines import Line2D
@@ -39,6 +40,8 @@ NARROW_IN: Final = 6.0
 EDGE_IN, LEFT_IN, RIGHT_IN, FOOT_IN = 0.08, 2.65, 1.55, 0.46
 TEXTS_IN, BAR_IN = 0.3, 0.13
 """Height in inches of a change's name with its key, and of one bar."""
+LINE_IN: Final = 0.125
+"""Height in inches of one line of a verdict."""
 
 
 def draw_tornado(findings: Findings, width_in: float, scale: AxisScale) -> Figure:
@@ -91,10 +94,15 @@ class _Tornado:
     def bars_in(self) -> float:
         return BAR_IN * len(self.found.labels)
 
-    @property
+    def wrap(self, summary: str) -> list[str]:
+        return textwrap.wrap(summary, int((self.width_in - EDGE_IN) / 0.058) if self.narrow else 24)
+
+    @cached_property
     def row_in(self) -> float:
-        texts_in = TEXTS_IN + 0.12 * self.compared
-        return 0.08 + (texts_in + self.bars_in if self.narrow else max(TEXTS_IN, self.bars_in))
+        lines = max(len(self.wrap(each.summary)) for each in self.effects)
+        if self.narrow:
+            return 0.08 + TEXTS_IN + LINE_IN * (lines - (not self.compared)) + self.bars_in
+        return 0.08 + max(TEXTS_IN, self.bars_in, LINE_IN * lines)
 
     @property
     def rows_in(self) -> float:
@@ -169,10 +177,11 @@ class _Tornado:
         look: dict[str, Any] = {"transform": place, "va": "center", "color": important.get(effect.outcome, DIM)}
         if not self.narrow:
             at = self.width_in - RIGHT_IN + 0.1, top_in + self.row_in / 2
-            axes.text(*at, textwrap.fill(summary, 24, max_lines=3, placeholder=" …"), size=7.5, **look)
+            axes.text(*at, "\n".join(self.wrap(summary)), size=7.5, **look)
         elif self.compared or len(summary) > 10:
-            summary = textwrap.shorten(summary, int((self.width_in - EDGE_IN) / 0.058), placeholder=" …")
-            axes.text(EDGE_IN, name_in + 0.13 * (1 + bool(key)), summary, size=7.5, **look)
+            lines = self.wrap(summary)
+            middle_in = name_in + 0.13 * (1 + bool(key)) + LINE_IN * (len(lines) - 1) / 2
+            axes.text(EDGE_IN, middle_in, "\n".join(lines), size=7.5, **look)
         else:
             axes.text(self.width_in - EDGE_IN, name_in, summary, ha="right", **look)
 
