@@ -15,6 +15,7 @@ from quorbit.study.design import MOST_NAMED, PROTOCOL, drop_shared_words, join_w
 from quorbit.study.findings import WARNED, Caveat
 from quorbit.study.ranking import NEGLIGIBLE, Contender, Verdict, split_clusters
 from quorbit.study.repetition import CAN_VARY
+from quorbit.study.success import advise_repetitions
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
 from quorbit.time_units import three_digits
 
@@ -80,7 +81,10 @@ class Writer:
     def find_wide_intervals(self) -> Iterator[Caveat]:
         if self.unsettled:
             clause = f"{self.comparison.repetitions} repetitions leave differences in {self.noun} open"
-            text = f"{clause}; {self.comparison.advise_until(self.unsettled)} should settle them."
+            if self.metric.is_success:
+                text = f"{clause}; {advise_repetitions(self.comparison.repetitions)}."
+            else:
+                text = f"{clause}; {self.comparison.advise_until(self.unsettled)} should settle them."
             yield Caveat("wide", list(dict.fromkeys(each.name for each in self.unsettled)), clause, text, marked=False)
 
     # Numbers and names

@@ -141,10 +141,7 @@ class Comparison:
             return math.log(high / low) / 2 if low > 0 else (high - low) / 2 / abs(mean or 1)
 
         means = (each for each in self.estimates.values() if each.count > 1)
-        halves = (
-            each.half if self.metric.is_success else relative_half(each.mean, each.low, each.high) for each in means
-        )
-        widest, narrowing = max(halves), 1.0
+        widest, narrowing = max(relative_half(each.mean, each.low, each.high) for each in means), 1.0
         for each in unsettled:
             off = abs(math.log(each.ratio)) if each.ratio > 0 else 1.0
             enough = max(off, math.log(UNSURE_FACTOR) - off)

@@ -34,6 +34,13 @@ def estimate_success(successes: float, count: int) -> Estimate:
     return Estimate(successes / count, *wilson(successes, count), count)
 
 
+def advise_repetitions(done: int) -> str:
+    """Say what four times the repetitions would give. To prove that two rates tie can take thousands."""
+    count = max(30, 4 * done)
+    points = math.ceil(100 * estimate_success(count / 2, count).half)
+    return f"--repeat {count} narrows each rate's interval to at most ±{points} percentage points"
+
+
 def widen_ratio(contender: Contender, reference: Estimate) -> Contender:
     """Give the ratio of two success rates an interval that follows from their Wilson intervals.
 

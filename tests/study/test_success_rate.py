@@ -91,6 +91,15 @@ def test_few_repetitions_prove_neither_a_lead_nor_a_tie(one, other, words):
     assert words in analyse(rows_of({"a": one, "b": other}), "success_rate", ()).answer
 
 
+@pytest.mark.parametrize(("times", "count", "points"), [(1, 30, 17), (3, 72, 12)])
+def test_an_open_comparison_advises_a_practical_number_of_repetitions(times, count, points):
+    rows = rows_of({"a": [1, 0, 0, 0, 1, 0] * times, "b": [1, 1, 0, 1, 0, 0] * times})
+    (warning,) = analyse(rows, "success_rate", ()).describe_warnings()
+    assert f"--repeat {count} narrows each rate's interval to at most ±{points} percentage points" in warning
+    low, high = binomtest(count // 2, count).proportion_ci(method="wilson")
+    assert points - 1 < 50 * (high - low) <= points
+
+
 def test_a_run_without_a_result_has_no_value():
     rows = [*rows_of({"a": [1, 0]}), Row(key="", variant="a", repetition=2, ok=False, error="out of memory")]
     found = analyse(rows, "success_rate", ())
