@@ -22,6 +22,7 @@ from quorbit.report.number_format import (
     named_replicas,
     time_text,
 )
+from quorbit.scenario.assumptions import describe_relaying
 from quorbit.time_units import format_duration, format_timestamps, three_digits
 
 if TYPE_CHECKING:
@@ -93,7 +94,7 @@ def _describe_relaying(result: Result) -> str:
         return ""
     endpoints, honest = (result.replicas[name].to_pylist() for name in ("endpoint", "honest"))
     in_orbit = any(endpoint.startswith("sat/") and not each for endpoint, each in zip(endpoints, honest, strict=True))
-    return "Byzantine satellites still relay the messages of others; fault.relay_loss drops them." * in_orbit
+    return f"{describe_relaying(result.scenario)}; fault.relay_loss drops them." * in_orbit
 
 
 def _describe_run(result: Result) -> Answer:

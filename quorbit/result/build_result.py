@@ -299,11 +299,16 @@ def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArr
 
 def _warn_of_idle_faults(setup: Setup, account: EngineReport) -> Iterator[str]:
     """Yield a warning for each fault that began but had no effect on the run."""
+    rerouted = {each.targets for each in setup.scenario.fault if each.avoid_after_s is not None}
     for fault in account.begun:
         from quorbit.node.external.protocol import why_inapplicable
 
         if fault.struck_ns == ():
             yield f"fault {fault.name} changed nothing: it affected no target"
+        elif not fault.count and FAULTS[fault.kind].harms == "relays":
+            # The outage that follows `avoid_after_s` may have changed the run.
+            what = "dropped no message" if fault.target in rerouted else "changed nothing"
+            yield f"fault {fault.name} {what}: it drops only messages whose route passes through it"
         elif not fault.count and fault.behaviour and (why := why_inapplicable(fault.behaviour, setup.protocol)):
             yield f"fault {fault.name} is not applicable and changed nothing: {why}"
         elif not fault.count and FAULTS[fault.kind].stops_nodes and not fault.mistake:

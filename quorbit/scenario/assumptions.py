@@ -180,12 +180,18 @@ def _phasing(scenario: Scenario) -> Assumption | None:
     return Assumption(text, "shell.phasing", [half] * (scenario.network.bookings is None))  # bookings follow the orbits
 
 
+def describe_relaying(scenario: Scenario) -> str:
+    """Return the clause for a scenario with `byzantine_relays`. A blackhole may cover them under another name."""
+    holes = any(fault.kind == "blackhole" or fault.relay_loss for fault in scenario.fault)
+    return f"Byzantine satellites {'that are no blackholes ' * holes}still relay the messages of others"
+
+
 def _byzantine_relays(scenario: Scenario) -> Assumption | None:
     if not (scenario.byzantine_relays and _is_in_orbit(scenario)):
         return None
     settings = [f"fault.{at}.relay_loss=1" for at, fault in enumerate(scenario.fault) if fault.kind == "byzantine"]
     drop = Alternative("Byzantine satellites that drop everything", settings, "An attacker may control the router too.")
-    return Assumption("Byzantine satellites still relay the messages of others.", "fault.relay_loss", [drop])
+    return Assumption(f"{describe_relaying(scenario)}.", "fault.relay_loss", [drop])
 
 
 # The replicas

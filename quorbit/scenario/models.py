@@ -420,9 +420,10 @@ class Scenario(Table):
 
     @property
     def byzantine_relays(self) -> bool:
-        """True if the scenario has satellites and Byzantine replicas, but nothing drops traffic in transit."""
-        kinds = {"blackhole" if fault.relay_loss else fault.kind for fault in self.fault}
-        return bool(self.shell) and "byzantine" in kinds and "blackhole" not in kinds
+        """True if there are satellites, and a Byzantine target that has no `relay_loss` and that no blackhole names."""
+        holes = {name for each in self.fault if each.kind == "blackhole" and not each.among for name in each.targets}
+        faithful = (each for each in self.fault if each.kind == "byzantine" and not each.relay_loss)
+        return bool(self.shell) and not all(holes.issuperset(each.targets) for each in faithful)
 
     def error(self, mistakes: Iterable[Mistake]) -> ScenarioError:
         """Build a ScenarioError for mistakes found after loading, with the file and line of each key."""

@@ -37,7 +37,7 @@ from quorbit.world.bookings import booking_warnings
 from quorbit.world.committee_schedule import Placement, place_hosts
 from quorbit.world.fault_draws import draw_mistakes, draw_warnings, with_drawn_targets
 from quorbit.world.fault_targets import Directory, Target, victims_of
-from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of
+from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of, unnoticed_warnings
 from quorbit.world.file_warnings import file_warnings
 from quorbit.world.gossip_peers import peer_mistakes
 from quorbit.world.missing_routes import isl_limit_warning, missing_routes
@@ -293,9 +293,9 @@ def build_world(
     isls = partial(_isls_at_start, topology)
     mistakes += () if mistakes else draw_mistakes(scenario, directory, isls)
     warnings = list(draw_warnings(scenario, directory))
-    scenario = with_drawn_targets(scenario, directory, isls)
-    mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation), *_fault_mistakes(scenario, directory)]
-    mistakes += peer_mistakes(scenario, len(members))
+    written, scenario = scenario, with_drawn_targets(scenario, directory, isls)
+    mistakes += [*wrong, *_dropped_satellite_mistakes(scenario, constellation)]
+    mistakes += [*_drawn_fault_mistakes(written, scenario, directory), *peer_mistakes(scenario, len(members))]
     if mistakes:
         raise scenario.error(mistakes)
     episodes = episodes_of(scenario, directory, constellation, to_run=to_run)
@@ -310,7 +310,7 @@ def build_world(
     warnings += [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += (*topology.warnings, *_unused_mask_warning(scenario)) if topology else ()
     network = network_model_of(scenario, whole_plan)
-    warnings += booking_warnings(scenario, network.orbits) if warn else ()
+    warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
     if not warn or (members and network.contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
@@ -500,6 +500,12 @@ def _absent_replica_mistakes(scenario: Scenario, hosts: int) -> Iterator[Mistake
     for path, name in named:
         if hosts and name.startswith("replica/") and int(name.removeprefix("replica/")) >= hosts:
             yield Mistake(path, f"matches nothing; this run has replica/0 to replica/{hosts - 1}", name)
+
+
+def _drawn_fault_mistakes(written: Scenario, drawn: Scenario, directory: Directory) -> list[Mistake]:
+    """Return the mistakes of the `drawn` faults, where possible as `written`, because a draw may renumber them."""
+    found = list(_fault_mistakes(drawn, directory))
+    return found and (list(_fault_mistakes(written, directory)) or found)
 
 
 def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistake]:

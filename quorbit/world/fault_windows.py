@@ -6,7 +6,7 @@ not the fault's own window or target.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -158,6 +158,18 @@ def outages_of(scenario: Scenario, episodes: Sequence[Episodes], without: int | 
             later = (replace(each, begin_ns=each.begin_ns + seconds(after_s)) for each in map(outage_in, some))
             found += (each for each in later if not after_s or each.end_ns is None or each.begin_ns < each.end_ns)
     return found
+
+
+def unnoticed_warnings(scenario: Scenario, episodes: Sequence[Episodes]) -> Iterator[str]:
+    """Yield a warning for each blackhole that ends, or outlasts the run, before its `avoid_after_s` has passed."""
+    end_ns = seconds(scenario.duration_s)
+    for fault, some in zip(scenario.fault, episodes, strict=True):
+        if fault.avoid_after_s is not None:
+            spans = (each.window for each in some)
+            longest_ns = max((min(each.end_ns or end_ns, end_ns) - each.begin_ns for each in spans), default=0)
+            if 0 < longest_ns <= seconds(fault.avoid_after_s):
+                lasts = f"the blackhole lasts only {longest_ns / SECOND_NS:g} s within the run"
+                yield f"fault.avoid_after_s = {fault.avoid_after_s:g} has no effect: {lasts}"
 
 
 def active_intervals(episodes: Episodes, end_ns: int) -> tuple[tuple[int, int], ...]:

@@ -188,6 +188,7 @@ def test_a_count_on_a_shell_says_what_it_drew_from():
         (HIJACKED | {"count": 1, "share": 0.5}, {}, "cannot be given together with count"),
         (HIJACKED | {"kind": "crash", "among": "links", "count": 1}, {}, 'needs kind = "outage" or "blackhole"'),
         (HIJACKED | {"among": "links", "share": 1.0, "target": "sat/s/00/00"}, {}, "has no links to draw from"),
+        (HIJACKED | {"among": "links", "count": 9, "during": "shadow"}, {}, 'among = "links": no link is in the'),
         ({"kind": "outage", "target": "replica/1", "avoid_after_s": 0.1}, {}, 'needs kind = "blackhole"'),
         ({"kind": "crash", "target": "replica/1", "relay_loss": 1.0}, {}, 'belongs to kind = "byzantine"'),
         (HIJACKED | {"count": 1}, {"network.store_and_forward": True}, "drops stored messages is not modelled"),
@@ -196,3 +197,59 @@ def test_a_count_on_a_shell_says_what_it_drew_from():
 def test_mistakes(fault, changes, said):
     with pytest.raises(ScenarioError, match=said):
         build_world(scenario(fault, **changes))
+
+
+def test_a_mistake_names_its_fault_although_an_earlier_one_drew_nothing():
+    with pytest.raises(ScenarioError, match=r"fault\[1\].target = .sat/s/03/03.: affects no replica"):
+        build_world(scenario(HIJACKED | {"count": 0}, {"kind": "crash", "target": "sat/s/03/03"}))
+
+
+@pytest.mark.parametrize(("more", "said"), [({}, "changed nothing"), ({"avoid_after_s": 0}, "dropped no message")])
+def test_a_blackhole_on_no_route_says_so(more, said):
+    result = simulate(scenario({"kind": "blackhole", "target": "sat/s/03/03"} | more))
+    assert result.network.messages
+    assert f"of sat/s/03/03 {said}: it drops only messages whose route passes through it" in result.warnings[-1]
+
+
+@pytest.mark.parametrize(
+    ("window_s", "after_s", "unused"), [([0], 2, 1), ([0, 1], 1, 1), ([1], 1, 1), ([0, 1], 0.9, 0)]
+)
+def test_rerouting_that_comes_too_late_is_reported(window_s, after_s, unused):
+    late = HIJACKED | {"count": 3, "window_s": window_s, "avoid_after_s": after_s}
+    warnings = build_world(scenario(late), warn=False).warnings
+    assert sum(f"avoid_after_s = {after_s} has no effect" in each for each in warnings) == unused
+
+
+def test_a_blackhole_elsewhere_does_not_hide_that_byzantine_satellites_relay():
+    silent = {"kind": "byzantine", "behaviour": "silent", "target": "replica/3"}
+    made, said = scenario(silent, HIJACKED | {"count": 1}), "Byzantine satellites that are no blackholes still relay"
+    assert said in answer(simulate(made)).text
+    assert any(said in each.text for each in list_assumptions(made))
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("changes", [{}, LINKS])
+def test_a_station_drops_what_it_relays(changes):
+    sites = [(north, east) for north in (-35, 0, 35) for east in range(-170, 180, 30)]
+    stations = [
+        {"name": f"g{at}", "latitude_deg": north, "longitude_deg": east, "elevation_mask_deg": 0}
+        for at, (north, east) in enumerate(sites)
+    ]
+    changes = changes | {"ground_station": stations, "network.ground_relay": True}
+    world = build_world(scenario({"kind": "blackhole", "target": "ground"}, **changes))
+    direct = [not any(name.startswith("gs/") for name in world.plan.at(0).routes.path(0, b)) for b in range(N)]
+    held = simulate(world.scenario, sky=world).arrivals["held_ns"].to_pylist()[:N]
+    assert [at_ns is not None for at_ns in held] == direct
+    assert not all(direct)
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("changes", [{}, LINKS])
+def test_a_link_drops_the_transactions_of_a_client(changes):
+    station = {"name": "a", "latitude_deg": 40, "longitude_deg": 10, "elevation_mask_deg": 5}
+    changes = changes | {"ground_station": [station], "client": [{"at": "gs/a", "transactions_per_s": 20}]}
+    routes = build_world(scenario(**changes, workload={})).whole_plan.at(0).routes
+    links = sorted({f"link/gs/a~{routes.path(N, b)[1]}" for b in range(N)})
+    result = simulate(scenario({"kind": "blackhole", "target": links}, **changes, workload={}))
+    assert result.workload.dropped == {"fault_loss": result.faults[0].effect.count}
+    assert result.workload.final == 0 < result.workload.submitted

@@ -58,6 +58,8 @@ def _check_draw(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
         yield Mistake((*path, "among"), "needs count or share", fault.among)
     elif fault.among == "links" and FAULTS[fault.kind].harms not in ("places", "relays"):
         yield Mistake((*path, "among"), f'needs kind = "outage" or "blackhole", not "{fault.kind}"', fault.among)
+    elif fault.among == "links" and fault.during is not None:
+        yield Mistake((*path, "among"), f'no link is in the {fault.during}: use "satellites"', fault.among)
     if fault.avoid_after_s is not None and FAULTS[fault.kind].harms != "relays" and fault.relay_loss is None:
         yield Mistake((*path, "avoid_after_s"), 'needs kind = "blackhole", or relay_loss', fault.avoid_after_s)
 
