@@ -130,6 +130,15 @@ class Column:
         return None
 
 
+ALTITUDE: Final = Column(
+    "altitude_m",
+    also=("altitude", "alt", "elevation", "elev"),
+    fallbacks=("Höhe", "height", "hauteur"),
+    perhaps=("elevation", "elev", "height", "hauteur"),
+    units=METRES,
+)
+
+
 @dataclass(frozen=True)
 class Layout:
     """The column names and types of a known file format that has no header row."""

@@ -17,6 +17,7 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 
 from quorbit.network.tables.json_and_toml import NestingError, parse_json
+from quorbit.network.tables.table_columns import ALTITUDE, Header
 
 Row: TypeAlias = tuple[int, list[str]]
 """A line number, from 1, and the cells on that line without surrounding spaces."""
@@ -263,7 +264,7 @@ def _features(features: Iterable[_Object], table: ConvertedTable) -> Iterator[tu
 
     Features that are not points are skipped, with a warning in `table`.
     """
-    skipped = []
+    skipped, points = [], []
     for feature in features:
         geometry, properties = feature.get("geometry") or {"type": "Point"}, feature.get("properties") or {}
         if not isinstance(geometry, dict) or not isinstance(properties, dict):
@@ -276,14 +277,22 @@ def _features(features: Iterable[_Object], table: ConvertedTable) -> Iterator[tu
             continue
         if not isinstance(position, list):
             raise FormatError(feature.line, 'needs "coordinates" as [longitude, latitude]')
+        points.append((feature, position, properties))
+    has_heights = any(any(position[2:3]) for _, position, _ in points)
+    for feature, position, properties in points:
         # Converters write a height of 0 where there is none, and a property may have the real one.
-        position = position[:2] if position[2:3] == [0] else position
+        if position[2:3] == [0] and (not has_heights or _has_altitude(properties)):
+            position = position[:2]
         fields = list(zip(("longitude_deg", "latitude_deg", "altitude_m"), position, strict=False))
         if "id" in feature and "id" not in properties:
             fields.append(("id", feature["id"]))
         yield feature.line, [*fields, *properties.items()]
     if skipped:
         table.warnings.append((skipped[0], f"features that are not points are not read: {len(skipped):,} in all"))
+
+
+def _has_altitude(properties: dict[str, Any]) -> bool:
+    return bool(Header.of(1, [key for key, value in properties.items() if _cell(value)], [ALTITUDE]).places)
 
 
 def _cloudping_averages(regions: Iterable[_Object]) -> Iterator[tuple[int, _Fields]]:

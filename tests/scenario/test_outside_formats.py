@@ -292,3 +292,25 @@ def test_any_pattern_that_does_not_compile_is_a_mistake(pattern):
 def test_committees_of_different_sizes_are_refused_as_such(write):
     with pytest.raises(TableError, match=r":2: .*all committees must have one size"):
         read_committees(write("lab/0,lab/1\nlab/0,lab/1,lab/2\n"), ["lab/0", "lab/1", "lab/2"], PlaceNames(()), 2)
+
+
+@pytest.mark.parametrize(
+    ("heights", "properties", "altitudes_m", "warned"),
+    [
+        ([[0], [50]], [{}, {}], [0, 50], False),
+        ([[0], [50]], [{"alt": None}, {"alt": 50}], [0, 50], False),
+        ([[0], [50]], [{"alt": 7}, {}], [7, 50], False),
+        ([[0], [0]], [{"height_m": 7}, {"height_m": 8}], [7, 8], False),
+        ([[], [50]], [{}, {}], [None, 50], True),
+    ],
+)
+def test_a_height_of_0_in_geojson_is_no_empty_cell(write, heights, properties, altitudes_m, warned):
+    features = [
+        {"type": "Feature", "geometry": {"type": "Point", "coordinates": [1, 2, *height]}, "properties": {"name": name}}
+        for name, height in zip("ab", heights, strict=True)
+    ]
+    for feature, more in zip(features, properties, strict=True):
+        feature["properties"] |= more
+    read = read_stations(write({"type": "FeatureCollection", "features": features}))
+    assert [station.get("altitude_m") for _, station in read.tables] == altitudes_m
+    assert bool(read.warnings) == warned

@@ -19,12 +19,12 @@ from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delivery.internet import MS_OFF_THE_MEAN, Regions
 from quorbit.network.tables.pair_files import read_pair_rows
 from quorbit.network.tables.table_columns import (
+    ALTITUDE,
     BYTES,
     DEGREES,
     DEGREES_EAST,
     DEGREES_NORTH,
     MEGABITS,
-    METRES,
     MILLISECONDS,
     SECONDS,
     Column,
@@ -71,13 +71,7 @@ _STATION_COLUMNS: Final = (
     Column(
         "longitude_deg", ("longitude", "lon", "lng", "long"), ("Längengrad", "Länge"), units=DEGREES_EAST, needed=True
     ),
-    Column(
-        "altitude_m",
-        also=("altitude", "alt", "elevation", "elev"),
-        fallbacks=("Höhe", "height", "hauteur"),
-        perhaps=("elevation", "elev", "height", "hauteur"),
-        units=METRES,
-    ),
+    ALTITUDE,
     Column("elevation_mask_deg", _MASK_NAMES, ("elevation",), perhaps=("elevation",), units=DEGREES),
     Column("antennas", fallbacks=("number of antennas", "antenna count")),
     Column("setup_s", also=("setup time",), units={**SECONDS, "min": 60}),
