@@ -314,3 +314,10 @@ def test_a_height_of_0_in_geojson_is_no_empty_cell(write, heights, properties, a
     read = read_stations(write({"type": "FeatureCollection", "features": features}))
     assert [station.get("altitude_m") for _, station in read.tables] == altitudes_m
     assert bool(read.warnings) == warned
+
+
+def test_only_a_pass_that_is_used_needs_a_station(write):
+    text = "ground_station,norad_cat_id,start,end,status\n7,5,0,10,good\n,5,20,30,{}\n"
+    assert [row.line for row in read_bookings(write(text.format("failed"))).rows] == [2]
+    with pytest.raises(TableError, match=":3: needs a station"):
+        read_bookings(write(text.format("good")))

@@ -81,9 +81,10 @@ def read_bookings(path: Path) -> BookingRows:
     header = _find_header(table)
     windows, found, station_names = WindowReader(table, header), [], {}
     for (line, cells), names in _named_rows(table, header):
-        if not all(names) or any(map(is_error, names)):
+        status = cells[header.places["status"]] if "status" in header.places else BOOKED
+        if name_key(status) not in _UNUSED and (not all(names) or any(map(is_error, names))):
             raise TableError(path, line, f'needs a station and a satellite, and has "{names[0]}" and "{names[1]}"')
-        if "status" not in header.places or is_booked(table, line, cells[header.places["status"]]):
+        if is_booked(table, line, status):
             station, satellite = (plain_name(table, name) for name in names)
             found.append(BookingRow(line, station, satellite, *windows.read(line, cells)))
             if _STATION_NAME.name in header.places:
