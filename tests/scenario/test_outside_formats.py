@@ -113,6 +113,7 @@ def test_a_report_names_its_pairs_in_titles(write, text):
         (read_bookings, GMAT.replace("    20 Mar 2026 00:07:00.000      120.00000000", ""), ":18: Stop Time"),
         (read_bookings, STK_TEXT.replace("UTCG", "LCLG"), "not in UTC"),
         (read_bookings, "Hill-To-Kite\nNo Access Found\n", "is a report without any pass"),
+        (read_bookings, STK_CSV.rpartition("Bay-To-Kite-2\n")[2], "Access report of STK that names no pair; save it"),
         (read_bookings, "Pass details for Kite (orbit 7)\nObserver: Hill, Norway\n", "one pass of gpredict"),
         (read_bookings, "Target: Kite\n\nObserver    Start Time (UTCGregorian)\n", "ReportFormat to Legacy"),
         (read_bookings, '"Time (UTCG)","Azimuth (deg)","Elevation (deg)"\n', "AER report of STK"),
@@ -321,3 +322,10 @@ def test_only_a_pass_that_is_used_needs_a_station(write):
     assert [row.line for row in read_bookings(write(text.format("failed"))).rows] == [2]
     with pytest.raises(TableError, match=":3: needs a station"):
         read_bookings(write(text.format("good")))
+
+
+def test_a_section_without_a_title_does_not_silently_go_to_the_pair_above(write):
+    section = STK_CSV.rpartition("Bay-To-Kite-2\n")[2]
+    read = read_bookings(write(f"Hill-To-Kite-1\n{section}{section.replace('00:0', '01:0')}Bay-To-Kite-2\n{section}"))
+    assert [row.satellite for row in read.rows] == ["Kite-1", "Kite-1", "Kite-2"]
+    assert notes(read) == ["5: the pass's section has no title, so it counts for Hill and Kite-1"]

@@ -133,6 +133,9 @@ def _named_rows(table: TableFile, header: Header) -> Iterator[tuple[Row, tuple[s
     for _, cells in takewhile(lambda row: row[0] < header.line, table.rows()):
         sections.read_title(cells[0])
     if ends is None and len(sections.names) < 2:
+        if "access" in places and "station" not in places and "satellite" not in places:
+            remedy = "save it as text, or put a line such as Svalbard-To-Sat1 above each section"
+            raise TableError(table.file, header.line, f"is an Access report of STK that names no pair; {remedy}")
         table.header([replace(column, needed=True) for column in (STATION, SATELLITE, START, END)])
         raise TableError(table.file, header.line, "needs columns called station, satellite")
     for line, cells in table.below(
@@ -142,6 +145,9 @@ def _named_rows(table: TableFile, header: Header) -> Iterator[tuple[Row, tuple[s
         if cells[places[START.name]] == header.names[places[START.name]]:  # the header again, with other columns
             continue
         if ends is None:
-            yield (line, cells), (sections.names["station"], sections.names["satellite"])
+            pair = sections.names["station"], sections.names["satellite"]
+            if sections.untitled:
+                table.note(line, f"the pass's section has no title, so it counts for {pair[0]} and {pair[1]}")
+            yield (line, cells), pair
         else:
             yield (line, cells), (cells[places[ends[0]]], cells[places[ends[1]]])

@@ -25,7 +25,9 @@ class ReportSections:
         self.names: dict[str, str] = {}
         self.header: Sequence[str] = ()
         """The column names, which every section repeats."""
-        self._in_statistics = False
+        self.untitled = False
+        """Whether the column names have been repeated without a title, so that `names` may be out of date."""
+        self._in_statistics = self._has_passes = False
 
     def read_title(self, text: str) -> bool:
         """Take the names from `text`, and return whether it is a title."""
@@ -39,7 +41,10 @@ class ReportSections:
         first, alone = cells[0], not any(cells[1:])
         is_title = (alone or cells[-1].endswith("Report") or first.startswith("Observer:")) and self.read_title(first)
         if is_title or [*filter(None, cells)] == [*filter(None, self.header)]:
-            self._in_statistics = False
+            self.untitled = not is_title and (self.untitled or self._has_passes)
+            self._in_statistics = self._has_passes = False
             return True
         self._in_statistics |= alone and first.endswith("Statistics")
-        return self._in_statistics or (alone and bool(_REMARK.fullmatch(first) or _PRINTED_AT.fullmatch(first)))
+        skipped = self._in_statistics or (alone and bool(_REMARK.fullmatch(first) or _PRINTED_AT.fullmatch(first)))
+        self._has_passes |= not skipped
+        return skipped
