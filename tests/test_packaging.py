@@ -210,3 +210,9 @@ def test_make_says_what_to_install_and_works_once_it_is_there(tmp_path: Path, py
     assert make(tmp_path, MAKES_IT).returncode == 0
     assert (tmp_path / ".venv/ready").is_file()
     assert "-m venv --clear .venv" in (tmp_path / "calls").read_text()
+
+
+def test_every_test_in_real_time_is_in_the_folder_where_make_looks_for_it() -> None:
+    tests = Path(__file__).parent
+    marked = {file.parent for file in tests.rglob("test_*.py") if b"mark." + b"realtime" in file.read_bytes()}
+    assert marked == {tests / "realtime"}

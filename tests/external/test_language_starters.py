@@ -10,9 +10,7 @@ from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.fuzz.steps.replay import replay
 from quorbit.fuzz.steps.scheduler import play_steps
 from quorbit.fuzz.steps.script import format_script, read_script
-from quorbit.launch.launcher import Options, simulate_on_nodes
 from quorbit.virtual.repeatability import find_nondeterminism
-from quorbit.world.build import build_world
 from tests.external.programs import LABORATORY, ROOT, copy_starter, needs_go, needs_node, starter_scenario
 
 ETCD = ROOT / "examples/etcd_raft/scenario.toml"
@@ -119,15 +117,3 @@ def test_the_library_of_etcd_repeats_only_if_it_is_seeded(seeded):
         {**LABORATORY, "consensus": consensus, "fault": fault, "duration_s": 10}, folder=ETCD.parent
     )
     assert (find_nondeterminism([scenario]) is None) == seeded
-
-
-@pytest.mark.validate
-@pytest.mark.realtime
-@needs_node
-def test_the_starter_runs_on_real_nodes_through_a_crash():
-    fault = [{"kind": "crash", "target": "replica/1", "window_s": [1, 2]}]
-    scenario = starter_scenario("javascript", fault=fault, duration_s=4, mqtt={"time_scale": 3})
-    result = simulate_on_nodes(scenario, build_world(scenario), Options())
-    assert result.safety.ok
-    assert result.engine.node_deaths == 1
-    assert result.consensus.committed_blocks > 0

@@ -6,8 +6,11 @@ from typing import Any
 
 import pytest
 
+from quorbit.launch.launcher import Options, simulate_on_nodes
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
+from quorbit.world.build import build_world
+from tests.external.programs import needs_node, starter_scenario
 from tests.realtime.nodes import run_in_time, run_on_nodes, starlink
 from tests.simulation.runs import crash, partition
 
@@ -88,3 +91,14 @@ def test_time_can_pass_more_slowly() -> None:
 
 def failed_checks(report: dict[str, Any]) -> set[str]:
     return {check["name"] for check in report["safety"]["checks"] if not check["ok"]}
+
+
+@pytest.mark.validate
+@needs_node
+def test_a_replica_program_runs_on_real_nodes_through_a_crash() -> None:
+    fault = [{"kind": "crash", "target": "replica/1", "window_s": [1, 2]}]
+    scenario = starter_scenario("javascript", fault=fault, duration_s=4, mqtt={"time_scale": 3})
+    result = simulate_on_nodes(scenario, build_world(scenario), Options())
+    assert result.safety.ok
+    assert result.engine.node_deaths == 1
+    assert result.consensus.committed_blocks > 0
