@@ -32,6 +32,7 @@ _SUBSCRIBE_TIMEOUT_S = 3.0
 _SAFE_BYTES = 1 << 16
 """A size of message that any broker takes. The smallest default limit that we know of, AWS IoT's, is twice that."""
 _LARGE_ATTEMPTS = 3
+_RESET_CHECK_S = 0.5
 _REFUSED = {4, 5, 134, 135}
 """CONNACK codes of MQTT 3.1.1 and 5 for bad credentials and for a client that is not authorised."""
 _SILENT = logging.getLogger("quorbit.mqtt")
@@ -47,6 +48,21 @@ def ignore_closed_sockets(loop: asyncio.AbstractEventLoop, context: dict[str, An
     """An event loop's exception handler. aiomqtt may watch a socket just after the broker has closed it."""
     if "add_writer" not in context["message"]:
         loop.default_exception_handler(context)
+
+
+async def _read_after_reset(client: aiomqtt.Client) -> None:
+    """Keep checking whether the broker has reset the connection, and then read to its end, which reports the loss."""
+    # At a reset, uvloop reads one more packet and stops watching the socket. If others were unread, only the keepalive
+    # would notice the loss.
+    paho = client._client
+    while True:
+        await asyncio.sleep(_RESET_CHECK_S)
+        try:
+            if isinstance(connection := paho.socket(), socket.socket):
+                connection.getpeername()
+        except OSError:
+            while paho.loop_read() == 0:
+                await asyncio.sleep(0)
 
 
 class _Outgoing(NamedTuple):
@@ -208,7 +224,7 @@ class MqttLink:
     async def _serve(self, client: aiomqtt.Client, incoming: _Handover) -> None:
         """Read and write until the connection is lost, then raise the error of the first task that failed."""
         self._unanswered.clear()
-        each = (self._notice_loss(client), self._write(client), self._notice_silence())
+        each = (self._notice_loss(client), self._write(client), self._notice_silence(), _read_after_reset(client))
         tasks = [asyncio.create_task(one) for one in each]
         try:
             done, _ = await asyncio.wait([*tasks, incoming.failure], return_when=asyncio.FIRST_COMPLETED)

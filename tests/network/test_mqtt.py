@@ -18,7 +18,7 @@ from quorbit.launch.brokers import BROKERS, LOOPBACK, Broker, BrokerAccount, fre
 from quorbit.launch.cleanup import CleanupProcess
 from quorbit.launch.cleanup_process import list_processes
 from quorbit.network.mqtt.broker_address import BrokerAddress
-from quorbit.network.mqtt.connection import BrokerError, MqttLink
+from quorbit.network.mqtt.connection import BrokerError, MqttLink, ignore_closed_sockets
 from tests.brokers import await_broker
 
 NATIVE = [
@@ -364,3 +364,29 @@ async def test_a_brokers_limit_on_packets_is_named_and_smaller_messages_pass(bro
         link.publish("large", bytes(2_100_000))
         with pytest.raises(BrokerError, match=r"2,100,000 bytes: raise its limit \(Mosquitto's max_packet_size"):
             await asyncio.wait_for(link.run(), PATIENCE_S)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("broker", NATIVE[:1])
+def test_a_node_notices_a_reset_behind_unread_messages(broker, tmp_path, monkeypatch):
+    """Nodes run on uvloop, which stops watching a socket that was reset."""
+    uvloop = pytest.importorskip("uvloop")
+    monkeypatch.setattr("quorbit.network.mqtt.connection._KEEPALIVE_S", 10 * PATIENCE_S)
+    account, port = BrokerAccount.fresh("all", ("#",), ("#",)), free_port()
+
+    async def publish_too_much(address):
+        asyncio.get_running_loop().set_exception_handler(ignore_closed_sockets)
+        first, slow = MqttLink(address, heard := Heard()), MqttLink(address, lambda *_: time.sleep(0.01))
+        async with running(first, to=["kept/#"]):
+            for number in range(30):
+                first.publish(f"kept/{number}", b"unread", retain=True)
+            await heard.count(30)
+        await slow.subscribe("kept/#")
+        slow.publish("large", bytes(80_000))
+        await asyncio.wait_for(slow.run(), PATIENCE_S)
+
+    with CleanupProcess.start(tmp_path / "private") as cleanup:
+        cleanup.keep_running(broker.prepare(cleanup.folder, port, [account], max_packet_bytes=70_000))
+        await_broker(port, account, cleanup.log)
+        with pytest.raises(BrokerError, match="80,000 bytes: raise its limit"):
+            uvloop.run(publish_too_much(Served(broker, cleanup, port, account).address))
