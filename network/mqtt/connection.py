@@ -30,7 +30,9 @@ _DISCONNECT_TIMEOUT_S = 2.0
 _SUBSCRIBE_TIMEOUT_S = 3.0
 """Timeout for a subscription to be acknowledged. One supported broker drops some when many clients connect at once."""
 _SAFE_BYTES = 1 << 16
-"""A size of message that any broker takes. The smallest default limit that we know of, AWS IoT's, is twice that."""
+"""A size of message that brokers take by default. The smallest such limit that we know of, AWS IoT's, is twice that."""
+_SMALL_BYTES = 1 << 12
+"""The size above which messages are confirmed after a lost connection, whose cause may be a lower limit."""
 _LARGE_ATTEMPTS = 3
 _RESET_CHECK_S = 0.5
 _REFUSED = {4, 5, 134, 135}
@@ -181,6 +183,7 @@ class MqttLink:
                     raise asyncio.CancelledError from None  # a failed disconnect has replaced the cancellation
                 if self.connected.is_set():
                     lost_at_ns, failed_since = time.time_ns(), time.monotonic()
+                    self._accepted_bytes = self._accepted_bytes if self._large_attempts else _SMALL_BYTES
                 self._client = None
                 self.connected.clear()
                 self.lost.set()

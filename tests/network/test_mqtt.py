@@ -390,3 +390,16 @@ def test_a_node_notices_a_reset_behind_unread_messages(broker, tmp_path, monkeyp
         await_broker(port, account, cleanup.log)
         with pytest.raises(BrokerError, match="80,000 bytes: raise its limit"):
             uvloop.run(publish_too_much(Served(broker, cleanup, port, account).address))
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("broker", NATIVE[:1])
+async def test_a_limit_below_any_default_is_named_too(broker, tmp_path):
+    account, port = BrokerAccount.fresh("all", ("#",), ("#",)), free_port()
+    with CleanupProcess.start(tmp_path / "private") as cleanup:
+        cleanup.keep_running(broker.prepare(cleanup.folder, port, [account], max_packet_bytes=10_000))
+        await_broker(port, account, cleanup.log)
+        link = MqttLink(Served(broker, cleanup, port, account).address, Heard())
+        link.on_connect = lambda: link.publish("resent", bytes(20_000))
+        with pytest.raises(BrokerError, match="20,000 bytes: raise its limit"):
+            await asyncio.wait_for(link.run(), PATIENCE_S)
