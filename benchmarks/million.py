@@ -1,17 +1,15 @@
-"""`python -m benchmarks.million` regenerates the tables of docs/a-million-satellites.md, in about ten minutes.
+"""`python -m benchmarks.million` prints tables on Starmind: propagation, topologies, costs and finality.
 
-Give table names as arguments to regenerate only those.
+All five take about ten minutes. Give table names as arguments to print only those.
 """
 
 from __future__ import annotations
 
-import re
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from math import log
-from pathlib import Path
 from typing import Final
 
 import numpy as np
@@ -25,8 +23,6 @@ from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.network_keys import Walker
 from quorbit.world.build import build_world
 
-PAGE: Final = Path(__file__).parent.parent / "docs/a-million-satellites.md"
-BLOCK: Final = re.compile(r"(<!-- (\w+): printed by python -m benchmarks\.million -->\n).*?(<!-- /\2 -->)", re.DOTALL)
 LADDER: Final = ("million/starmind_1k", "million/starmind_100k", "million/starmind")
 PLACES: Final = {
     "Orbit": "sat/mid30/00/05",
@@ -202,13 +198,12 @@ def markdown(rows: Iterator[Sequence[str]]) -> str:
 
 
 def main(names: Sequence[str]) -> int:
-    """Regenerate the tables in `names`, or all of them, between their markers in the page."""
+    """Print the tables in `names`, or all of them."""
+    if unknown := set(names) - TABLES.keys():
+        print(f"there is no table {min(unknown)}: use {', '.join(TABLES)}", file=sys.stderr)
+        return 2
     for name in names or TABLES:
-        table = markdown(TABLES[name]())
-        print(table, flush=True)
-        page = PAGE.read_text(encoding="utf-8")
-        written = BLOCK.sub(lambda block: f"{block[1]}{table}{block[3]}" if block[2] == name else block[0], page)  # noqa: B023
-        PAGE.write_text(written, encoding="utf-8")
+        print(markdown(TABLES[name]()), flush=True)
     return 0
 
 

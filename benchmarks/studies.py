@@ -21,8 +21,7 @@ PAGES: Final = tuple(
         "docs/protocol-measurements.md",
         "docs/studies.md",
         "docs/gallery.md",
-        "docs/can-a-blockchain-live-in-orbit.md",
-        "docs/committees-that-follow-the-sky.md",
+        "docs/findings.md",
         "docs/few-satellites.md",
     )
 )
