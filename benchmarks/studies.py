@@ -36,7 +36,9 @@ BLOCK: Final = re.compile(
 def main(names: Collection[str]) -> int:
     """Regenerate the tables in `names`, or all of them, between their markers in the pages, and redraw their charts."""
     pages = {file: file.read_text(encoding="utf-8") for file in PAGES}
-    known = {block[2] for page in pages.values() for block in BLOCK.finditer(page)}
+    charts = set(re.findall(r"pictures/(\w+)\.svg", "".join(pages.values())))
+    claims = {name for name in charts if (ROOT / f"scenarios/claims/{name}.toml").is_file()}
+    known = claims | {block[2] for page in pages.values() for block in BLOCK.finditer(page)}
     if unknown := set(names) - known:
         print(f"there is no table {min(unknown)}: use {', '.join(sorted(known))}", file=sys.stderr)
         return 2
@@ -47,7 +49,9 @@ def main(names: Collection[str]) -> int:
 
     for file, page in pages.items():
         file.write_text(BLOCK.sub(rewrite, page), encoding="utf-8")
-    for study in sorted(wanted.intersection(re.findall(r"pictures/(\w+)\.svg", "".join(pages.values())))):
+    for study in sorted(wanted & charts):
+        if study in claims:  # whose chart may stand without a table
+            printed(f"quorbit sweep claims/{study}")
         draw(study)
     return 0
 

@@ -48,7 +48,9 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     },
     "Claims about chains in orbit": {
         "claims/data": 5,
-        "claims/location": 20,
+        "claims/location": 40,
+        "claims/lasers": 120,
+        **dict.fromkeys(("claims/kuiper", "claims/relays", "claims/latitudes"), 80),
         **dict.fromkeys(("claims/ground", "claims/propagation", "claims/ai_traffic", "claims/censorship"), 60),
         **dict.fromkeys(("claims/power", "claims/failures", "claims/radiation", "claims/radiation_pauses"), 120),
         "claims/starmind": 120,
