@@ -1,6 +1,7 @@
 """Generates `docs/reference/scenario.md` from the scenario's JSON Schema and its excluded pairs of features."""
 
 import json
+import re
 from collections.abc import Iterator, Sequence
 
 from quorbit.scenario.features import EXCLUSIONS
@@ -12,11 +13,37 @@ _INTRODUCTION = """\
 A scenario is one TOML file. A key that the file leaves out has the default below, and an unknown key is a mistake.
 `scenario.toml` in a run's folder has every key filled in. `quorbit schema scenario` prints this page as JSON Schema.
 [Files](../files.md) explains the tables and element sets that a scenario can name.
-
-Before a run begins, Quorbit estimates the memory and the time that it needs. It refuses a scenario that needs more
-memory than is free, or more than a week of computing, and names the key that makes it so large. With
-`QUORBIT_LIMITS=off` in the environment it tries all the same.
+A scenario that would [cost too much](../commands.md#limits) is refused before it runs.
 """
+
+_COMMON_KEYS = {
+    "title": "the heading of the results",
+    "duration_s": "the length of the run",
+    "seed": "all randomness",
+    "start": "the date and time at which the run begins",
+    "constellation": "a known system, such as `starlink_shell1`, in place of `[[shell]]`",
+    "ground_stations": "stations, as a list of cities or a CSV file",
+    "consensus.protocol": "the protocol, by a name from `quorbit protocols`",
+    "consensus.delta_ms": "the longest delay that the protocol assumes, and so its timeouts",
+    "consensus.parameters": "the protocol's own parameters, such as the block interval",
+    "committee.on": "where the replicas are: a shell, `ground`, or `terrestrial` for fibre",
+    "committee.count": "the number of replicas",
+    "committee.select": "which endpoints get one",
+    "shell.planes": "the number of orbital planes",
+    "shell.satellites_per_plane": "the number of satellites in each",
+    "shell.altitude_km": "their altitude",
+    "shell.inclination_deg": "the angle between the planes and the equator",
+    "shell.phasing": "the offset between neighbouring planes",
+    "shell.isl": "which satellites are linked",
+    "network.model": "the source of delays; `links` adds queues",
+    "network.transport.kind": "TCP or QUIC, in place of an ideal network",
+    "workload.transactions_per_s": "the load",
+    "workload.block_bytes": "an exact block size, in place of a load",
+    "fault.kind": "what fails, such as `crash` or `partition`",
+    "fault.target": "whom it affects",
+    "fault.window_s": "when it begins and ends",
+}
+"""The keys with which the page opens, and what each sets. Their defaults come from the schema."""
 
 _SECTIONS = (
     ("`[consensus]`", "Consensus"),
@@ -59,11 +86,28 @@ _KINDS = {
 def scenario_markdown() -> str:
     """Render the reference page `docs/reference/scenario.md`."""
     schema = scenario_schema()
-    parts = [_INTRODUCTION, "\n".join(["## Top level\n", *_format_key_table(schema)])]
+    parts = [_INTRODUCTION, *_format_common_keys(schema), "## Top level\n", *_format_key_table(schema)]
     for title, *names in _SECTIONS:
         tables = [schema["$defs"][name] for name in names]
         parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
     return "\n".join([*parts, *_format_exclusions()])
+
+
+def _format_common_keys(schema: JsonSchema) -> Iterator[str]:
+    yield f"## The {len(_COMMON_KEYS)} keys that most scenarios need\n"
+    yield "`committee`, `shell` and `fault` are lists of tables, written `[[shell]]`. Each key links to its table.\n"
+    yield "| key | default | sets |"
+    yield "|---|---|---|"
+    sections = {"": ("Top level", schema)}
+    for title, name, *_ in _SECTIONS:
+        sections.setdefault(title.split("`")[1].strip("[]"), (title, schema["$defs"][name]))
+    for path, sets in _COMMON_KEYS.items():
+        parent, _, key = path.rpartition(".")
+        title, table = sections[parent]
+        anchor = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
+        default = "**required**" if key in table.get("required", ()) else _format_default(table["properties"][key])
+        yield f"| [`{path}`](#{anchor}) | {default} | {sets} |"
+    yield ""
 
 
 def _format_exclusions() -> Iterator[str]:
