@@ -19,7 +19,6 @@ PAGES: Final = tuple(
     ROOT / page
     for page in (
         "docs/protocol-measurements.md",
-        "docs/studies.md",
         "docs/gallery.md",
         "docs/findings.md",
         "docs/few-satellites.md",
@@ -37,8 +36,13 @@ def main(names: Collection[str]) -> int:
     """Regenerate the tables in `names`, or all of them, between their markers in the pages, and redraw their charts."""
     pages = {file: file.read_text(encoding="utf-8") for file in PAGES}
     charts = set(re.findall(r"pictures/(\w+)\.svg", "".join(pages.values())))
-    claims = {name for name in charts if (ROOT / f"scenarios/claims/{name}.toml").is_file()}
-    known = claims | {block[2] for page in pages.values() for block in BLOCK.finditer(page)}
+    studies = {
+        name: f"{prefix}{name}"
+        for folder, prefix in (("studies", ""), ("claims", "claims/"))
+        for name in charts
+        if (ROOT / f"scenarios/{folder}/{name}.toml").is_file()
+    }
+    known = studies.keys() | {block[2] for page in pages.values() for block in BLOCK.finditer(page)}
     if unknown := set(names) - known:
         print(f"there is no table {min(unknown)}: use {', '.join(sorted(known))}", file=sys.stderr)
         return 2
@@ -50,8 +54,8 @@ def main(names: Collection[str]) -> int:
     for file, page in pages.items():
         file.write_text(BLOCK.sub(rewrite, page), encoding="utf-8")
     for study in sorted(wanted & charts):
-        if study in claims:  # whose chart may stand without a table
-            printed(f"quorbit sweep claims/{study}")
+        if study in studies:  # whose chart may stand without a table
+            printed(f"quorbit sweep {studies[study]}")
         draw(study)
     return 0
 

@@ -9,7 +9,6 @@ import os
 import re
 from collections.abc import Callable
 from contextlib import redirect_stdout
-from inspect import getdoc, signature
 from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -21,7 +20,7 @@ from rich.console import Console
 from docs.generators.metrics import metrics_markdown
 from docs.generators.parameters import parameters_markdown
 from docs.generators.scenario import scenario_markdown
-from quorbit import Observer, load_scenario, simulate
+from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.report.summary import render_summary
 from quorbit.result.model import Result
@@ -71,23 +70,11 @@ def decision() -> str:
     return "\n".join(["```", *lines[:end], "```"])
 
 
-def observer() -> str:
-    """The methods of an `Observer` with their arguments, and the first sentence about each."""
-    rows = ["| method | what has happened |", "|---|---|"]
-    for name, method in vars(Observer).items():
-        if not name.startswith("_"):
-            _, *arguments = signature(method).parameters
-            does = " ".join((getdoc(method) or "").split("\n\n")[0].split())
-            rows.append(f"| `{name}({', '.join(arguments)})` | {does} |")
-    return "\n".join(rows)
-
-
 @pytest.mark.parametrize(
     ("file", "name", "text"),
     [
-        ("docs/python.md", "observer", observer),
         *validated([("README.md", "demo", demo), ("README.md", "answer", answer)]),
-        ("README.md", "decision", decision),
+        ("docs/protocols.md", "decision", decision),
         ("docs/protocols.md", "parameters", parameters_markdown),
     ],
 )

@@ -101,11 +101,33 @@ def test_a_dark_plane_costs_what_the_page_says() -> None:
 
 
 PYTHON = ROOT / "docs/python.md"
+PRINTED = {
+    "own_satellites.py": ["36 blocks, final after 199 ms"],
+    "own_energy.py": ["pbft     1.67 J (1.63 to 1.71)", "hotstuff 0.86 J (0.81 to 0.90)"],
+    "own_study.py": [
+        "  600 km:  -4.1 ms, with a standard deviation of 0.1 ms",
+        " 1000 km:  +5.0 ms, with a standard deviation of 0.1 ms",
+        " 1400 km: +14.1 ms, with a standard deviation of 0.3 ms",
+    ],
+}
+"""The output of the examples that the page names, but does not show."""
 
 
-def test_the_scripts_that_are_shown_are_the_examples() -> None:
-    shown = re.findall(r'^```python\n(""".*?)^```$', PYTHON.read_text(encoding="utf-8"), re.DOTALL | re.MULTILINE)
-    assert sorted(shown) == sorted(file.read_text(encoding="utf-8") for file in (ROOT / "examples").glob("*.py"))
+def test_each_example_is_shown_or_named() -> None:
+    page = PYTHON.read_text(encoding="utf-8")
+    shown = re.findall(r'^```python\n(""".*?)^```$', page, re.DOTALL | re.MULTILINE)
+    others = [file for file in (ROOT / "examples").glob("*.py") if file.name not in PRINTED]
+    assert sorted(shown) == sorted(file.read_text(encoding="utf-8") for file in others)
+    assert all(f"`examples/{name}`" in page for name in PRINTED)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("name", PRINTED)
+def test_the_named_examples_print_their_results(name, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    source = (ROOT / "examples" / name).read_text(encoding="utf-8")
+    exec(compile(source, name, "exec", dont_inherit=True), {"__name__": "__main__"})
+    assert capsys.readouterr().out.splitlines() == PRINTED[name]
 
 
 @pytest.mark.validate
