@@ -56,7 +56,7 @@ def test_a_timeout_below_the_round_trip_is_named_and_the_advice_works(protocol):
     assert advised.consensus.committed_blocks > advised.consensus.view_changes == 0
     assert not advised.warnings
     unharmed = short.consensus.committed_blocks == advised.consensus.committed_blocks
-    assert unharmed == (protocol == "mysticeti")  # whose leaders' blocks arrive together with all others
+    assert unharmed == (protocol in ("mysticeti", "mahi_mahi"))  # whose leaders' blocks arrive with all others
     assert unharmed != (
         "consensus.timeout_ms = 5 does not cover the round trip of up to 20 ms between a leader and a quorum; try a"
         " timeout of 40 ms or more" in short.warnings
