@@ -176,7 +176,7 @@ class ReplicaRunner:
                 storage=storage,
                 executor=self.executor,
                 clock=clock,
-                valid=payload_judge(shared.mempool),
+                valid=payload_judge(shared.mempool, shared.protocol.facts, config.committee.n),
                 terms=shared.terms,
             ),
             clock=clock,

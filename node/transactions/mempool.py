@@ -19,7 +19,7 @@ import numpy as np
 
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.messages import AnyPayload, Block, LanePayload, Payload
-from quorbit.consensus.replica import Payloads, ValidPayload
+from quorbit.consensus.replica import Dag, Payloads, ProtocolFacts, ValidPayload
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.arrays import NEVER_NS, IntArray
 from quorbit.node.downtimes import Downtimes, hosts_up
@@ -61,7 +61,14 @@ class Pool(Protocol):
         """Return the time at which each transaction in `payload` entered a mempool, in the order of `arrivals_ns`."""
 
 
-def payload_judge(pool: Pool) -> ValidPayload:
+def takes_from_others(block: Block, facts: ProtocolFacts, n: int) -> bool:
+    """Return True if a block of a DAG has another replica's transactions, which that replica's own blocks repeat."""
+    # A censored client's lane at a replica has that replica's number plus a multiple of the committee's size `n`.
+    spans = block.payload.lanes if isinstance(facts.shape, Dag) else ()
+    return any(count and lane % n != block.proposer for lane, _, count in spans)
+
+
+def payload_judge(pool: Pool, facts: ProtocolFacts, n: int) -> ValidPayload:
     """Return the test with which all replicas of a process check a block's transactions against `pool`."""
     # Sharing saves time. An invalid block also stays invalid, even if its transactions are submitted later.
     valid, invalid = BoundedDict[BlockId, bool](_JUDGED), set[BlockId]()
@@ -69,7 +76,7 @@ def payload_judge(pool: Pool) -> ValidPayload:
     def judge(block: Block, parent: Block, now_ns: int) -> bool:
         if block.id in valid:
             return True
-        if block.id in invalid or not pool.valid(block.payload, parent, now_ns):
+        if block.id in invalid or takes_from_others(block, facts, n) or not pool.valid(block.payload, parent, now_ns):
             invalid.add(block.id)
             return False
         valid.put(block.id, True)

@@ -22,12 +22,13 @@ from quorbit.network.cache import Cache
 from quorbit.network.traffic_statistics import CopyCounts
 from quorbit.node.keys import Notary
 from quorbit.node.trace_observers import Observer
-from quorbit.node.transactions.mempool import Pool
+from quorbit.node.transactions.mempool import Pool, takes_from_others
 from quorbit.node.wire import Envelope
 from quorbit.time_units import format_duration
 
 _CACHE_LIMIT = 1 << 16
 _INVALID_TRANSACTIONS = "carries transactions that were not submitted by then or are already in its chain"
+_FOREIGN_TRANSACTIONS = "carries transactions that another replica has to propose"
 _MAX_MESSAGES = 5
 
 
@@ -288,7 +289,7 @@ class Validity(Check):
         self._committee = committee
         self._entitled = entitled
         self._notary = notary
-        self._mempool = mempool
+        self._mempool, self._facts = mempool, facts
         self._proposed: dict[BlockId, tuple[Block, str]] = {}
         self._signed: set[BlockId] = set()
         self._impersonated: set[BlockId] = set()
@@ -315,6 +316,8 @@ class Validity(Check):
             fault = "has a parent that nobody proposed"
         elif not self._mempool.valid(block.payload, parent, now_ns):
             fault = _INVALID_TRANSACTIONS
+        elif takes_from_others(block, self._facts, self._committee.n):
+            fault = _FOREIGN_TRANSACTIONS
         self._proposed[block.id] = (block, fault)
         self._unsent.setdefault(replica, set()).add(block.id)
         self._known[block.id] = block
@@ -340,7 +343,7 @@ class Validity(Check):
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         self.seen += 1
         _, fault = self._proposed.get(block.id, (block, "was never proposed"))
-        if fault == _INVALID_TRANSACTIONS and self._discard is not None:
+        if fault in (_INVALID_TRANSACTIONS, _FOREIGN_TRANSACTIONS) and self._discard is not None:
             self._discard(block)
         if not fault and self._committee.n > 1 and block.id not in self._signed:
             fault = "was never sent with a good signature"

@@ -10,7 +10,7 @@ import pytest
 from quorbit import make_scenario, simulate
 from quorbit.commands.fuzz_findings import first_failure
 from quorbit.consensus.chain import ChainReplica
-from quorbit.consensus.protocols import pbft
+from quorbit.consensus.protocols import autobahn, mysticeti, pbft
 from quorbit.fuzz.campaign import Campaign, _interleave_tasks
 from quorbit.fuzz.pauses import ATTACKS, LONGEST_PAUSE, draw_attack, judge_attack
 from tests.simulation.runs import failed
@@ -78,6 +78,48 @@ def test_forged_transactions_never_count_as_final(protocol):
     result = simulate(make_scenario(LABORATORY, set=changes | {"duration_s": 0.9}), protocol=protocol)
     assert failed(result) == ({"validity"} if protocol is Trusting else set())
     assert 0 < result.workload.final <= result.workload.submitted
+
+
+class TakesFromReplicaZero:
+    """Replica 1 proposes the transactions of replica 0."""
+
+    def payload_for(self, parent):
+        return self._seat.payloads.func(0 if self.me == 1 else self.me, self.now_ns, 10**6, parent)
+
+
+def run_dag(protocol, **changes):
+    changes = {"committee.0.count": 4, "consensus.protocol": protocol.facts.name, "duration_s": 0.5} | changes
+    return simulate(make_scenario(LABORATORY, set=changes), protocol=protocol)
+
+
+@pytest.mark.parametrize("honest", [mysticeti.Mysticeti, autobahn.Autobahn])
+@pytest.mark.parametrize("checks", [True, False])
+def test_a_dag_does_not_repeat_the_transactions_of_another_replica(honest, checks):
+    rules = {} if checks else {"has_valid_payload": Trusting.has_valid_payload}
+    result = run_dag(
+        type("Taking", (TakesFromReplicaZero, honest), rules),
+        client=[{"at": "lab/0", "transactions_per_s": 100}],
+        fault=[{"kind": "byzantine", "behaviour": "slow", "delay_ms": 0.001, "target": "replica/1"}],
+    )
+    assert failed(result) == (set() if checks else {"validity"})
+    assert 0 < result.workload.final <= result.workload.submitted
+
+
+@pytest.mark.parametrize("skips", [True, False])
+def test_autobahn_skips_an_invalid_tip_that_was_decided_without_a_certificate(skips):
+    class Ordering(autobahn.Autobahn):
+        """Orders every batch, but still acknowledges only valid ones."""
+
+        def _is_valid(self, block):
+            return block.height <= self.lanes.ordered[block.proposer] or super()._is_valid(block)
+
+    result = run_dag(
+        autobahn.Autobahn if skips else Ordering,
+        workload={"transactions_per_s": 100},
+        fault=[{"kind": "byzantine", "behaviour": "forge_content", "target": "replica/1", "window_s": [0.1]}],
+    )
+    assert failed(result) == (set() if skips else {"validity"})
+    assert result.workload.final > 0
 
 
 @pytest.mark.validate
