@@ -184,12 +184,19 @@ def test_a_lane_that_keeps_opening_gaps_at_its_top_does_not_starve_its_lowest_ga
         (f"{MUTANTS}:WaveringRaft", "elections"),
         (f"{MUTANTS}:ForgetfulPbft", "agreement"),
         (f"{MUTANTS}:LocklessTendermint", "agreement"),
-        ("tests.mutants.blind_trial:AutobahnConfirmsBeforePersisting", "agreement"),
     ],
 )
 def test_random_schedules_find_a_broken_rule(protocol, check):
     ((_, trial),) = play_steps(protocol, 1, 0, 1000).failures.values()
     assert check in trial.failed
+
+
+@pytest.mark.validate
+def test_random_schedules_find_a_vote_that_is_sent_before_it_is_persisted():
+    # The default seed finds it too, but takes some hundred schedules.
+    protocol = "tests.mutants.blind_trial:AutobahnConfirmsBeforePersisting"
+    ((_, trial),) = play_steps(protocol, 4, 0, 1000).failures.values()
+    assert "agreement" in trial.failed
 
 
 @pytest.mark.validate
