@@ -19,8 +19,8 @@ Deviations:
   sender's progress, and any replica that has committed more answers with the proof.
 - The network may lose messages: from the second consecutive view without a commit, replicas resend their messages of
   that view at every timeout.
-- The high watermark is three windows above the final block, not a distance from the stable checkpoint. A leader that
-  proposes in advance could otherwise keep its view for hundreds of slow commits.
+- The high watermark is three windows above the highest commit certificate, not a distance from the stable checkpoint.
+  A leader that proposes in advance could otherwise keep its view for hundreds of slow commits.
 - A replica prepares a block only when it has the parent, and fetches missing blocks.
 - There are no client replies: transactions come from the workload.
 
@@ -54,7 +54,7 @@ PREPARE, COMMIT, CHECKPOINT = "prepare", "commit", "checkpoint"
 TIMEOUT_DELTAS = 8.0
 MAX_DOUBLINGS = 10
 WATERMARK_WINDOWS = 3
-"""The high watermark, in windows above the final block. It leaves room for a replica whose commits lag the leader's."""
+"""The high watermark, in windows above the highest commit certificate. It leaves room for one that comes late."""
 REQUEST, REPEAT, _PROPOSE = "request", "repeat", "propose"
 
 
@@ -309,7 +309,8 @@ class Pbft(ChainReplica):
         elif self.holds_or_waits(block.parent, block.height - 1, sender, message):
             accepted = self.accepted.get(block.height)
             continues = block.parent in (self.tree.final.id, self._accepted_id(block.height - 1))
-            if view < self.view or block.height > self.tree.final.height + WATERMARK_WINDOWS * self.parameters.window:
+            decided = max((self.tree.final.height, *self._proofs))
+            if view < self.view or block.height > decided + WATERMARK_WINDOWS * self.parameters.window:
                 # Others may still vote in that view, or may have committed more: store the block, but do not vote.
                 self.hold_if_valid(sender, block)
             elif self._survivors or (accepted is not None and accepted != block):

@@ -13,7 +13,7 @@ from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.protocols import autobahn, mysticeti, pbft
 from quorbit.fuzz.campaign import Campaign, _interleave_tasks
 from quorbit.fuzz.pauses import ATTACKS, LONGEST_PAUSE, draw_attack, judge_attack
-from tests.simulation.runs import failed
+from tests.simulation.runs import crash, failed
 from tests.simulation.test_epochs import LABORATORY
 
 
@@ -135,3 +135,13 @@ def test_a_large_state_on_thin_links_does_not_stop_the_chain():
     result = simulate(make_scenario(tables))
     assert result.epochs.handovers == 1
     assert result.epochs.longest_pause_ms.max < 1000  # in one message, the state would occupy a link for 3.2 s
+
+
+@pytest.mark.validate
+def test_the_watermark_does_not_silence_a_replica_that_has_lost_messages(monkeypatch):
+    faults = [{"kind": "loss", "rate": 0.1, "target": "replica/3"}, crash(2, 8)]
+    changes = {"seed": 2, "committee.0.count": 4, "consensus.delta_ms": 60, "network.delay_ms": 30, "fault": faults}
+    scenario = make_scenario(LABORATORY, set=changes | {"workload.transactions_per_s": 50, "duration_s": 12})
+    final = simulate(scenario).workload.final
+    monkeypatch.setattr(pbft, "WATERMARK_WINDOWS", 10**6)
+    assert final == simulate(scenario).workload.final > 0
