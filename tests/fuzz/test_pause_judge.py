@@ -145,3 +145,14 @@ def test_the_watermark_does_not_silence_a_replica_that_has_lost_messages(monkeyp
     final = simulate(scenario).workload.final
     monkeypatch.setattr(pbft, "WATERMARK_WINDOWS", 10**6)
     assert final == simulate(scenario).workload.final > 0
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("family", "stalls"), [("mahi_mahi_4", True), ("mahi_mahi_5", False)])
+def test_rotating_leaders_stall_mahi_mahi_if_each_wave_has_the_same_distant_leader(family, stalls):
+    """Pins the limit that docs/protocols.md states."""
+    delays_ms = {"lab/0~lab/1": 6, "lab/0~lab/3": 40, "lab/1~lab/3": 43}
+    faults = [{"kind": "slow", "target": f"link/{link}", "delay_ms": each} for link, each in delays_ms.items()]
+    changes = {"consensus.parameters": {"family": family}, "network.delay_ms": 2, "consensus.delta_ms": 50}
+    result = run_dag(mysticeti.MahiMahi, fault=faults, duration_s=1, **changes)
+    assert (result.consensus.longest_pause_ms > 800) == stalls
