@@ -29,7 +29,10 @@ _TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
 _NO_RESTART: Final = "network.transport.restart_after_idle=false"
 _SLOW_LASERS: Final = "Lasers built to the Space Development Agency's standard have up to 2.5 Gbit/s."
 _USER_TERMINAL: Final = "Starlink in the UK in 2023: a median of 100 Mbit/s down (Ookla), and up to 10 Mbit/s up."
-_UNDER_LOSS: Final = "The transport model was checked only roughly under loss, and may be up to a third too fast."
+_UNDER_LOSS: Final = (
+    "The transport model was checked only roughly under loss: "
+    "most cases were within 15 %, but single ones were off by a factor of three, either way."
+)
 
 
 class Alternative(NamedTuple):
