@@ -1,7 +1,7 @@
 """Benchmarks of real nodes on Starlink's first shell: the largest committees that this machine runs in time.
 
-`python -m benchmarks.nodes` prints the table of `docs/real-nodes.md`, in about a quarter of an hour. Names of rows as
-arguments select them, and `--seconds` shortens the runs.
+`python -m benchmarks.nodes` prints a table in about a quarter of an hour. Names of rows as arguments select them,
+and `--seconds` shortens the runs.
 """
 
 from __future__ import annotations

@@ -21,7 +21,6 @@ PAGES: Final = tuple(
         "docs/protocol-measurements.md",
         "docs/gallery.md",
         "docs/findings.md",
-        "docs/few-satellites.md",
     )
 )
 PICTURES: Final = ROOT / "docs/pictures"

@@ -21,7 +21,7 @@ NO_DELAY = """
 const { subscribe } = require("node:diagnostics_channel");
 for (const side of ["client", "server"]) subscribe(`net.${side}.socket`, ({ socket }) => socket.setNoDelay());
 """
-"""Turns Nagle's algorithm off, as docs/real-software.md does."""
+"""Turns Nagle's algorithm off, as the scenario's comments do."""
 OWN_MS = 40.0
 """What Lodestar may add to the time of a block: some 10 ms, and more on a busy machine."""
 SLOT_S = 3.0
@@ -40,7 +40,7 @@ def spread_ms(result: Result) -> dict[tuple[str, str], float]:
 
 
 @pytest.mark.skipif(
-    shutil.which("lodestar") is None, reason="lodestar is not installed; docs/real-software.md says how"
+    shutil.which("lodestar") is None, reason="lodestar is not installed; scenarios/ethereum_in_orbit.toml says how"
 )
 def test_lodestars_blocks_take_what_a_virtual_run_says(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """And each is final with the first epoch that begins 16 to 23 slots after it."""
