@@ -1,6 +1,6 @@
 """The cost of one Byzantine replica for every protocol, in throughput, stall time and messages.
 
-`python -m benchmarks.one_faulty [PROTOCOL ...]` prints the tables of `docs/protocol-measurements.md`.
+`python -m benchmarks.one_faulty [PROTOCOL ...]` prints one table for each kind of cost.
 
 The committee is the smallest that tolerates one Byzantine replica, or four planes of four for a protocol that agrees
 plane by plane. That replica tries each built-in behaviour, and the worst habits found in 50 runs of

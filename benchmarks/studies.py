@@ -18,7 +18,7 @@ ROOT: Final = Path(__file__).parent.parent
 PAGES: Final = tuple(
     ROOT / page
     for page in (
-        "docs/protocol-measurements.md",
+        "docs/protocols.md",
         "docs/gallery.md",
         "docs/findings.md",
     )
@@ -27,7 +27,9 @@ PICTURES: Final = ROOT / "docs/pictures"
 PHONE_WIDTH_MM: Final = "105"
 """The width of the claims' charts, at which their labels stay readable on a phone."""
 BLOCK: Final = re.compile(
-    r"(<!-- (\w+): printed by (quorbit sweep [\w/]+|python -m benchmarks\.\w+)[^\n]*-->\n).*?(<!-- /\2 -->)", re.DOTALL
+    r"(<!-- (\w+): printed by (quorbit sweep [\w/]+(?: --metric [\w.]+)?|python -m benchmarks\.\w+)[^\n]*-->\n)"
+    r".*?(<!-- /\2 -->)",
+    re.DOTALL,
 )
 
 

@@ -18,7 +18,6 @@ import pytest
 from rich.console import Console
 
 from docs.generators.metrics import metrics_markdown
-from docs.generators.parameters import parameters_markdown
 from docs.generators.scenario import scenario_markdown
 from quorbit import load_scenario, simulate
 from quorbit.cli import main
@@ -75,7 +74,6 @@ def decision() -> str:
     [
         *validated([("README.md", "demo", demo), ("README.md", "answer", answer)]),
         ("docs/protocols.md", "decision", decision),
-        ("docs/protocols.md", "parameters", parameters_markdown),
     ],
 )
 def test_documents_show_what_the_code_prints(file: str, name: str, text: Callable[[], str]) -> None:

@@ -88,11 +88,14 @@ def settings(row: str) -> list[str]:
 
 @pytest.mark.validate
 def test_a_dark_plane_costs_what_the_page_says() -> None:
-    page = (ROOT / "docs/protocol-measurements.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/protocols.md").read_text(encoding="utf-8")
     (block,) = re.findall(r"^(quorbit run smoke .*?)^```", page, re.DOTALL | re.MULTILINE)
-    (table,) = re.findall(r"^<!-- dark_plane:.*?\n(.*?)^<!-- /dark_plane", page, re.DOTALL | re.MULTILINE)
-    for row in table.splitlines()[2:]:
-        protocol, leaders, shown_s, _ = (cell.strip(" `") for cell in row.strip("|").split("|"))
+    stalls = re.findall(
+        r"(PBFT|Tendermint|Alpenglow|Simplex|Jolteon)\b[^.]*?\sfor\s(\d+\.\d) s", page.partition(block)[2]
+    )
+    assert len(stalls) == 5
+    for name, shown_s in stalls:
+        protocol, leaders = name.lower(), "recent_voters" if name == "Jolteon" else "in_turn"
         changes = {"consensus.protocol": protocol, "consensus.leaders": leaders}
         if protocol != "pbft":
             changes["duration_s"] = 30

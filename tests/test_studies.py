@@ -30,11 +30,9 @@ def tables(study: str) -> list[list[list[str]]]:
 
 
 def assert_rows(study: str, protocols: set[str]) -> None:
-    assert tables(study)
-    for table in tables(study):
-        label = label_of("consensus.protocol").value
-        variants = set(map(label, BUILT_IN.keys() - PROTOCOLS.keys()))  # which need no row
-        assert {row[0] for row in table[2:]} - variants == set(map(label, protocols))
+    """Assert that a study compares exactly `protocols`, apart from variants, which need no row."""
+    (varied,) = (each for each in read_study(STUDIES / f"{study}.toml").vary if each.startswith("consensus.protocol="))
+    assert set(varied.partition("=")[2].split(",")) - (BUILT_IN.keys() - PROTOCOLS.keys()) == protocols
 
 
 @pytest.mark.parametrize(("study", "silent"), [("protocols", 0), ("silent_replicas", 16), ("contact_gaps", 0)])
@@ -56,10 +54,13 @@ def test_every_protocol_that_can_draw_its_leaders_has_a_row() -> None:
     assert_rows("who_leads", able)
 
 
-def test_every_protocol_that_tolerates_a_byzantine_replica_has_its_cost_listed() -> None:
-    facts = [load_protocol(name).facts for name in PROTOCOLS]
-    able = {each.name for each in facts if not (isinstance(each.shape, Lottery) or each.crashes_only)}
-    assert_rows("one_faulty", able)
+@pytest.mark.parametrize(("study", "outdated"), [("protocols", set()), ("silent_replicas", {"mysticeti", "mahi_mahi"})])
+def test_a_table_has_the_protocols_of_its_study(study: str, outdated: set[str]) -> None:
+    """Rows that were measured before a change of their protocol may be left out until `make studies` has run."""
+    label = label_of("consensus.protocol").value
+    names = {variant.name for variant in variants_of(read_study(STUDIES / f"{study}.toml").vary)}
+    ((_, _, *rows),) = tables(study)
+    assert set(map(label, names - outdated)) <= {row[0] for row in rows} <= set(map(label, names))
 
 
 @pytest.mark.validate
@@ -70,10 +71,10 @@ def test_a_cell_is_what_its_runs_give() -> None:
     scenario = load_scenario(study.scenario, (*study.settings, *variant.settings))
     sweep = Sweep.of({"pbft": scenario}, study.over, {"pbft": worlds_of(scenario)[world]})
     rows = [row for each in range(1, study.repeat + 1) for row in run_jobs(sweep.jobs(each))]
-    for (header, _, *found), metric in zip(tables("protocols"), study.columns.values(), strict=True):
-        (measured,) = Comparison.of(rows, metric, sweep.over).estimates.values()
-        mean, *_ = next(row for row in found if row[0] == "PBFT")[header.index("Over fibre")].split()
-        assert mean == f"{measured.mean:,.{len(mean.partition('.')[2])}f}"
+    ((header, _, *found),) = tables("protocols")
+    (measured,) = Comparison.of(rows, "consensus.finality_ms.p50", sweep.over).estimates.values()
+    mean, *_ = next(row for row in found if row[0] == "PBFT")[header.index("Over fibre")].split()
+    assert mean == f"{measured.mean:,.{len(mean.partition('.')[2])}f}"
 
 
 def test_a_setting_of_a_named_variant_is_reported_under_that_name():

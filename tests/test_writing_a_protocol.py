@@ -34,10 +34,6 @@ def blocks(language: str) -> list[str]:
     ]
 
 
-def without_blank_lines(text: str) -> list[str]:
-    return [line for line in text.splitlines() if line.strip()]
-
-
 def run(command: str, folder: Path) -> subprocess.CompletedProcess[str]:
     """A command of the walk, with this interpreter and this checkout."""
     program, _, arguments = command.partition(" ")
@@ -49,11 +45,9 @@ def run(command: str, folder: Path) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
-def test_all_of_the_starter_is_shown_and_nothing_else() -> None:
-    head, rest = blocks("python")[:2], blocks("python")[2:]
-    methods = [textwrap.indent(method, "    ") for method in rest]
-    shown = "\n".join((*head, *methods))
-    assert without_blank_lines(shown) == without_blank_lines((STARTER / "my_protocol.py").read_text(encoding="utf-8"))
+def test_the_code_that_is_shown_is_the_starters() -> None:
+    (method,) = blocks("python")
+    assert textwrap.indent(method, "    ") in (STARTER / "my_protocol.py").read_text(encoding="utf-8")
 
 
 def test_the_starter_is_under_a_hundred_lines() -> None:
@@ -61,9 +55,9 @@ def test_the_starter_is_under_a_hundred_lines() -> None:
 
 
 def test_authors_need_one_import_and_nothing_private() -> None:
-    for text in ((STARTER / "my_protocol.py").read_text(encoding="utf-8"), "\n".join(blocks("python"))):
-        assert set(re.findall(r"^(?:from|import) (\S+)", text, re.MULTILINE)) == {"quorbit.protocol"}
-        assert not re.search(r"\._[a-z]", text)
+    text = (STARTER / "my_protocol.py").read_text(encoding="utf-8")
+    assert set(re.findall(r"^(?:from|import) (\S+)", text, re.MULTILINE)) == {"quorbit.protocol"}
+    assert not re.search(r"\._[a-z]", text)
 
 
 def test_that_import_is_quick_and_its_docstring_names_all_it_has() -> None:
@@ -107,7 +101,7 @@ def test_a_message_of_ones_own_is_as_short_as_shown() -> None:
 
 def test_a_group_is_made_as_shown() -> None:
     """Replica 7 starts, and hears a vote of replica 3."""
-    _, shown, _ = blocks("py")
+    *_, shown = blocks("py")
     said: list[Effect] = []
     names: dict[str, Any] = vars(protocol) | {
         "HotStuff": HotStuff,
@@ -128,7 +122,7 @@ def test_a_group_is_made_as_shown() -> None:
 @pytest.mark.validate
 def test_a_protocol_is_changed_as_shown(tmp_path: Path) -> None:
     """HotStuff takes seven delays, and three later leaders wait before a block is final."""
-    *_, shown = blocks("py")
+    _, shown, _ = blocks("py")
     (tmp_path / "patient.py").write_text(shown, encoding="utf-8")
     tables = {
         "duration_s": 2,

@@ -1,4 +1,4 @@
-"""Generates the table of parameters in `docs/protocols.md`."""
+"""Generates the table of parameters in `docs/reference/scenario.md`."""
 
 import json
 
@@ -7,7 +7,7 @@ from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 
 
 def parameters_markdown() -> str:
-    """Return the Markdown table of the built-in protocols' parameters for `docs/protocols.md`."""
+    """Return the Markdown table of the built-in protocols' parameters."""
     having: dict[tuple[str, str, str], list[str]] = {}
     for protocol in BUILT_IN:
         said = describe_parameters(load_protocol(protocol).Parameters)

@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 
+from docs.generators.parameters import parameters_markdown
 from quorbit.scenario.features import EXCLUSIONS
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 
@@ -14,6 +15,12 @@ A scenario is one TOML file. A key that the file leaves out has the default belo
 `scenario.toml` in a run's folder has every key filled in. `quorbit schema scenario` prints this page as JSON Schema.
 [Files](../files.md) explains the tables and element sets that a scenario can name.
 A scenario that would [cost too much](../commands.md#limits) is refused before it runs.
+"""
+
+_PARAMETERS = """\
+## `[consensus.parameters]`
+
+The parameters of the built-in [protocols](../protocols.md). `quorbit protocols NAME` prints those of one protocol.
 """
 
 _COMMON_KEYS = {
@@ -90,6 +97,8 @@ def scenario_markdown() -> str:
     for title, *names in _SECTIONS:
         tables = [schema["$defs"][name] for name in names]
         parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
+        if names == ["Consensus"]:
+            parts.append(f"{_PARAMETERS}\n{parameters_markdown()}\n")
     return "\n".join([*parts, *_format_exclusions()])
 
 

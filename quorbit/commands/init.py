@@ -91,8 +91,7 @@ def init(
     for name, what in names.items():
         print(f"{folder / name!s:<32} {what}")
     print(f"\nnext: {command_line('quorbit', 'run', folder / 'scenario.toml')}, {test}")
-    how = " line by line" if language == "python" and base is None else ""
-    print(f"docs/{page}.md in Quorbit's repository explains it{how}")
+    print(f"docs/{page}.md in Quorbit's repository explains it")
     return DONE
 
 

@@ -57,10 +57,10 @@ def test_a_leader_that_hears_nobody_steps_down(prevote: bool) -> None:
 
 @pytest.mark.validate
 def test_the_example_gives_what_the_documentation_says() -> None:
-    page = (Path(__file__).parents[2] / "docs/protocol-measurements.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/protocols.md").read_text(encoding="utf-8").replace("\n", " ")
     rules = [f"consensus.parameters.prevote={prevote}" for prevote in ("true", "false")]
     found = [simulate(load_scenario("raft_in_orbit", (rule,))).to_dict()["consensus"] for rule in rules]
-    for name in ("view_changes", "committed_blocks"):
-        assert f" | {found[0][name]} | {found[1][name]} |" in page
+    for name, unit in (("view_changes", "terms"), ("committed_blocks", "blocks")):
+        assert f" {found[1][name]} {unit} instead of {found[0][name]}," in page
     slowest_s = [each["finality_ms"]["max"] / 1e3 for each in found]
-    assert f" | {slowest_s[0]:.2f} | {slowest_s[1]:.2f} |" in page
+    assert f" {slowest_s[1]:.2f} s instead of {slowest_s[0]:.2f}." in page
