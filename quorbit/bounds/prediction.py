@@ -205,7 +205,8 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         if mean_s is None:
             return found
         forks, stale = predicted_forks(mean_s, interval_s, 0, 0)
-        if scenario.workload.block_bytes or scenario.workload.transactions_per_s or scenario.network.transport.rules:
+        loaded = scenario.workload.block_bytes or scenario.workload.transactions_per_s or scenario.client
+        if loaded or scenario.network.transport.rules:
             text = "these rates follow from propagation delay only; a run predicts them from its blocks' own delay"
             found = replace(found, warnings=(*found.warnings, text))
         return replace(found, fork_rate=forks.predicted, stale_rate=stale.predicted)

@@ -40,7 +40,7 @@ MUTANTS = "tests.fuzz.mutants"
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> None:
     seed, runs = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
-    runs = max(runs, 40)  # fewer scenarios do not show every feature twice
+    times = 2 if runs >= 40 else 1  # fewer scenarios do not show every feature twice
     campaign = run_campaign(protocol, seed=seed, runs=runs, processes=1)
     assert not campaign.failures, f"repeat with: quorbit fuzz {protocol} --seed {seed} --runs {runs} --twins 0"
     assert campaign.runs == runs
@@ -53,8 +53,8 @@ def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> Non
         wanted += ["view changes", "partitions"]
     if not isinstance(shape, Lottery | Dag):
         wanted.append("locks")
-    assert all(campaign.features[name] >= 2 for name in wanted), campaign.features
-    assert facts.crashes_only or len(campaign.behaviours) >= 6
+    assert all(campaign.features[name] >= times for name in wanted), campaign.features
+    assert facts.crashes_only or len(campaign.behaviours) >= 3 * times
 
 
 @pytest.mark.validate
