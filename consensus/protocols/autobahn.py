@@ -31,6 +31,8 @@ Deviations:
 - What was missed is fetched in parts, as `consensus/fetching.py` says, and not in one exchange. After a restart or
   a timeout a lane's batches begin small, too.
 - A Byzantine replica's lane may fork. The branch that a cut names then counts, above the height already ordered.
+- A slot's timeout doubles with each view. The authors' is constant (`core.rs`), and they skip no crashed leader either
+  (`leader.rs`). With any replica down, their fast path waits out `fast_path_timeout` (by default 500 ms) in each slot.
 
 Faults: n > 3f. Constant delay δ: a batch is final at all others 4δ after it was sent, and 6δ on the slow path: δ to the
 leader, and from there to all and back once or twice, and to all. With `optimistic_tips` off it takes 2δ more, for the

@@ -17,6 +17,7 @@ Deviations: those of `consensus/chained.py`. In particular its pacemaker: timeou
 where the paper synchronises views once in f+1 for O(n) each on average; the timeouts also carry the locks that the
 paper sends to the leader upon entering a view. A proposal after a timeout carries the timeout certificate that shows
 that its view may begin, which the paper leaves to its pacemaker.
+We found no program by the authors, so we could not check how one waits for a crashed leader.
 
 With round-robin leaders a commit takes three live leaders in a row, two who propose and one who collects the last
 votes.

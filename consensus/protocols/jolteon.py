@@ -13,6 +13,9 @@ Deviations: those of `consensus/chained.py`, and: timeouts go to all and a repli
 v4), so that every replica builds the timeout certificate and none has to send it to the next leader; a timeout that
 carries a timeout certificate must cover it as a proposal must, so that a leader that enters a view by it can propose
 there.
+By default a crashed leader keeps its turns and its full timeout, as in the authors' github.com/asonnino/hotstuff
+(`leader.rs`, `core.rs`). Aptos by default draws leaders by reputation, and seldom one that recently failed or was
+idle (`leader_reputation.rs`), so crashes cost it less. `leaders = "recent_voters"` has that aim, but not that rule.
 
 With round-robin leaders a commit takes three live leaders in a row, two who propose and one who collects the last
 votes.

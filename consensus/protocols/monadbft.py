@@ -21,6 +21,8 @@ rules build on `consensus/chained.py`.
 Deviations: those of `consensus/chained.py`. Timeouts carry no vote for the tip, which saves the authors a proposal
 where a leader crashes together with the next one. A refusal is a vote, and names the block to build on in place of its
 certificate's view. Timeouts are 8Δ, as in the related protocols here, and not 3Δ.
+The authors' node adds its vote pacing and processing time to those 3Δ, for every leader alike (`pacemaker.rs`). It
+draws each view's leader at random by stake, crashed or not (`weighted_round_robin.rs`); here leaders rotate.
 
 Faults: n > 3f. Constant delay δ: block b is proposed at 2δ(b-1), certified for all 3δ later and final 5δ later; 4(n-1)
 messages per block: the proposal, the votes twice, and the certificate. A crashed leader costs one timeout and no block.

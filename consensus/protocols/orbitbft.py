@@ -22,6 +22,7 @@ laboratories unless `plane_size` says otherwise.
 Deviations from the abstract: messages take the network's routes, and the protocol does not relay them hop by hop.
 Votes are not collected by leaders, which would make the number of messages linear. A representative is never
 replaced: if it is faulty, its plane has no vote but still learns the decisions.
+We found no public program, so we could not check how one waits for a crashed leader.
 
 Faults: of m planes, F = ⌊(m-1)/3⌋ may be lost. A plane is lost if its representative fails, or more than ⌊(s-1)/3⌋ of
 its s replicas. So F faulty replicas are tolerated wherever they sit, but F+1 representatives are enough to break

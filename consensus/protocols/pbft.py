@@ -23,6 +23,8 @@ Deviations:
   A leader that proposes in advance could otherwise keep its view for hundreds of slow commits.
 - A replica prepares a block only when it has the parent, and fetches missing blocks.
 - There are no client replies: transactions come from the workload.
+- The timer doubles as in the paper. BFT-SMaRt's does not (`RequestsTimer.java` of github.com/bft-smart/library), so a
+  series of crashed leaders costs it linear time, not exponential. It skips none of them (`LCManager.java`).
 
 Faults: n > 3f. Constant delay δ: commit at exactly 3δ, the next block follows (window = 1), so the period is 3δ.
 """

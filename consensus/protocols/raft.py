@@ -30,6 +30,9 @@ Deviations:
   its next heartbeat.
 - A refused vote is not answered, so a candidate that has lost waits for its timeout or for the winner.
 - There are no replies to clients, no snapshots and no changes of membership.
+- Only a timeout replaces a crashed leader, as in etcd, whose followers ignore `MsgUnreachable` (`raft.go`).
+  But its leader also hands over before a planned stop (`Stop` in `server.go`), and its library lets an outside failure
+  detector shorten the wait (`ForgetLeader` in `node.go`), which the etcd server does not use.
 
 Faults: n > 2f crashes, and nothing Byzantine. Constant delay δ: final for the leader after 2δ, for the others after 3δ;
 a block every 2δ (window = 1), of 2(n-1) messages. A crashed leader costs a timeout and 4δ.

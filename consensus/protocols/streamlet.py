@@ -26,6 +26,7 @@ Deviations:
 - A certificate also covers its block's ancestors: an honest replica saw them notarized before it voted.
 - The scenario's `block_interval_ms` makes epochs longer than 2Δ; with `propose_empty` off, a leader skips its epoch if
   there are no transactions to propose or to finalize.
+- We found no program by the authors, so we could not check how one waits for a crashed leader.
 
 Faults: n > 3f. Not responsive. Constant delay δ: a block is final E + 2δ after its proposal, when the next epoch's
 block is notarized; one block per epoch; (n-1) + n(n-1) = n²-1 messages per block. A crashed leader costs its epoch, and

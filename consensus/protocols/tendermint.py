@@ -24,6 +24,8 @@ Deviations:
 - Timeouts: propose 4Δ, prevote and precommit 2Δ, all Δ longer with every round, as lemma 5 asks from round 1 on.
 - `timeout_commit_ms` is CometBFT's, not the paper's. As there (`handleCompleteProposal` in its state.go), a replica
   prevotes for a proposal that arrives before its own wait is over, and it also waits after a start or restart.
+- A crashed proposer keeps its turns. CometBFT also waits for it in full, connected or not (`enterPropose` in state.go),
+  but a Cosmos SDK application jails a validator that misses too many blocks (`x/slashing/keeper/infractions.go`).
 
 Faults: n > 3f. Constant delay δ: decided at 3δ, the next height follows at once, so the period is 3δ; n-1 proposals
 and n(n-1) prevotes and precommits per block. A crashed proposer of round r costs propose(r) + precommit(r) + 2δ.
