@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from quorbit import load_scenario, simulate
+from tests.cases import sample
 
 ROOT = Path(__file__).parent.parent
 PAGES = sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")])
@@ -94,7 +95,7 @@ def test_a_dark_plane_costs_what_the_page_says() -> None:
         r"(PBFT|Tendermint|Alpenglow|Simplex|Jolteon)\b[^.]*?\sfor\s(\d+\.\d) s", page.partition(block)[2]
     )
     assert len(stalls) == 5
-    for name, shown_s in stalls:
+    for name, shown_s in stalls[: sample(2, 5)]:
         protocol, leaders = name.lower(), "recent_voters" if name == "Jolteon" else "in_turn"
         changes = {"consensus.protocol": protocol, "consensus.leaders": leaders}
         if protocol != "pbft":

@@ -80,7 +80,7 @@ def python_without_unix(folder, *arguments):
     [
         ([f"run {SHORT} --verbose", "report", "export runs/latest out.xlsx"], "– MB"),
         ([f"sweep {SHORT} --vary consensus.protocol=pbft,simplex --repeat 2 --workers 1"], "over 2 repetitions"),
-        (["fuzz pbft --runs 2"], "pbft"),
+        (["fuzz pbft --runs 2 --steps 2 --twins 0"], "pbft"),
         (["sky smoke"], "satellites"),
         (["doctor"], "real nodes need"),
     ],

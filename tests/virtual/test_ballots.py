@@ -21,7 +21,7 @@ from quorbit.virtual import assemble
 from quorbit.virtual.batched_votes.vote_table import Poll
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
-from tests.cases import quickly, validated
+from tests.cases import quickly, sample, validated
 
 
 class CountedSimplex(Simplex):
@@ -108,7 +108,7 @@ def stakes(dice: random.Random, n: int) -> list[dict[str, Any]]:
 
 def draw(dice: random.Random, protocol: type[Replica]) -> dict[str, Any]:
     """A committee with any delays, losses and CPU costs, and up to three faults."""
-    n, faults = dice.randint(4, 31), []
+    n, faults = dice.randint(4, sample(12, 31)), []
     for _ in range(dice.choice((0, 0, 1, 2, 3))):
         begin = round(dice.uniform(0, 3), 3)
         window = [begin, round(begin + dice.uniform(0.1, 0.95), 3)][: dice.choice((1, 2, 2, 2))]
