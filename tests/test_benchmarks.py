@@ -1,5 +1,6 @@
 """How `make benchmarks` judges, with invented times, and that it really runs the baseline's code."""
 
+import re
 from importlib import import_module
 from itertools import count
 from subprocess import CalledProcessError
@@ -81,3 +82,11 @@ def test_the_baseline_runs_its_own_code(tmp_path):
     assert printed.startswith(str(tree.root))
     assert release.startswith(tree.commit)
     assert cpu_s > 0
+
+
+def test_the_published_table_names_its_commit_and_machine_and_has_known_figures():
+    page = (ROOT / "benchmarks/README.md").read_text(encoding="utf-8")
+    heading, _, _, _, *rows = page.split("<!-- benchmarks:")[1].split("<!-- /benchmarks -->")[0].splitlines()[1:]
+    assert re.fullmatch(r"Measured at [0-9a-f]{8} against [0-9a-f]{8}, on \d+ cores of .+", heading)
+    assert rows
+    assert {row.split(" | ")[0][2:] for row in rows} <= {figure.work for figure in FIGURES.values()}
