@@ -40,6 +40,8 @@ MUTANTS = "tests.fuzz.mutants"
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> None:
     seed, runs = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
+    if protocol == "longest_chain":  # few of its scenarios are in orbit
+        runs = max(runs, 40)
     times = 2 if runs >= 40 else 1  # fewer scenarios do not show every feature twice
     campaign = run_campaign(protocol, seed=seed, runs=runs, processes=1)
     assert not campaign.failures, f"repeat with: quorbit fuzz {protocol} --seed {seed} --runs {runs} --twins 0"
