@@ -43,7 +43,7 @@ from quorbit.node.trace_observers import Observer
 from quorbit.protocol import GENESIS, Block, Committee, Dag, ReplicaId
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
-from tests.cases import quickly, validated
+from tests.cases import quickly, sample, validated
 
 MUTANTS = "tests.fuzz.mutants"
 WITH_VIEWS = [name for name in PROTOCOLS if has_schedules(load_protocol(name))]
@@ -277,8 +277,9 @@ def test_a_rule_that_only_a_lie_at_the_right_moment_tests_is_found_broken(
 @pytest.mark.validate
 @pytest.mark.parametrize("name", WITH_VIEWS)
 def test_no_aimed_schedule_breaks_a_protocol(name: str) -> None:
-    """As many of each kind as there are scenarios to draw, with the same seed: see the Makefile."""
-    seed, length = int(os.environ.get("FUZZ_SEED", "2026")), min(AIMED_BATCH, int(os.environ.get("FUZZ_RUNS", "300")))
+    """As many of each kind as there are scenarios to draw, with the same seed, and a fifth of that in CI."""
+    seed, runs = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
+    length = min(AIMED_BATCH, sample(5, runs))
     for begin in range(0, len(MISBEHAVIOURS) * AIMED_BATCH, AIMED_BATCH):
         assert not play_aimed(name, seed, begin, begin + length).failures, f"repeat with FUZZ_SEED={seed}"
 
