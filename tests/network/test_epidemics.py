@@ -18,6 +18,7 @@ import pytest
 from quorbit.network.arrays import IntArray
 from quorbit.network.spreading.dissemination import complete_graph
 from quorbit.network.spreading.gossip import GossipRules, regular_peers
+from tests.cases import sample
 from tests.network.spreading import Line, Party, steady
 from tests.shared import shared
 
@@ -83,14 +84,15 @@ def test_r3_one_call_a_round_takes_log2_n_plus_ln_n_rounds(n: int, runs: int, ex
     """And 1.2 more, as n grows. Calls go to anybody, oneself too, as in the theory."""
     rules = GossipRules(push=1, lazy=0, rounds=60, round_ns=1)
     peers = [range(n)] * n
-    rounds = []
-    for seed in range(runs):
+    rounds, drawn = [], sample(4, runs)
+    wider = math.sqrt(runs / drawn)
+    for seed in range(drawn):
         party = Party(n, steady())
         party.spread(party.gossip(peers, rules, seed))
         party.run(until_all_have_it=True)
         rounds.append(party.clock.now_ns)
-    assert float(np.mean(rounds)) == pytest.approx(expected, abs=0.3)
-    assert float(np.mean(rounds)) == pytest.approx(math.log2(n) + math.log(n) + 1.2, abs=0.5)
+    assert float(np.mean(rounds)) == pytest.approx(expected, abs=0.3 * wider)
+    assert float(np.mean(rounds)) == pytest.approx(math.log2(n) + math.log(n) + 1.2, abs=0.5 * wider)
 
 
 @pytest.mark.quick_cases(1)

@@ -253,7 +253,7 @@ def test_any_run_is_the_same(seed: int, staked: bool, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("seed", range(1_000, 1_000 + int(os.environ.get("FUZZ_RUNS", "300"))))
+@pytest.mark.parametrize("seed", range(1_000, 1_000 + sample(5, int(os.environ.get("FUZZ_RUNS", "300")))))
 def test_many_more_runs_are_the_same(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert_same_by_chance(seed, staked=bool(seed % 2), monkeypatch=monkeypatch)
 

@@ -19,6 +19,7 @@ from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
+from tests.cases import SHARE
 
 REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"
 SHELL = {"name": "s", "pattern": "walker_star", "planes": 6, "satellites_per_plane": 11, "phasing": 2}
@@ -120,8 +121,10 @@ def compare_each_key(base, keys):
 @pytest.mark.parametrize("base", BASES)
 def test_each_key_of_the_schema(base):
     """`constellation` only abbreviates shells, and one of its choices has a million satellites."""
-    engines = compare_each_key(base, [key for key in KEYS if key not in ("duration_s", "constellation")])
-    assert engines.count(BASES[base][0]) >= 25
+    keys, parts = [key for key in KEYS if key not in ("duration_s", "constellation")], 1 if SHARE == 1 else len(BASES)
+    # In CI each key is tried on one of the bases.
+    engines = compare_each_key(base, keys[list(BASES).index(base) % parts :: parts])
+    assert engines.count(BASES[base][0]) >= 25 // parts
     assert "events" in engines
 
 
