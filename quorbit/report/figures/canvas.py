@@ -204,7 +204,7 @@ def evenly_spaced_indices(count: int, most: int) -> list[int]:
 def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
     """Add a one-row legend above the axes.
 
-    If the legend would overlap the title, it goes below the axes instead, and the figure grows to make room.
+    If the legend would overlap the title, it goes below the axes instead, and the figure grows to fit.
     """
     figure = axes.get_figure()
     assert isinstance(figure, Figure)
@@ -225,7 +225,7 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
 
 @styled
 def add_footnotes(figure: Figure, notes: Sequence[str]) -> None:
-    """Write `notes` below a figure from `new_figure`, which grows to make room."""
+    """Write `notes` below a figure from `new_figure`, which grows to fit."""
     lines, more_in = wrap_footnotes(notes, figure.get_figwidth())
     if lines:
         axes = figure.axes[0]
