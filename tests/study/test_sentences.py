@@ -56,8 +56,34 @@ def test_a_tie_is_not_read_from_a_wide_interval_and_clusters_are_named():
     orbit, worldwide = (211, 206, 218, 207, 211, 199), (232, 241, 184, 242, 193, 176)
     assert analyse(*rows_of([TWO], [orbit, worldwide])).answer.startswith("6 repetitions are too few to tell")
     (warning,) = analyse(*rows_of([TWO], [orbit, (64, 81, 75, 79, 69, 139)])).describe_warnings()
-    assert "ost: median finality falls into two clusters of repetitions, 5 near 75 and 1 near 139 ms" in warning
+    assert "ost: the repetitions fall into two clusters of median finality, 5 near 75 ms and 1 near 139 ms" in warning
     assert "--until 10%" in warning
+
+
+@pytest.mark.parametrize(
+    ("protocols", "subject", "others"),
+    [
+        ("streamlet", "The", ""),
+        ("streamlet,hotstuff", "Streamlet: the", " HotStuff: the repetitions also fall into two clusters."),
+        (
+            "streamlet,hotstuff,pbft",
+            "Streamlet: the",
+            " HotStuff and PBFT: the repetitions also fall into two clusters.",
+        ),
+    ],
+)
+def test_the_figures_of_clusters_stand_with_the_one_variant_that_they_describe(protocols, subject, others):
+    first = [484] * 4 + [782] * 6
+    values = [[value * 1.5**index for value in first] for index in range(len(protocols.split(",")))]
+    study = analyse(*rows_of([f"consensus.protocol={protocols}"], values))
+    note = (
+        f"{subject} repetitions fall into two clusters of median finality, 4 near 484 ms and 6 near 782 ms, "
+        f"so their mean describes them poorly.{others}"
+    )
+    assert study.footnotes() == [note]
+    assert study.describe_warnings() == [
+        f"{note} A mean depends on how often each cluster was drawn; --until 10% settles it."
+    ]
 
 
 def test_repetitions_from_one_distribution_seldom_seem_clustered():

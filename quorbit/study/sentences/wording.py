@@ -102,16 +102,21 @@ class Writer:
         """Yield a caveat if repetitions fall into two groups, whose shares are too uncertain for a precise mean."""
         wide = [name for name, each in self.estimates.items() if each.half > CLUSTERS_MATTER * each.mean]
         found = {name: split for name in wide if (split := split_clusters(self.comparison.values[name]))}
-        if found and not self.metric.is_share:
-            name, split = next(iter(found.items()))
-            groups = [f"{len(each)} near {three_digits(median(each) / self.unit.size)}" for each in split]
-            example = f" ({self.design.label(name)})" if len(found) > 1 else ""
-            clause = f"{self.noun} falls into two clusters of repetitions, {' and '.join(groups)}{self.unit.suffix}"
-            advice = f"so the mean depends on how often each was drawn; --until {100 * CLUSTERS_MATTER:g}% settles it"
-            summary = ": ".join(filter(None, (self.design.describe(found), f"{clause}{example}")))
-            yield Caveat(
-                "clusters", list(found), summary, self.design.qualify("", f"{summary}, {advice}"), marked=False
+        if not found or self.metric.is_share:
+            return
+        first, *others = found
+        sizes = " and ".join(
+            f"{len(each)} near {three_digits(median(each) / self.unit.size)}{self.unit.suffix}" for each in found[first]
+        )
+        clause = f"the repetitions fall into two clusters of {self.noun}, {sizes}, so their mean describes them poorly"
+        sentences = [self.design.qualify(self.design.describe([first]), clause)]
+        if others:
+            sentences.append(
+                self.design.qualify(self.design.describe(others), "the repetitions also fall into two clusters")
             )
+        note = " ".join(sentences)
+        advice = f"A mean depends on how often each cluster was drawn; --until {100 * CLUSTERS_MATTER:g}% settles it."
+        yield Caveat("clusters", list(found), note.removesuffix("."), f"{note} {advice}", marked=False)
 
     def find_wide_intervals(self) -> Iterator[Caveat]:
         """Yield a caveat that names the comparisons which the sentences so far had to leave open."""
