@@ -62,6 +62,15 @@ def answer() -> str:
     return f"```\n{headline}\n```"
 
 
+def crash() -> str:
+    """Add the first fault of the page on faults to `smoke`, and return the summary's lines about it."""
+    page = (ROOT / "docs/faults.md").read_text("utf-8")
+    shown, *_ = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    summary = printed(simulate(load_scenario("smoke", set=tomllib.loads(shown))))
+    (lines,) = re.findall(r"^ Fault: .*?(?=\n\n)", summary, re.DOTALL | re.MULTILINE)
+    return f"```text\n{lines}\n```"
+
+
 def decision() -> str:
     """How PBFT decides on its first block: the lines of the first script up to that commit."""
     script = (ROOT / "tests/consensus/interactions/pbft.txt").read_text(encoding="utf-8")
@@ -74,6 +83,7 @@ def decision() -> str:
     ("file", "name", "text"),
     [
         *validated([("README.md", "demo", demo), ("README.md", "answer", answer)]),
+        *validated([("docs/faults.md", "crash", crash)]),
         ("docs/protocols.md", "decision", decision),
     ],
 )
