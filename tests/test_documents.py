@@ -9,7 +9,8 @@ import os
 import re
 import tomllib
 from collections.abc import Callable
-from contextlib import redirect_stdout
+from contextlib import chdir, redirect_stdout
+from functools import partial
 from io import StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -71,6 +72,23 @@ def crash() -> str:
     return f"```text\n{lines}\n```"
 
 
+def output_of(command: str, paragraphs: int) -> str:
+    """Run a command in an empty folder, and return the first paragraphs that it prints."""
+    with TemporaryDirectory() as folder, chdir(folder), redirect_stdout(StringIO()) as output:
+        assert main(command.split()) == 0
+    text = "\n".join(line.rstrip() for line in output.getvalue().splitlines())
+    return "\n".join(["```text", "\n\n".join(text.split("\n\n")[:paragraphs]), "```"])
+
+
+SWEEP = "sweep smoke --vary consensus.protocol=pbft,hotstuff --repeat 5 --workers 1"
+OUTPUTS = [
+    ("docs/studies.md", "sweep", partial(output_of, SWEEP, 2)),
+    ("docs/networks.md", "domains", partial(output_of, "sky smoke --domains", 1)),
+    ("docs/few-satellites.md", "booked_passes", partial(output_of, "run booked_passes", 1)),
+    ("docs/real-chains.md", "bitcoin", partial(output_of, "run bitcoin", 1)),
+]
+
+
 def decision() -> str:
     """How PBFT decides on its first block: the lines of the first script up to that commit."""
     script = (ROOT / "tests/consensus/interactions/pbft.txt").read_text(encoding="utf-8")
@@ -84,6 +102,7 @@ def decision() -> str:
     [
         *validated([("README.md", "demo", demo), ("README.md", "answer", answer)]),
         *validated([("docs/faults.md", "crash", crash)]),
+        *validated(OUTPUTS),
         ("docs/protocols.md", "decision", decision),
     ],
 )
