@@ -67,8 +67,13 @@ def crash() -> str:
     """Add the first fault of the page on faults to `smoke`, and return the summary's lines about it."""
     page = (ROOT / "docs/faults.md").read_text("utf-8")
     shown, *_ = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    summary = printed(simulate(load_scenario("smoke", set=tomllib.loads(shown))))
-    (lines,) = re.findall(r"^ Fault: .*?(?=\n\n)", summary, re.DOTALL | re.MULTILINE)
+    return row("smoke", "Fault: crash", **tomllib.loads(shown))
+
+
+def row(example: str, label: str, **changes: object) -> str:
+    """Run an example, and return the row of its summary that has this label, with the lines that continue it."""
+    summary = printed(simulate(load_scenario(example, set=changes)))
+    (lines,) = re.findall(rf"^ {label} .*(?:\n  .*)*", summary, re.MULTILINE)
     return f"```text\n{lines}\n```"
 
 
@@ -82,6 +87,9 @@ def output_of(command: str, paragraphs: int) -> str:
 
 SWEEP = "sweep smoke --vary consensus.protocol=pbft,hotstuff --repeat 5 --workers 1"
 OUTPUTS = [
+    ("docs/faults.md", "crash", crash),
+    ("docs/epochs.md", "handover", partial(row, "above_europe", "Handovers", duration_s=65)),
+    ("docs/applications.md", "ledger", partial(row, "ledger", "Application")),
     ("docs/studies.md", "sweep", partial(output_of, SWEEP, 2)),
     ("docs/networks.md", "domains", partial(output_of, "sky smoke --domains", 1)),
     ("docs/few-satellites.md", "booked_passes", partial(output_of, "run booked_passes", 1)),
@@ -101,7 +109,6 @@ def decision() -> str:
     ("file", "name", "text"),
     [
         *validated([("README.md", "demo", demo), ("README.md", "answer", answer)]),
-        *validated([("docs/faults.md", "crash", crash)]),
         *validated(OUTPUTS),
         ("docs/protocols.md", "decision", decision),
     ],
