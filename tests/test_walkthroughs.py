@@ -32,6 +32,8 @@ PAGES = {
     "own_chain": ROOT / "docs/recipes.md",
     "timing": ROOT / "docs/recipes.md",
     "fault_bound": ROOT / "docs/recipes.md",
+    "study_chart": ROOT / "docs/studies.md",
+    "leader_crash": ROOT / "docs/faults.md",
 }
 """The page of each walkthrough."""
 REWRITE = bool(os.environ.get("QUORBIT_REWRITE"))
