@@ -34,21 +34,42 @@ def expand_sites(tables: dict[str, Any], overridden: Collection[KeyPath]) -> Ite
         if path in overridden:
             for key in ("select", "offset"):
                 table.pop(key, None)
-        if "select" in table or table.get("on") not in (TERRESTRIAL, GROUND):
+        conflicts = {"select"} & table.keys() | ({"on"} if table.get("on") not in (TERRESTRIAL, GROUND) else set())
+        given = {each[2] for each in overridden if each[:2] == path[:2] and each[2:]}
+        if not conflicts:
+            yield from _add_sites(table, path, stations, numbers)
+        elif conflicts <= given and "cities" not in given:
+            _leave_cities(table)
+        else:
             del table["cities"]
             if "real_chain" not in tables or path in overridden:  # a preset's replicas may move
-                yield Mistake(path, 'takes the place of select, and needs on = "terrestrial" or "ground"')
-        else:
-            yield from _add_sites(table, path, stations, numbers)
+                needs = 'takes the place of select, and needs on = "terrestrial" or "ground"'
+                yield Mistake(path, f"{needs}; to place the replicas elsewhere, leave cities out")
     if stations:
         tables["ground_station"] = stations
+
+
+def _leave_cities(table: dict[str, Any]) -> None:
+    """Remove `cities` from a table that an override has moved. It keeps its size, unless `select` decides that."""
+    select = table.get("select", "spread")
+    if isinstance(select, str) and select != "all" and not select.startswith("plane:"):
+        try:
+            table["count"] = _read_cities(table)[1]
+        except ValidationError:
+            return
+    del table["cities"]
+
+
+def _read_cities(table: Mapping[str, Any]) -> tuple[Mapping[str, float], int]:
+    """Return the shares of a table's cities, and its number of replicas. Raises ValidationError."""
+    shares = TypeAdapter(CityShares).validate_python(table["cities"])
+    return shares, TypeAdapter(Count).validate_python(table.get("count", max(1, round(sum(shares.values())))))
 
 
 def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], numbers: Counter[str]) -> Iterator[Mistake]:
     """Add the sites of one table to `stations`. `numbers` counts the sites in each city."""
     try:
-        shares = TypeAdapter(CityShares).validate_python(table["cities"])
-        count = TypeAdapter(Count).validate_python(table.get("count", max(1, round(sum(shares.values())))))
+        shares, count = _read_cities(table)
     except ValidationError:
         return
     for city in shares:

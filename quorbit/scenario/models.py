@@ -158,7 +158,8 @@ class CommitteeTable(Table):
     """Known cities with their shares of the replicas, in place of `select`, such as { Frankfurt = 3, Tokyo = 1 }. Each
     replica gets a station of its own, such as "Frankfurt 2": one with `fibre_only` on "terrestrial", and a lone dish on
     "ground". Without `count`, the shares are numbers of replicas. Loading turns this key into `ground_station` and
-    `select`, and leaves it empty."""
+    `select`, and leaves it empty. If `--set` or a study's variant gives the group a `select` or another location,
+    this key is dropped, and the group keeps its size and its weights."""
     count: Annotated[Count | None, Label("Committee size", counts="replicas"), QUESTION] = None
     """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory"."""
     offset: Annotated[NonNegativeInteger | None, Label("Placement offset"), DRAWN] = None

@@ -32,6 +32,34 @@ def test_each_replica_in_a_city_has_a_site_of_its_own():
     assert all(station.fibre_only for station in scenario.ground_station)
 
 
+IN_CITIES = {
+    "constellation": "iridium",
+    "committee": [{"on": "terrestrial", "cities": {"Tokyo": 3, "Zurich": 1}, "weight": [4, 3, 2, 1]}],
+}
+
+
+@pytest.mark.parametrize(
+    ("settings", "kind"),
+    [
+        (["committee.0.on=orbit"], "sat"),
+        (["committee.on=orbit", "committee.select=random"], "sat"),
+        (["ground_stations=cities", "committee.0.select=spread"], "net"),
+        (["ground_stations=cities", 'committee.0.select=["net/Tokyo","net/Paris","net/London","net/Chicago"]'], "net"),
+        (["committee.0.on=ground"], "gs"),
+    ],
+)
+def test_replicas_in_cities_can_be_moved_and_keep_their_number_and_weights(settings, kind):
+    world = build_world(make_scenario(IN_CITIES, settings))
+    assert [host.partition("/")[0] for host in world.hosts] == [kind] * 4
+    assert sorted(world.weights) == [1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("cities", ["cities={}", "cities={Paris=4}", "cities.Tokyo=2"])
+def test_cities_that_are_set_are_not_dropped_by_a_move(cities):
+    with pytest.raises(ScenarioError, match="to place the replicas elsewhere, leave cities out"):
+        make_scenario(IN_CITIES, ["committee.0.on=orbit", f"committee.0.{cities}"])
+
+
 def test_weights_follow_a_listed_selection():
     table = {"on": "terrestrial", "select": ["net/Tokyo", "net/London"], "weight": [3, 2]}
     world = build_world(make_scenario({"ground_stations": ["London", "Tokyo"], "committee": [table]}))
