@@ -152,7 +152,9 @@ class Agreement(Check):
         if first != block.id:
             other, own = first.hex()[:8], block.id.hex()[:8]
             sentence = f"{where}height {block.height}: replica {by} has {other}, replica {replica} has {own}"
-            self.violate(sentence, now_ns, [by, replica], [first, block.id])
+            if by == replica:
+                sentence = f"{where}height {block.height}: replica {by} committed {other}, and later {own}"
+            self.violate(sentence, now_ns, list(dict.fromkeys((by, replica))), [first, block.id])
             return
         below = at_height.get(block.height - 1)
         if below is None or below[0] != block.parent:

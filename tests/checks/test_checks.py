@@ -96,6 +96,13 @@ def test_one_chain_agrees_however_far_each_has_come() -> None:
     assert check.verdict().detail == "3 commits"
 
 
+def test_a_replica_that_commits_two_blocks_at_one_height_is_named_once() -> None:
+    first = commit(commit(Agreement(), 3, ONE), 3, RIVAL).verdict().first
+    assert first is not None
+    assert first.sentence == f"height 1: replica 3 committed {ONE.id.hex()[:8]}, and later {RIVAL.id.hex()[:8]}"
+    assert first.replicas == [3]
+
+
 def test_two_blocks_at_one_height_disagree() -> None:
     verdict = commit(commit(Agreement(), 0, ONE), 1, RIVAL).verdict()
     assert not verdict.ok
