@@ -1,5 +1,6 @@
 """`quorbit plot`: saves one figure of a run or a study as a PDF, SVG or PNG file for a paper."""
 
+import os
 import sys
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -145,7 +146,8 @@ def _run_and_figure(words: Sequence[str], figures: Collection[str]) -> tuple[Pat
     if before:
         raise typer.BadParameter(f"{last}: must be one of {', '.join(figures)}", param_hint="FIGURE")
     if not Path(last).exists() and words:
-        raise typer.BadParameter(f"{last}: is neither a run nor one of {', '.join(figures)}", param_hint="RUN")
+        why = "no such folder" if os.path.dirname(last) else f"is neither a run nor one of {', '.join(figures)}"
+        raise typer.BadParameter(f"{last}: {why}", param_hint="RUN")
     return Path(last), None
 
 

@@ -58,6 +58,7 @@ def test_other_formats_and_a_block(name: str, begins: bytes) -> None:
         ),
         (["runs/latest", "final"], "FIGURE: final: must be one of timeline, finality, propagation"),
         (["final"], "RUN: final: is neither a run nor one of timeline, finality, propagation"),
+        (["studies/missing"], "RUN: studies/missing: no such folder"),
         (["finality", "--width", "wide"], "--width: wide: must be column, page, or 60 to 1000 (mm)"),
         (["finality", "-o", "a.gif"], "--out: a.gif: must end in .pdf, .svg, .png"),
         (["finality", "--block", "3"], "--block: goes with the figure messages"),
