@@ -33,7 +33,7 @@ from quorbit.consensus.types import Leaders, View
 from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import DW13, NEITHER, OR_INF, ReportPart, Source, Unit
-from quorbit.measure.statistics import MS
+from quorbit.measure.statistics import MS, percentile
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 from quorbit.scenario.features import Feature
 from quorbit.world.run_settings import Setup, epoch_length_ns, protocol_parameters
@@ -93,6 +93,9 @@ class BoundComparison(ReportPart, frozen=True, kw_only=True):
     ignored_faults: Annotated[Sequence[str] | None, NEITHER] = None
     """Faults that lost or delayed messages but are not modelled by the bound, which is that of the intact network. They
     may explain the gap to the bound. Only if there are such faults."""
+    median_ms: Annotated[float | None, Unit("ms")] = None
+    """Lower bound on the median finality: the median of the blocks' bounds. With random delays, it is an estimate
+    from samples. Only if there is a bound."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -333,6 +336,7 @@ def _check_block_bounds(bounds: BlockBounds) -> BoundComparison:
         ok=finding.ok,
         check=str(finding),
         unchecked=unchecked,
+        median_ms=round(percentile(np.sort(bound_ns / MS), 0.5), 6) if len(bound_ns) else None,
     )
 
 
@@ -364,7 +368,7 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     shape = setup.facts.shape
     # Consecutive blocks share all but one phase, which multiplies the variance of the mean by at most `chain`.
     independent = len(measured) / (shape.chain if isinstance(shape, Chained) else 1)
-    mean_ns, se_ns, draws = monte_carlo_bound(
+    mean_ns, se_ns, draws, median_ns = monte_carlo_bound(
         setup.world, setup.facts, setup.committee, SAMPLES_PER_BLOCK * independent, sampled_leaders(setup)
     )
     # A correct run's blocks vary as the samples do. Their own variance is a poor estimate if they are few.
@@ -379,6 +383,7 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
         ok=finding.ok,
         check=str(finding),
         unchecked={},
+        median_ms=round(median_ns / MS, 6),
     )
 
 

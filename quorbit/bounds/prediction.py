@@ -95,6 +95,7 @@ class MonteCarlo(NamedTuple):
     """Standard error of the mean."""
     draws: int
     """Number of sampled blocks."""
+    median_ns: float
 
 
 def monte_carlo_bound(
@@ -121,7 +122,7 @@ def monte_carlo_bound(
         values = np.append(values, rank(commits_ns, proposals.up, 0.5))
         mean_ns, se_ns = float(values.mean()), float(values.std(ddof=1)) / math.sqrt(len(values))
         if len(values) >= MAX_SAMPLES or (len(values) >= at_least and se_ns <= TARGET_RELATIVE_ERROR * mean_ns):
-            return MonteCarlo(mean_ns, se_ns, len(values))
+            return MonteCarlo(mean_ns, se_ns, len(values), float(np.median(values)))
 
 
 def _first_proposals(facts: ProtocolFacts, views: Sequence[int], committee: Committee, lead: Leaders) -> Proposals:

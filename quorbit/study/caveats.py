@@ -315,7 +315,10 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
             for names in (names for names in alike.values() if len(names) > 1):
                 found.setdefault(tuple(design.variants[name][index] for name in names), []).extend(names)
         for levels, names in found.items():
-            clause = f"{factor.label.noun} has no effect: {list_levels(factor, levels)} give identical runs"
+            noun, same = factor.label.noun, list_levels(factor, levels)
+            clause = f"{noun} has no effect: {same} give identical runs"
+            if len(levels) < len(factor.levels):
+                clause = f"some values of the {noun} give identical runs: {same}"
             groups = [name for group in design.groups(index) if not set(group).isdisjoint(names) for name in group]
             yield Caveat("no_effect", names, clause, design.qualify(design.describe(groups), clause), marked=False)
 

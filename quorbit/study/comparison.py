@@ -219,8 +219,24 @@ class Comparison:
 
     def _average_prediction(self, name: str) -> float | None:
         key = PREDICTED.get(self.metric.key, "")
+        if self.metric.label.unit == "ms":
+            return self._average_bound(name, key)
         values = [row.numbers[key] for row in self.runs[name] if key in row.numbers]
         return fmean(values) if values else None
+
+    def _average_bound(self, name: str, key: str) -> float | None:
+        """Average a lower bound as the measured times are: geometrically, and over the same runs.
+
+        Returns None if the bound does not hold, because of blocks that its check skips. With random delays it is an
+        estimate, which the runs may undercut by chance.
+        """
+        runs = [row.numbers for row in self.runs[name] if row.ok and self.metric.key in row.numbers]
+        bounds = np.array([run.get(key, math.nan) for run in runs])
+        if not runs or np.isnan(bounds).any():
+            return None
+        bound, measured = estimate(bounds, geometric=bool(bounds.all())).mean, self.estimates[name].mean
+        holds = bound <= measured or math.isclose(bound, measured) or "bound.se_ms" in runs[0]
+        return _finite(bound) if holds else None
 
     def _pool(self, name: str) -> Estimate:
         """Estimate a variant's rate, such as the fork rate, from all its runs together."""

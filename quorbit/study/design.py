@@ -165,7 +165,8 @@ class Design(msgspec.Struct, frozen=True):
     def capitalise(self, text: str) -> str:
         """Capitalise the first letter of `text`, unless the text begins with a variant name that the user chose."""
         own = (level.phrase for factor in self.factors if factor.named for level in factor.levels)
-        if text.startswith(tuple(own)) or not text.partition(" ")[0].rstrip(",:").isalpha():
+        is_named = any(text.startswith(name) and not text.removeprefix(name)[:1].isalpha() for name in own)
+        if is_named or not text.partition(" ")[0].rstrip(",:").isalpha():
             return text
         return text[:1].upper() + text[1:]
 

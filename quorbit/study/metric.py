@@ -20,7 +20,7 @@ from quorbit.study.metrics.direction import Term, derive_direction, split_direct
 from quorbit.study.metrics.labels import label_metric
 
 PREDICTED: Final = {
-    "consensus.finality_ms.p50": "bound.finality_ms",
+    "consensus.finality_ms.p50": "bound.median_ms",
     "consensus.finality_ms.mean": "bound.finality_ms",
     "consensus.fork_rate.value": "bound.fork_rate.predicted",
     "consensus.stale_rate.value": "bound.stale_rate.predicted",

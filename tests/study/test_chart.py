@@ -6,13 +6,13 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 
-from quorbit import load_study, run_study
+from quorbit import load_scenario, load_study, run_study, simulate
 from quorbit.cli import main
 from quorbit.report.figures.canvas import DIM, FULL_IN, PAPER
 from quorbit.study.analysis import analyse
 from quorbit.study.chart import PHONE_IN, chart
 from quorbit.study.metric import Metric, _metric_definitions
-from quorbit.study.row import Row
+from quorbit.study.row import Row, row_of
 from quorbit.study.tables import make_tables
 from quorbit.study.units import format_interval
 from quorbit.study.variants import design_of, variants_of
@@ -73,10 +73,50 @@ def test_protocols_are_compared_first_and_then_the_other_key(other):
 @pytest.mark.parametrize(("bound", "colours"), [(lambda value: 90, 0), (lambda value: 0.9 * value, 2)])
 def test_a_lower_bound_has_the_colour_of_a_series_only_if_it_is_its_own(bound, colours):
     vary = ["consensus.protocol=pbft,hotstuff", "committee.count=4,16,64"]
-    study = study_of(vary, (100, 150, 200, 210, 330, 500), lambda value: {"bound.finality_ms": bound(value)})
+    study = study_of(vary, (100, 150, 200, 210, 330, 500), lambda value: {"bound.median_ms": bound(value)})
     dotted = [line.get_color() for line in chart(study, FULL_IN).axes[0].get_lines() if line.get_zorder() == 1]
     assert dotted
     assert len(set(dotted) - {DIM}) == colours
+
+
+def test_a_median_has_the_median_of_the_bounds_averaged_as_it_is():
+    """HotStuff's blocks differ by their leaders, so the mean of their bounds can be above their median finality."""
+    settings = ["consensus.protocol=hotstuff", "committee.0.select=stratified", "duration_s=1"]
+    results = [simulate(load_scenario("smoke", settings, seed=seed)) for seed in (1, 2, 3)]
+    assert any(each.bound.finality_ms > each.consensus.finality_ms.p50 for each in results)
+    rows = [row_of(result, "", "a", at) for at, result in enumerate(results)]
+    for metric in (FINALITY, "consensus.finality_ms.mean"):
+        (point,) = analyse(rows, metric, ()).variants
+        assert 0.98 * point.mean < point.predicted < point.mean
+
+
+@pytest.mark.parametrize(("bounds", "drawn"), [((100, 400), 200), ((100, None), None), ((110, 400), None)])
+def test_a_lower_bound_is_never_above_its_times(bounds, drawn):
+    runs = [{FINALITY: ms, "bound.median_ms": bound} for ms, bound in zip((100, 400), bounds, strict=True)]
+    known = [{key: value for key, value in run.items() if value} for run in runs]
+    rows = [Row(key="", variant="a", repetition=at, ok=True, numbers=run) for at, run in enumerate(known)]
+    assert analyse(rows, FINALITY, ()).variants[0].predicted == drawn
+
+
+@pytest.mark.parametrize(
+    ("key", "subject"),
+    [
+        ("consensus.view_changes", "The number of view changes"),
+        ("consensus.downtime.at_once", "The number of replicas down at once"),
+        ("workload.final_share", "The share of transactions finalised"),
+        ("epochs.exposure.blocking_planes.p50", "The median number of planes that block a quorum"),
+        ("network.link_bytes", "Traffic on links"),
+    ],
+)
+def test_a_plural_metric_is_not_the_subject_of_a_singular_verb(key, subject):
+    study = study_of(["committee.count=4,16"], (100, 200), lambda value: {key: value / 1e3}, columns={"it": key})
+    assert study.columns["it"].verdict.startswith(f"{subject} rises from")
+
+
+def test_a_key_has_an_effect_if_only_some_of_its_values_give_identical_runs():
+    study = study_of(["consensus.delta_ms=40,80,150"], (300, 100, 100), fields=lambda value: {"digest": str(value)})
+    (text,) = (each.text for each in study.caveats if each.kind == "no_effect")
+    assert text == "Some values of the assumed delay bound Δ give identical runs: 80 and 150 ms."
 
 
 def test_categories_are_compared_at_each_point():
@@ -90,7 +130,7 @@ def test_categories_are_compared_at_each_point():
 
 @pytest.mark.parametrize(("counts", "scale"), [("4,16,64", "log"), ("10,20,30", "linear")])
 def test_values_that_span_decades_get_a_logarithmic_axis(counts, scale):
-    study = study_of([f"committee.count={counts}"], (100, 200, 300), lambda value: {"bound.finality_ms": value / 2})
+    study = study_of([f"committee.count={counts}"], (100, 200, 300), lambda value: {"bound.median_ms": value / 2})
     figure = chart(study)
     assert (figure.axes[0].get_xscale(), figure.axes[0].get_yscale()) == (scale, "linear")
     assert [text.get_text() for text in figure.legends[0].texts] == ["Measured", "Lower bound"]

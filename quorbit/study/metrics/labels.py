@@ -69,6 +69,7 @@ _NAMES: Final = {
     "epochs.exposure.blocking_planes": "planes that block a quorum",
     "bound.blocks": "blocks with a lower bound",
     "bound.finality_ms": "lower bound of finality",
+    "bound.median_ms": "lower bound of the median finality",
     "bound.se_ms": "standard error of the lower bound",
     "bound.ratio": "finality relative to the lower bound",
     "bound.ratio_min": "best finality relative to the lower bound",
@@ -114,6 +115,12 @@ _SHARES: Final = re.compile(
     r"_share$|^success_rate$|utilisation(\.(p\d+|mean|max))?$"
     r"|(_rate|final_share|revenue_total)\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
 )
+_PLURAL: Final = re.compile(
+    r"((?:median|mean|p\d+|maximum|minimum|predicted) )?"
+    r"((?:(?!(?:of|to|per|on|for|with|without) )\S+ )*?\w*[^\Ws]s"
+    r"(?: (?:\w+ed|sent|resent|lost|undone|down|under|of|per|with|that)\b.*)?)(?<!share)"
+)
+"""A display name whose main noun is plural, as in "blocks lost to fault 0". The groups are a statistic and the rest."""
 _TRANSACTIONS: Final = ("transactions_per_s", "submitted_per_s", "backlog_growth_per_s", "backlog_growth_se")
 _OBVIOUS: Final = ("consensus", "network", "workload")
 """Top-level sections of a result that are left out of display names."""
@@ -134,6 +141,13 @@ def label_metric(key: str, unit: str) -> Label:
     elif key.endswith("chain_growth_per_s"):
         unit = "blocks/s"
     return Label(name[:1].upper() + name[1:], {"bytes": "B", "blocks": ""}.get(unit, unit))
+
+
+def as_subject(label: Label) -> str:
+    """Return a metric's name as the subject of a singular verb: "median finality", but "the number of view changes"."""
+    if (plural := _PLURAL.fullmatch(label.noun)) is None:
+        return label.noun
+    return f"the {plural[1] or ''}{'share' if label.unit == PERCENT else 'number'} of {plural[2]}"
 
 
 def _find_name(key: str) -> str | None:

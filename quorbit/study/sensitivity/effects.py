@@ -245,7 +245,7 @@ class _Analyst:
                 f"; there is one with {_join_changes(others)}" if others else ""
             )
             return
-        clauses = [f"{writer.noun} is {writer.value(name)} {self.as_written}", *_group_by_summary(by["stops"])]
+        clauses = [f"{writer.subject} is {writer.value(name)} {self.as_written}", *_group_by_summary(by["stops"])]
         large = [f"{each.change} ({self._describe_size(each)})" for each in by["large"]]
         small = [found for each in by["small"] if (found := self.contrasts[each.variants[0]]).compared]
         valued = len(large) + len(by["unsure"]) + len(by["small"])

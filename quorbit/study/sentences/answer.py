@@ -92,16 +92,19 @@ def _describe_results(writer: Writer) -> list[str]:
 def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
     """Return the sentences on runs that were not healthy: one that opens the verdict, and those that follow later.
 
-    A rare stop or loss does not open it, and nothing does in a study of the success rate, whose result these are.
+    A rare stop or loss does not open it, and nothing does in a study of the success rate, whose result these are. Nor
+    does an expected lack of progress, if the runs have values of the metric.
     """
     opening, following = list[Sentence](), list[Sentence]()
     for kind in (UNSAFE, STOPPED, UNEVEN):
         runs = {name: [row for row in rows if row.outcome == kind] for name, rows in writer.comparison.runs.items()}
         if not (runs := {name: rows for name, rows in runs.items() if rows}):
             continue
-        text = _describe_outcome(writer, kind, list(runs), [row for rows in runs.values() for row in rows])
+        every = [row for rows in runs.values() for row in rows]
+        text = _describe_outcome(writer, kind, list(runs), every)
+        planned = _expect_no_progress(every) and all(writer.estimates[name].count for name in runs)
         usual = kind == UNSAFE or any(2 * len(rows) >= writer.comparison.repetitions for rows in runs.values())
-        if usual and not opening and not writer.metric.is_success:
+        if usual and not planned and not opening and not writer.metric.is_success:
             opening.append(Sentence(Importance.ESSENTIAL, text))
         else:
             following.append(Sentence(Importance.QUALIFIES if usual else Importance.DETAIL, text))
@@ -111,11 +114,18 @@ def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
     return opening, following
 
 
+def _expect_no_progress(rows: Sequence[Row]) -> bool:
+    """Return True if runs committed nothing and yet passed their checks, which needs `expect.progress = false`."""
+    return all(row.ok and row.outcome == STOPPED and "outcome.at_s" not in row.numbers for row in rows)
+
+
 def _describe_outcome(writer: Writer, kind: str, variants: Sequence[str], rows: Sequence[Row]) -> str:
     times_s = [row.numbers["outcome.at_s"] for row in rows if "outcome.at_s" in row.numbers]
     after = f" after {format_times(times_s)}" if len(times_s) == len(rows) else ""
     stopped = f"stopped{after}" if after else "stopped or never started" if times_s else "never started"
     clause = {UNSAFE: f"safety failed{after}", STOPPED: f"the chain {stopped}", UNEVEN: "losses are uneven"}[kind]
+    if _expect_no_progress(rows):
+        clause = "as the scenario expects, no block became final"
     if (made := sum(len(writer.comparison.runs[name]) for name in variants)) > 1:
         clause += f" in {len(rows)} of {made} runs"
     details = list(dict.fromkeys(row.outcome_detail for row in rows))

@@ -37,7 +37,7 @@ def describe_trends(writer: Writer) -> str:
     elif others:
         counts = [f"{its} in {count}" for its, count in Counter(each[1] for each in others).items()]
         clause += f"; of {len(others)} other series, it {join_words(counts)}"
-    return design.qualify(design.label(curve[0], design.others), f"{writer.noun} {clause}")
+    return design.qualify(design.label(curve[0], design.others), f"{writer.subject} {clause}")
 
 
 def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
@@ -149,7 +149,7 @@ def _describe_leader(
     margin = writer.describe_margin([each.leaders for each in verdicts], "they")
     match kind:
         case "alone":
-            return f"{'' if len(design.variants) == 1 else f'{name}: '}{noun} is {value}{but}"
+            return f"{'' if len(design.variants) == 1 else f'{name}: '}{writer.subject} is {value}{but}"
         case "untested" if factors is None:
             return f"{name} {_describe_lead(writer)}, {value}, but one repetition cannot tell which is ahead{but}"
         case "untested" | "ahead":

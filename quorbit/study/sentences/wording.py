@@ -12,6 +12,7 @@ from quorbit.report.number_format import number
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import join_words
 from quorbit.study.findings import Caveat
+from quorbit.study.metrics.labels import as_subject
 from quorbit.study.ranking import NEGLIGIBLE, Contender, split_clusters
 from quorbit.study.success import advise_repetitions
 from quorbit.study.units import DisplayUnit, count_decimals, format_interval
@@ -29,6 +30,7 @@ class Writer:
     def __init__(self, comparison: Comparison) -> None:
         self.comparison, self.design, self.metric = comparison, comparison.design, comparison.metric
         self.estimates, self.noun = comparison.estimates, comparison.metric.label.noun
+        self.subject = self.noun if self.metric.is_own else as_subject(self.metric.label)
         self.caveats = comparison.caveats.found
         self.unsettled: list[tuple[str, Contender]] = []
         """The open comparisons, each as the name of a variant and another one's standing against it."""
