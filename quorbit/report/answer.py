@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
+from quorbit.measure import pauses
 from quorbit.measure.block_ledger import NOT_YET
-from quorbit.measure.pauses import pauses_ns
 from quorbit.measure.statistics import MS
-from quorbit.network.arrays import SECOND_NS
+from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.report.chain_sentences import describe_predicted_losses, describe_real_chain, has_predicted_losses
 from quorbit.report.head_sentences import describe_heads
 from quorbit.report.number_format import (
@@ -50,6 +50,7 @@ UNNAMED_CHECKS: Final = frozenset({"something happened", "no double vote", "zero
 """Checks whose names would read as the opposite of a violation, so their violations are printed without the name."""
 IDLE_FACTOR: Final = 1.5
 """A chain is idle between its blocks if their median interval is this many times their median finality."""
+_NOTHING_NEW: Final = "Nothing new was committed for up to"
 _WAITS: Final = {
     "to_leader": "to the leader",
     "waiting": "waiting for a block",
@@ -120,7 +121,21 @@ def _describe_run(result: Result) -> Answer:
     found = _describe_measurements(result)
     if outcome.kind != UNEVEN:
         return found
-    return Answer("Losses are ", "uneven", f": {outcome.detail}.").with_details(found.headline, *found.details)
+    losses = Answer("Losses are ", "uneven", f": {outcome.detail}.")
+    if not _has_paused(result):
+        return losses.with_details(found.headline, *found.details)
+    details = (each for each in found.details if not each.startswith(_NOTHING_NEW))
+    paused = Answer("Finality ", f"paused for {time_text(_pauses_ns(result).max() / MS)}", ".")
+    return paused.with_details(losses.headline, found.headline, *details)
+
+
+def _has_paused(result: Result) -> bool:
+    """Return True if one pause between commits was far longer than the others, and than a block's time to finality."""
+    *others_ns, longest_ns = sorted(_pauses_ns(result).tolist())
+    finality_ms = result.consensus.finality_ms
+    if finality_ms is None or result.consensus.reversals is not None or not any(others_ns):  # mining pauses at random
+        return False
+    return bool(longest_ns > max(pauses.STALL_FACTOR * pauses.usual_pause_ns(others_ns, None), finality_ms.p50 * MS))
 
 
 def _describe_stop(result: Result) -> Answer:
@@ -359,15 +374,19 @@ def _describe_fault_cost(result: Result) -> str:
         lost = ""
     if stall_s is None:
         return f"New blocks were committed at the usual pace all the time{lost}."
-    return f"Nothing new was committed for up to {format_seconds(stall_s, 0.01)}{lost}."
+    return f"{_NOTHING_NEW} {format_seconds(stall_s, 0.01)}{lost}."
+
+
+def _pauses_ns(result: Result) -> IntArray:
+    honest = result.replicas["honest"].to_numpy()
+    committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
+    until_ns = round(result.engine.virtual_s * SECOND_NS)
+    return pauses.pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns)
 
 
 def _longest_stall_s(result: Result) -> float | None:
     """Return the longest gap between commits of new blocks, or None if it is not unusually long."""
-    honest = result.replicas["honest"].to_numpy()
-    committed_ns = result.arrivals["committed_ns"].fill_null(NOT_YET).to_numpy().reshape(result.voters.shape)
-    until_ns = round(result.engine.virtual_s * SECOND_NS)
-    gaps_s = pauses_ns(committed_ns, honest[result.voters], result.consensus.finality_ms, until_ns) / SECOND_NS
+    gaps_s = _pauses_ns(result) / SECOND_NS
     gaps_s = gaps_s[gaps_s > SIMULTANEOUS_S] if (gaps_s > SIMULTANEOUS_S).any() else gaps_s
     longest_s = float(gaps_s.max())
     return None if len(gaps_s) >= MIN_GAPS and longest_s <= STALL_FACTOR * float(np.median(gaps_s)) else longest_s

@@ -2,16 +2,18 @@
 
 import json
 from io import StringIO
+from pathlib import Path
 
 import numpy as np
 import pytest
+from msgspec.structs import replace
 from rich.console import Console
 
 from quorbit import Result, load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.measure.stale_shares import BlockCounts, find_losers
 from quorbit.report.answer import answer
-from quorbit.report.page.run_page import _finality_parts
+from quorbit.report.page.run_page import _finality_parts, report_page
 from quorbit.report.summary import render_summary
 from quorbit.study.analysis import analyse
 from quorbit.study.row import row_of
@@ -127,6 +129,28 @@ def test_uneven_losses_say_who_bears_them_and_each_table_has_metrics():
         "at a block interval of 1 s" in text for text in (study.verdict, as_markdown(study), answer(result).text)
     )
     assert all("block interval" in line for line in printed(result).splitlines() if "Fork rate" in line)
+
+
+@pytest.mark.validate
+def test_uneven_losses_are_not_in_the_colour_of_success():
+    assert '<h1 class="uneven">Losses are <strong>uneven</strong>' in report_page(uneven(), Path("runs/one"))
+
+
+@pytest.mark.parametrize(("cut_off", "opening"), [([2, 3], "Finality paused for 1,"), ([3], "Losses are uneven")])
+def test_a_long_pause_of_finality_comes_before_uneven_losses(cut_off, opening):
+    result = run("pbft", 3, fault("partition", 0, *cut_off, window_s=[0.5, 1.5]))
+    text = answer(replace(result, outcome=replace(result.outcome, kind="uneven", detail="some lost"))).text
+    assert text.startswith(opening)
+    assert "Losses are uneven: some lost. A block is final after" in text
+    assert not ("paused" in text and "Nothing new" in text), "the pause is told once"
+
+
+def test_a_study_that_expects_no_progress_opens_with_its_result():
+    rows = [row_of(run("pbft", 0.05, expect__progress=False), "", "a", 1)]
+    study = analyse(rows, "propagation.t100_ms.p50", ())
+    assert study.answer.startswith("Median propagation to 100 % is 20")
+    assert "As the scenario expects, no block became final" in study.verdict
+    assert analyse(rows, "consensus.finality_ms.p50", ()).answer.startswith("As the scenario expects, no block")
 
 
 def test_equal_miners_do_not_seem_uneven_and_a_table_of_small_ones_can():
