@@ -49,7 +49,7 @@ def notes_in(figure):
     ("values", "note"),
     [
         ([(9.1, 9.4, 9.7), (14, 21, 31)], "3 repetitions cannot tell booked from lost in median finality."),
-        ([(211, 206, 218, 207, 211, 199), (64, 81, 75, 79, 69, 139)], "5 near 75 and 1 near 139 ms"),
+        ([(211, 206, 218, 207, 211, 199), (64, 81, 75, 79, 69, 139)], "5 near 75 ms and 1 near 139 ms"),
     ],
 )
 def test_a_doubt_is_a_footnote_and_its_advice_only_a_warning(values, note):
