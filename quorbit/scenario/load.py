@@ -12,6 +12,7 @@ import msgspec
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.replica import Replica
+from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
 from quorbit.network.tables.table_files import TableError
@@ -82,6 +83,8 @@ def load_scenario(
         raise ScenarioError([f"{path}: {error}"]) from None
     except ValueError as error:
         raise ScenarioError([_syntax_error_message(path, text, error)]) from None
+    if isinstance(tables.get("study"), dict) and "committee" not in tables:
+        raise ScenarioError([_study_message(path)])
     if not to_run:
         tables.setdefault("committee", [])
     settings = [*overrides, *settings_of(set or {}, seed)]
@@ -359,9 +362,13 @@ def _find_scenario_file(path: Path) -> Path:
     return Example(name).file if name in example_names() else path
 
 
+def _study_message(path: Path) -> str:
+    return f"{path}: is a study of many runs: {command_line('quorbit', 'sweep', path)}"
+
+
 def _missing_file_message(path: Path) -> str:
     if shipped_study(path) is not None:
-        return f"{path}: is a study of many runs: quorbit sweep {path}"
+        return _study_message(path)
     names = tuple(example_names())
     name = path.as_posix().removesuffix(".toml")
     hint = did_you_mean(name, names) or did_you_mean(path.stem, names)

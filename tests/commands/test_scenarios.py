@@ -82,6 +82,12 @@ def test_a_wrong_name_is_one_sentence(name: str, why: str) -> None:
     assert caught.value.problems == (why.replace("/", os.sep),)
 
 
+def test_a_study_file_is_no_scenario(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("move.toml").write_text('[study]\nscenario = "smoke"\n')
+    assert main(["run", "move.toml"]) == 2
+    assert capsys.readouterr().err == "move.toml: is a study of many runs: quorbit sweep move.toml\n"
+
+
 # -- the list ---------------------------------------------------------------------------------------------------------
 
 

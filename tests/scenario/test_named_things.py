@@ -161,3 +161,31 @@ def test_a_client_does_not_add_its_city_to_a_committee_of_all_stations():
 def test_sky_finds_routes_between_cities(capsys):
     assert main(["sky", "smoke", "--between", "London", "gs/new-york", "--at", "0", "--json"]) == 0
     assert "gs/London" in json.dumps(json.loads(capsys.readouterr().out)["between"])
+
+
+def test_orbit_without_satellites_asks_for_a_constellation():
+    text = 'committee = [{ on = "orbit", count = 4 }]'
+    with pytest.raises(
+        ScenarioError, match='needs satellites; add a constellation, such as constellation = "starlink"'
+    ):
+        scenario_of(text)
+    assert scenario_of(text, "constellation=starlink").shell
+
+
+FIBRE = 'ground_stations = ["London", "Paris", "Tokyo", "Chicago"]\ncommittee = [{ on = "terrestrial" }]\n'
+
+
+@pytest.mark.parametrize(
+    ("text", "settings", "warns"),
+    [
+        (FIBRE, ["constellation=iridium"], True),
+        (LABORATORY, ["constellation=iridium"], True),
+        (FIBRE, ["constellation=iridium", "committee.0.on=orbit", "committee.0.count=4"], False),
+        (FIBRE, ["constellation=iridium", "network.hybrid=true"], False),
+        (FIBRE + 'constellation = "iridium"', [], False),
+    ],
+)
+def test_a_run_reports_a_constellation_that_is_set_in_vain(tmp_path, capsys, text, settings, warns):
+    (file := tmp_path / "mine.toml").write_text(text)
+    assert main(["run", str(file), "--json", "--out", str(tmp_path / "run"), "--set", "duration_s=0.5", *settings]) == 0
+    assert ("the constellation is not used" in capsys.readouterr().err) == warns

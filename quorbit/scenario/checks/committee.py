@@ -8,6 +8,7 @@ from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
 from quorbit.scenario.checks.protocol import check_own_parameters, facts_of, is_lottery
 from quorbit.scenario.cities import suggest_city
+from quorbit.scenario.constellations import ALL_SHELLS
 from quorbit.scenario.files.data_files import DelayMatrix, read_rtts
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import CommitteeTable
@@ -61,7 +62,10 @@ def _check_location(places: Places, block: CommitteeTable, path: KeyPath) -> Ite
         return
     shells = shells_of(block)
     for name in shells:
-        if places.shell(name) is None:
+        if name == ALL_SHELLS and not places.draft.shell:
+            text = 'needs satellites; add a constellation, such as constellation = "starlink", or a [[shell]]'
+            yield Mistake((*path, "on"), text, name)
+        elif places.shell(name) is None:
             names = (*(shell.name for shell in places.draft.shell), *(PLACES if isinstance(block.on, str) else ()))
             menu = ", ".join(f'"{name}"' for name in dict.fromkeys(names))
             yield Mistake((*path, "on"), f"must be one of {menu}{did_you_mean(name, names)}", name)
