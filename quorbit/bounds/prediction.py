@@ -66,6 +66,8 @@ class ScenarioBound(ReportPart, frozen=True, kw_only=True):
     """Number of crashed replicas that always leaves a quorum, if no other replica is faulty."""
     quorum: int | None = None
     """Number of votes in a quorum. Fractional stakes are scaled to integers."""
+    total_votes: int | None = None
+    """Number of votes of all replicas, in the unit of `quorum`; only if the replicas have unequal numbers of votes."""
     leaders: int | None = None
     """Number of leaders (in a DAG, proposers) over which the bounds are summarised. Null if there are no bounds per
     leader, for example if recent voters lead, who are known only during a run."""
@@ -172,6 +174,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
         tolerates_faulty=replicas_within(committee.f, committee),
         tolerates_crashed=replicas_within(committee.spare, committee),
         quorum=committee.quorum,
+        total_votes=None if committee.stakes is None else committee.total,
     )
     shape = shape_of(facts)
     if shape is None or world.network.why_no_bound or scenario.consensus.leaders != "in_turn":

@@ -68,7 +68,7 @@ _BOUND_ROWS = {
 
 def bound_table(found: ScenarioBound) -> RenderableType:
     """Format a scenario's predicted lower bounds (`found`) as the tables that `quorbit bound` prints."""
-    reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings")]
+    reported = [(key, value) for key, value in found.reported() if key not in ("title", "warnings", "total_votes")]
     summaries = [(_BOUND_ROWS.get(key, key), value) for key, value in reported if isinstance(value, Summary)]
     unit = _common_unit([value for _, value in summaries])
     title = Text(found.title or "bound", "bold")
@@ -79,7 +79,10 @@ def bound_table(found: ScenarioBound) -> RenderableType:
         spread.add_column(name, justify="right")
     _add_statistics(spread, summaries, unit)
     for key, value in reported:
-        if not isinstance(value, Summary):
+        if key == "quorum" and found.quorum and found.total_votes:
+            share = format_percent(found.quorum / found.total_votes)
+            single.add_row(key, f"{found.quorum:,} of {found.total_votes:,} votes ({share})")
+        elif not isinstance(value, Summary):
             single.add_row(*_single(key, value))
     return Group(title, "", single, "", spread) if spread.row_count else Group(title, "", single)
 

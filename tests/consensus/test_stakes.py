@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from quorbit import Result
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.zero_load import first_views
+from quorbit.cli import main
 from quorbit.consensus.tally import Ballot
 from quorbit.consensus.types import round_robin
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
@@ -144,6 +145,15 @@ def test_a_bound_tells_how_many_replicas_may_fail_whichever_they_are() -> None:
     assert tolerated(5, 3, 3, 2, 1) == (0, 0)
     assert tolerated(*(10**8,) * 9, 1) == (3, 3)
     assert tolerated(1, 1, 1, 1) == (1, 1)
+
+
+def test_a_bound_shows_a_quorum_of_scaled_stakes_with_their_total(tmp_path, capsys) -> None:
+    (file := tmp_path / "mine.toml").write_text(
+        'committee = [{ on = "laboratory", count = 6, weight = [30, 22.5, 17.5, 12, 10, 8] }]\n'
+        'network = { model = "fixed", delay_ms = 5 }'
+    )
+    assert main(["bound", str(file)]) == 0
+    assert "134 of 200 votes (67 %)" in capsys.readouterr().out
 
 
 @given(st.lists(st.integers(0, 9), min_size=1, max_size=7).filter(any))
