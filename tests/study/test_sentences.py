@@ -111,3 +111,17 @@ def test_an_overloaded_chain_has_not_stopped(more, kind):
 
     study = analyse([row("light", 3.9, 950.0, {}), row("heavy", 2.1, 310.0, more)], FINALITY, ())
     assert [(each.kind, each.variants) for each in study.caveats] == [(kind, ["heavy"])]
+
+
+@pytest.mark.parametrize(
+    ("vary", "means", "says"),
+    [
+        ([], (200, 100, 100.5), "PBFT takes 2 times as long as Raft ("),
+        ([], (200, 100, 150), "PBFT takes 2 times as long ("),
+        (["committee.count=4,8"], (200, 100, 100.5) * 2, "PBFT takes 2 times as long as Raft."),
+        (["committee.count=4,8"], (200, 100, 100.5, 200, 100.5, 100), "2 times as long as each point's leader."),
+    ],
+)
+def test_a_ratio_names_its_reference_if_several_variants_lead(vary, means, says):
+    values = [(0.99 * mean, mean, 1.01 * mean) for mean in means]
+    assert says in analyse(*rows_of([*vary, "consensus.protocol=pbft,raft,simplex"], values)).verdict

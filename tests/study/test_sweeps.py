@@ -142,8 +142,8 @@ def compared(slower: float = 1.0) -> Findings:
 def test_the_verdict_in_words() -> None:
     text = compared().verdict
     assert text.startswith("fast and even tie in median finality at 105 ± 14 ms; they may still differ by 9.5 %.")
-    assert "slow takes 2 times as long (1.95 to 2.05)." in text
-    assert "slow takes 2,000 times as long (1,950 to 2,050)." in compared(1000).verdict
+    assert "slow takes 2 times as long as fast (1.95 to 2.05)." in text
+    assert "slow takes 2,000 times as long as fast (1,950 to 2,050)." in compared(1000).verdict
     assert "even: no value in 1 of 3 repetitions (nothing was committed)" in text
     assert compared().remarks() == [
         "Intervals are 95 %, over 3 repetitions that vary the start time and the placement."

@@ -67,7 +67,7 @@ def check_form(study, rows):
     assert not re.search(r"\b(nan|inf|None)\b", f"{verdict} {as_markdown(study)} {study.describe_warnings()}")
     assert verdict.count(CAUSE) <= 1
     assert as_csv(study).count("\n") == len(study.variants) + 1
-    for low, high in re.findall(rf"times as \w+ \({NUMBER} to {NUMBER}\)", verdict):
+    for low, high in re.findall(rf"times as \w+(?: as [^(.;]+)? \({NUMBER} to {NUMBER}\)", verdict):
         assert not value_of(low) < 1 < value_of(high), "a variant that is behind has a ratio that leaves out 1"
     if study.metric == SUCCESS:
         assert not re.search(r"differ by (a factor|[\d.]+ %)", verdict)
@@ -99,6 +99,8 @@ def check_ranking(study):
         if not (points[name].failures or ranked[0].failures):
             assert value_of(ratio) == pytest.approx(points[name].mean / ranked[0].mean, rel=0.01)
             yield "ratio"
+    for name in re.findall(r"times as \w+ as ([A-F][a-f])\b", verdict):
+        assert name == ranked[0].name
     if " tie in " in verdict:
         tied = [each.mean for each in ranked if each.ties and not each.failures]
         assert all(mean == pytest.approx(ranked[0].mean, rel=0.12) for mean in tied) or ranked[0].failures

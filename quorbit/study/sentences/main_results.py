@@ -173,16 +173,25 @@ def _describe_rivals(writer: Writer, rankings: Sequence[Sequence[Contender]], fa
     for each in (each for _, *others in rankings for each in others if each.estimate.count and not each.ties):
         if factors or not untested:
             behind.setdefault(writer.design.label(each.name, factors), []).append(each)
+    reference = _name_reference(writer, rankings, factors)
     if len(behind) <= MOST_RIVALS:
-        return ", and ".join(_describe_behind(writer, name, some) for name, some in behind.items())
+        return ", and ".join(_describe_behind(writer, name, some, reference) for name, some in behind.items())
     ratios = [each.ratio for some in behind.values() for each in some]
     if any(map(math.isnan, ratios)):
         return _describe_values(writer, "the others have", [each for some in behind.values() for each in some])
     ends = f", from {next(iter(behind))} to {next(reversed(behind))}" if len(rankings) == 1 else ""
-    return writer.format_ratios("the others", ratios, plural=True) + ends
+    return writer.format_ratios("the others", ratios, plural=True, reference=reference) + ends
 
 
-def _describe_behind(writer: Writer, name: str, places: Sequence[Contender]) -> str:
+def _name_reference(writer: Writer, rankings: Sequence[Sequence[Contender]], factors: Sequence[int] | None) -> str:
+    """Name the variant that the ratios refer to. Return "" if it leads alone, because the verdict has just named it."""
+    if not Verdict.of(rankings[0], writer.comparison.repetitions).leaders[1:]:
+        return ""
+    first, *others = {writer.design.label(ranking[0].name, factors) for ranking in rankings}
+    return "each point's leader" if others else first
+
+
+def _describe_behind(writer: Writer, name: str, places: Sequence[Contender], reference: str) -> str:
     first, ratios, metric = places[0], [each.ratio for each in places], writer.metric
     if writer.comparison.repetitions > 1 and not any(each.compared for each in places):
         return f"{_describe_values(writer, f'{name} has', places)}, in too few repetitions to compare"
@@ -196,7 +205,8 @@ def _describe_behind(writer: Writer, name: str, places: Sequence[Contender]) -> 
     better = metric.has_direction and any(
         each.failures and (each.ratio > 1) == metric.more_is_better for each in places
     )
-    return f"{writer.format_ratios(name, ratios)}{interval}{', but fails more often' if better else ''}"
+    times = writer.format_ratios(name, ratios, reference=reference)
+    return f"{times}{interval}{', but fails more often' if better else ''}"
 
 
 def _describe_values(writer: Writer, who: str, contenders: Sequence[Contender]) -> str:

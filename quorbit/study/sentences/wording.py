@@ -78,13 +78,14 @@ class Writer:
         relative = " of their value" if self.unit.name == "%" and size.endswith("%") else ""
         return f"; {who} may still differ by {size}{relative}"
 
-    def format_ratios(self, who: str, ratios: Sequence[float], *, plural: bool = False) -> str:
+    def format_ratios(self, who: str, ratios: Sequence[float], *, plural: bool = False, reference: str = "") -> str:
+        than = f" as {reference}" if reference else ""
         times = " to ".join(dict.fromkeys(map(three_digits, (min(ratios), max(ratios)))))
         if self.metric.is_success:
-            return f"{who} {'succeed' if plural else 'succeeds'} {times} times as often"
+            return f"{who} {'succeed' if plural else 'succeeds'} {times} times as often{than}"
         if self.metric.label.unit in ("ms", "s"):
-            return f"{who} {'take' if plural else 'takes'} {times} times as long"
-        return f"{who} {'have' if plural else 'has'} {times} times as much"
+            return f"{who} {'take' if plural else 'takes'} {times} times as long{than}"
+        return f"{who} {'have' if plural else 'has'} {times} times as much{than}"
 
     # Doubts
 
