@@ -13,7 +13,7 @@ from dataclasses import replace
 from quorbit.consensus.byzantine.twins_schedule import RoundTracker
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part
 from quorbit.consensus.effects import Broadcast, CancelTimer, Effect, Fact, Persist, Proposed, Send, SetTimer
-from quorbit.consensus.messages import AnyPayload, Block, Message, Payload
+from quorbit.consensus.messages import AnyPayload, Block, Message
 from quorbit.consensus.replica import Payloads, Recovered
 from quorbit.consensus.types import ReplicaId
 
@@ -22,15 +22,14 @@ FIRST, SECOND = 0, 1
 
 
 def all_but_last(payloads: Payloads) -> Payloads:
-    """Wrap `payloads` to leave out each block's last transaction, so that the two twins' blocks differ."""
+    """Wrap `payloads` to leave out each block's last transaction, so that the two twins' blocks differ.
+
+    The smaller payload also comes from `payloads`, so it is valid: with `workload.block_bytes`, it is empty.
+    """
 
     def fewer(now_ns: int, max_bytes: int, parent: Block) -> AnyPayload:
         found = payloads(now_ns, max_bytes, parent)
-        if not found.count:
-            return found
-        if found.lanes:
-            return payloads(now_ns, found.size_bytes - 1, parent)
-        return Payload(found.first, found.count - 1, found.size_bytes - found.size_bytes // found.count)
+        return payloads(now_ns, found.size_bytes - 1, parent) if found.count else found
 
     return fewer
 
@@ -43,7 +42,8 @@ class Twins(Byzantine):
 
     name = "twins"
     does = (
-        "is two correct copies with one key: one talks with the victims (every second other replica), one with the rest"
+        "is two correct copies with one key: one talks with the victims (every second other replica, counted by each "
+        "target for itself) and proposes smaller blocks, one talks with the rest"
     )
     takes = ("victims", "leaders", "partitions", "votes_reach")
     groups_apart = False

@@ -90,7 +90,7 @@ class Stage:
             delta_ns=DELTA_NS,
             timeout_ns=1000,
             random=random.Random(1),
-            payloads=lambda now_ns, max_bytes, parent: Payload(parent.payload.end, now_ns, 0),
+            payloads=changes.pop("payloads", lambda now_ns, max_bytes, parent: Payload(parent.payload.end, now_ns, 0)),
             block_max_bytes=1000,
             parameters=parameters,
         )
@@ -503,9 +503,12 @@ def test_a_private_attack_publishes_when_others_think_they_are_final() -> None:
 
 
 def test_two_copies_with_one_key_talk_to_different_replicas() -> None:
-    stage = Stage("twins", victims=(0, 2), begin_ns=10, end_ns=20)
+    def one_byte_each(now_ns: int, max_bytes: int, parent: Block) -> Payload:
+        return Payload(0, min(now_ns, max_bytes), min(now_ns, max_bytes))
+
+    stage = Stage("twins", victims=(0, 2), begin_ns=10, end_ns=20, payloads=one_byte_each)
     first, second = Puppet.made
-    assert second.seat.payloads(5, 0, GENESIS).count == first.seat.payloads(5, 0, GENESIS).count - 1
+    assert second.seat.payloads(5, 9, GENESIS).count == first.seat.payloads(5, 9, GENESIS).count - 1 == 4
     # In the window each hears its own part, and speaks to it.
     stage.hears(0, VOTE, 12)
     stage.hears(3, VOTE, 12)

@@ -155,6 +155,16 @@ def test_more_twins_than_f_break_agreement_without_any_attacking_code(protocol: 
     assert "agreement" in failed(result)
 
 
+@pytest.mark.parametrize("workload", [{"block_bytes": 1000}, {"transactions_per_s": 200}], ids=["full", "arriving"])
+def test_both_twins_propose_valid_blocks(workload: dict[str, int]) -> None:
+    """The second copy has three of the four replicas on its side, so the chain continues with its blocks."""
+    twins = byzantine("twins", 1, victims=["replica/0", "replica/2"])
+    result = run("tendermint", twins, n=4, duration_s=1.0, workload=workload)
+    blocks = result.blocks.to_pylist()
+    assert any(block["proposer"] == 1 and block["final"] for block in blocks)
+    assert not failed(result)
+
+
 @pytest.mark.validate
 def test_what_adversaries_say_of_themselves_counts_for_nothing() -> None:
     """They hold, adopt and commit nothing; blocks are final without them."""

@@ -262,8 +262,9 @@ class Node:
 
     def _payload(self, now_ns: int, max_bytes: int, parent: Block) -> Payload:
         """Return a payload that differs from call to call, so that two proposals on one parent are different blocks."""
-        self._payloads += 1
-        count = 1 + self._payloads % 7
+        if max_bytes >= 7:  # with less, a twin is asking for a smaller version of the last payload
+            self._payloads += 1
+        count = min(1 + self._payloads % 7, max_bytes)
         return Payload(parent.payload.end, count, count)
 
     def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:

@@ -128,5 +128,5 @@ def _payload(now_ns: int, max_bytes: int, parent: Block) -> Payload:
 
     The payload equals that of an ordinary run, so that a failing test case can be repeated with `quorbit run`.
     """
-    count = 1 if now_ns else 0
+    count = min(1, max_bytes) if now_ns else 0
     return Payload(parent.payload.end, count, count)
