@@ -43,6 +43,8 @@ EVICTION_DIVISOR = 16
 """A full table evicts 1 in this many entries at once, because choosing them requires a scan of the whole table."""
 
 _FETCH = "fetch"
+_TIMED_BLOCKS = 8
+"""The number of blocks in `_FetchState.known_ns`. A leader extends one of the last few."""
 
 
 @dataclass(slots=True)
@@ -87,6 +89,8 @@ class _FetchState:
     orphans: dict[BlockId, _Missing] = field(default_factory=dict)
     timer_ns: int = 0
     """The time at which the fetch timer fires."""
+    known_ns: BoundedDict[BlockId, int] = field(default_factory=lambda: BoundedDict(_TIMED_BLOCKS))
+    """The times at which this replica first heard of the latest blocks."""
 
 
 def _choose_evictions(table: Mapping[BlockId, _Missing]) -> list[BlockId]:
@@ -186,6 +190,7 @@ class ChainReplica(Replica):
             if awaited is None or awaited.parent is None:
                 self.emit(Persist(block.id, block))
             self.emit(Held(block))
+            fetching.known_ns.keep(block.id, self.now_ns)
             fetching.quota.held_bytes += block_bytes(block)
             fetching.proposed.pop(block.id, None)
             if awaited is not None:
@@ -206,6 +211,14 @@ class ChainReplica(Replica):
         else:
             self.reject(sender, Reason.INVALID_TRANSACTIONS)
         return valid
+
+    def _interval_start_ns(self, parent: Block, seen_ns: int) -> int:
+        """Return the time from which a leader counts the block interval before it extends `parent`.
+
+        `seen_ns` is when it last handled a proposal. That is an earlier block's if `parent` was fetched, came after
+        the votes for it, or came too late for a vote. The interval then counts from the first news of `parent`.
+        """
+        return max(seen_ns, self._fetching.known_ns.get(parent.id, 0))
 
     def on_held(self, block: Block) -> None:
         """A hook that is called for each block that joins the block tree. It is called for a parent before its
@@ -231,6 +244,7 @@ class ChainReplica(Replica):
         """
         missing = self._missing.get(block_id) or self._orphans.get(block_id)
         if missing is None:
+            self._fetching.known_ns.keep(block_id, self.now_ns)
             due_ns = self.now_ns + self.delta_ns
             if not self._missing or due_ns < self._fetching.timer_ns:
                 self._set_fetch_timer(due_ns)

@@ -313,7 +313,8 @@ class ChainedReplica(ChainReplica):
         payload = self.payload_for(parent)
         above_final = self.tree.ancestors(parent, self.tree.final.height)
         urgent = payload.count > 0 or any(block.payload.count for block in above_final)
-        pace_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._parent_seen_ns, urgent)
+        previous_ns = self._interval_start_ns(parent, self._parent_seen_ns)
+        pace_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, previous_ns, urgent)
         if wait_ns := self._hold_back_ns() or pace_ns or max(0, self.choose_wait_ns(self.now_ns - self._turn_began_ns)):
             self.emit(SetTimer(_PROPOSE, wait_ns))
             return

@@ -240,7 +240,8 @@ class NotarizingReplica(ChainReplica):
         payload = self.payload_for(parent)
         unfinished = any(block.payload.count for block in self.tree.ancestors(parent, self.tree.final.height))
         urgent = payload.count > 0 or unfinished
-        wait_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, self._parent_seen_ns, urgent)
+        previous_ns = self._interval_start_ns(parent, self._parent_seen_ns)
+        wait_ns = self._pace.wait_ns(self.now_ns, self._turn_began_ns, previous_ns, urgent)
         wait_ns = wait_ns or max(0, self.choose_wait_ns(self.now_ns - self._turn_began_ns))
         if wait_ns:
             self.emit(SetTimer(_PROPOSE, wait_ns))

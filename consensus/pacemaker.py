@@ -14,7 +14,9 @@ class BftParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_
     """The keys that a scenario may set for every leader-based protocol."""
 
     block_interval_ms: Annotated[float, Varied("Pacing")] = 0
-    """Minimum time between two blocks; 0 proposes as soon as the protocol allows."""
+    """Minimum time between a block and the next in its chain; 0 proposes as soon as the protocol allows. Where leaders
+    rotate, each counts from when it heard of the previous block. A leader's first block may come sooner after a
+    restart, in a new epoch, and after a change of leader in pbft, orbitbft and raft."""
     propose_empty: Annotated[bool, Refines("Pacing")] = True
     """If false, a leader that has no transactions to propose waits for some."""
 

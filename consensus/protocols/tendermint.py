@@ -328,7 +328,8 @@ class Tendermint(ChainReplica):
             parent = self.tree.final
             payload = self.payload_for(parent)
             ready_ns = self._turn_began_ns + self._timeouts.commit_wait_ns(self.round_of(self.view))
-            pace_ns = self._pace.wait_ns(self.now_ns, ready_ns, self._seen_ns, payload.count > 0)
+            previous_ns = self._interval_start_ns(parent, self._seen_ns)
+            pace_ns = self._pace.wait_ns(self.now_ns, ready_ns, previous_ns, payload.count > 0)
             if wait_ns := max(pace_ns, ready_ns - self.now_ns, self.choose_wait_ns(self.now_ns - self._turn_began_ns)):
                 self.emit(SetTimer(_PACE, wait_ns))
                 return
