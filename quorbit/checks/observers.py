@@ -235,6 +235,8 @@ def _too_many_byzantine_warning(setup: Setup, voters: Sequence[int]) -> Iterator
     nothing = "the protocol promises nothing"
     if len(faulty) == committee.n:  # perhaps one after the other
         nothing += ", and no honest replica is left to commit"
+    else:
+        nothing += ", so passed checks do not show that it is safe"
     if setup.facts.reverts:
         power = sum(committee.weights[each] for each in faulty) / sum(committee.weights)
         if power >= 0.5:

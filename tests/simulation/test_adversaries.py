@@ -103,8 +103,8 @@ def test_more_than_f_break_agreement(protocol: str) -> None:
     assert "agreement" in failed(result)
     assert result.ok
     assert (
-        "2 of n = 4 replicas are Byzantine, more than f = 1: the protocol promises nothing"
-        in result.to_dict()["warnings"]
+        "2 of n = 4 replicas are Byzantine, more than f = 1: the protocol promises nothing,"
+        " so passed checks do not show that it is safe" in result.to_dict()["warnings"]
     )
 
 
