@@ -65,7 +65,7 @@ def bucket_median(values_ms: FloatArray) -> float:
     return float(np.interp(0.5, shares, BUCKETS_MS))
 
 
-def _arrival_p95_ms(result: Result) -> float:
+def arrival_p95_ms(result: Result) -> float:
     """Return the statistic `arrival_p95`. A block that never arrived counts as infinitely late."""
     proposed_ns = result.blocks["proposed_ns"].to_numpy()[result.arrivals["row"].to_numpy()]
     took_ns = np.nan_to_num(result.arrivals["held_ns"].to_numpy() - proposed_ns, nan=math.inf)
@@ -89,7 +89,7 @@ class Probe(msgspec.Struct, frozen=True):
             return simulate(scenario, sky=world), self._round_trips_ms(world)
         if self.statistic == "arrival_p95":
             result = simulate(scenario, sky=world)
-            return result, _arrival_p95_ms(result)
+            return result, arrival_p95_ms(result)
         # Omitting uncommitted blocks would bias the statistic. Statistics named `pair_*` cover all (transaction,
         # replica) pairs. They need a scenario without clients or batches, in which every replica commits that is
         # up at the end.

@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.protocol_registry import check_one_version, import_class
-from quorbit.node.protocol_source import loaded_source
+from quorbit.node.protocol_source import is_ours, loaded_source
 from quorbit.result.model import Result
 from quorbit.study.metric import is_function
 from quorbit.study.metrics.direction import split_direction
@@ -45,6 +45,8 @@ class MetricFunction:
         found = getattr(sys.modules[module], attribute, None) if unknown else _import(name, folder)
         if not callable(found):
             raise ValueError(f"metric {name!r} is not a function")
+        if is_ours(module):  # each run's key has the hash of Quorbit's source
+            return cls(name, "built in", folder)
         if unknown or (source := loaded_source(module)) is None:
             return cls(name, secrets.token_hex(16), held=found)
         contents = sorted((each, content) for each, (_, content) in source.files.items())
