@@ -28,7 +28,7 @@ PICTURES: Final = ROOT / "docs/pictures"
 PHONE_WIDTH_MM: Final = "105"
 """The width of the claims' charts, at which their labels stay readable on a phone."""
 BLOCK: Final = re.compile(
-    r"(<!-- (\w+): printed by (quorbit sweep [\w/]+(?: --metric [\w.]+)?|python -m benchmarks\.\w+)[^\n]*-->\n)"
+    r"(<!-- (\w+): printed by ([^;\n]+); `make studies` writes it -->\n)"
     r".*?(<!-- /\2 -->)",
     re.DOTALL,
 )
@@ -64,8 +64,7 @@ def main(names: Collection[str]) -> int:
 
 @cache
 def printed(command: str) -> str:
-    """Run `command`, which is `quorbit sweep STUDY` or a benchmark module, and return the Markdown table that it
-    prints."""
+    """Run `quorbit sweep STUDY` or `python -m MODULE`, and return the Markdown table that it prints."""
     program, *words = command.split()
     words = ["-m", program, *words, "--format", "markdown"] if program == "quorbit" else words
     done = subprocess.run([sys.executable, *words], check=True, stdout=subprocess.PIPE, text=True, cwd=ROOT)

@@ -8,6 +8,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     "Real chains": {
         **dict.fromkeys(("bitcoin", "cardano", "cosmos_hub"), 5),
         **dict.fromkeys(("ethereum", "ethereum_weak_links", "ethereum_split"), 15),
+        "miner_in_orbit": 10,
     },
     "On an ideal network": {"starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
     "Applications": {"ledger": 3},
@@ -51,6 +52,12 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         "few_satellites": 200,
     },
     "Claims about chains in orbit": {
+        "claims/orbit_cosmos_hub": 120,
+        **dict.fromkeys(("claims/orbit_ethereum", "claims/orbit_miner", "claims/dish_cardano"), 200),
+        **dict.fromkeys(("claims/orbit_bitcoin", "claims/orbit_cardano"), 700),
+        "claims/dish_ethereum": 1200,
+        "claims/location_changes": 200,
+        "claims/relay_remedies": 900,
         "claims/data": 5,
         **dict.fromkeys(("claims/location", "claims/starlink_models"), 40),
         **dict.fromkeys(("claims/lasers", "claims/reversals"), 120),

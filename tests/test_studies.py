@@ -1,11 +1,13 @@
-"""The tables of protocols are what the studies print, and nobody is missing."""
+"""The tables in the docs are what the studies print, and nobody is missing."""
 
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import pytest
 
+from benchmarks import findings
 from benchmarks.studies import BLOCK, PAGES
 from quorbit import load_scenario
 from quorbit.example_menu import STUDIES
@@ -14,6 +16,8 @@ from quorbit.protocol import Committee
 from quorbit.scenario.models import label_of
 from quorbit.study.comparison import Comparison
 from quorbit.study.network_variants import worlds_of
+from quorbit.study.plan import plan_study
+from quorbit.study.ranking import Estimate
 from quorbit.study.row import run_jobs
 from quorbit.study.study_file import read_study
 from quorbit.study.sweep import Sweep
@@ -81,3 +85,45 @@ def test_a_setting_of_a_named_variant_is_reported_under_that_name():
     (varied,) = variants_of(["shell.0.isl=none"])
     assert named.settings[0].said == 'variant "No lasers": shell.0.isl=none'
     assert varied.settings[0].said == "--vary shell.0.isl=none"
+
+
+@pytest.mark.parametrize(
+    ("filed", "flown", "answer"),
+    [
+        ((70, 80), (85, 94), "gains"),
+        ((106, 110), (150, 170), "loses"),
+        ((70, 80), (150, 170), "not known"),
+        ((102, 110), (150, 170), "not known"),  # it overlaps the interval on the ground
+        ((99.5, 100.5), (99.8, 100.9), "no change"),
+    ],
+)
+def test_orbit_gains_or_loses_only_under_both_models(filed, flown, answer):
+    orbit = [Estimate((low + high) / 2, low, high, 6) for low, high in (filed, flown)]
+    assert findings.judge(Estimate(100, 95, 105, 6), orbit) == answer
+
+
+@pytest.mark.validate
+def test_a_table_of_changes_has_ratios_to_its_first_row(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "changes.toml").write_text(
+        """
+        [study]
+        scenario = "smoke"
+        set = ["consensus.protocol=simplex", "duration_s=4"]
+        repeat = 2
+        columns = { "Block interval (ms)" = "consensus.block_interval_ms.p50" }
+
+        [study.variants.Pace]
+        Slow = ["consensus.parameters={block_interval_ms=1000}"]
+        Fast = ["consensus.parameters={block_interval_ms=500}"]
+        """
+    )
+    header, _, first, second = findings.ratios("changes.toml").splitlines()
+    assert (header, first) == ("| Pace | Block interval |", "| Slow | 1 |")
+    assert float(second.split()[3]) == pytest.approx(0.5, abs=0.06)
+
+
+@pytest.mark.validate
+def test_a_study_with_a_function_of_quorbit_reuses_its_runs():
+    first, second = (plan_study(Path("claims/orbit_ethereum"), {}).jobs(1) for _ in range(2))
+    assert [job.key for job in first] == [job.key for job in second]

@@ -130,7 +130,7 @@ def test_running_solana_names_its_protocol():
 def test_the_scenarios_of_the_manual_load(tmp_path):
     page = (Path(__file__).parents[2] / "docs/real-chains.md").read_text("utf-8")
     shown = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
-    assert len(shown) == 5
+    assert len(shown) == 4
     for text in shown:
         (tmp_path / "shown.toml").write_text(text, encoding="utf-8")
         assert load_scenario(tmp_path / "shown.toml").real_chain is not None
