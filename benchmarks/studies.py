@@ -32,6 +32,8 @@ BLOCK: Final = re.compile(
     r".*?(<!-- /\2 -->)",
     re.DOTALL,
 )
+LEFT_OUT: Final = re.compile(r"^(\d+ repetitions |.+: replica \d+ committed nothing ).*\n+", re.MULTILINE)
+"""Notes under a table on its ranking and on single replicas. The pages say in their own words what is uncertain."""
 
 
 def main(names: Collection[str]) -> int:
@@ -68,7 +70,7 @@ def printed(command: str) -> str:
     program, *words = command.split()
     words = ["-m", program, *words, "--format", "markdown"] if program == "quorbit" else words
     done = subprocess.run([sys.executable, *words], check=True, stdout=subprocess.PIPE, text=True, cwd=ROOT)
-    return done.stdout.strip() + "\n"
+    return LEFT_OUT.sub("", done.stdout).strip() + "\n"
 
 
 def draw(study: str) -> None:
