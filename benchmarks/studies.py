@@ -32,8 +32,10 @@ BLOCK: Final = re.compile(
     r".*?(<!-- /\2 -->)",
     re.DOTALL,
 )
-LEFT_OUT: Final = re.compile(r"^(\d+ repetitions |.+: replica \d+ committed nothing ).*\n+", re.MULTILINE)
-"""Notes under a table on its ranking and on single replicas. The pages say in their own words what is uncertain."""
+LEFT_OUT: Final = re.compile(
+    r"^(\d+ repetitions |.+: replica \d+ committed nothing |Blocks are mined at ).*\n+", re.MULTILINE
+)
+"""Notes under a table on its ranking, on single replicas and on the block interval. The pages have their own words."""
 
 
 def main(names: Collection[str]) -> int:
