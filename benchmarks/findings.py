@@ -94,14 +94,14 @@ def chains() -> str:
         rows.append(
             [
                 figure.label,
-                _as_range([_measured(paper) for paper in figure.papers], decimals) or "–",
-                f"{ground.mean:,.{decimals}f} {interval}".strip(),
-                _as_range(ends, decimals),
                 judge(ground, orbit),
+                _as_range(ends, decimals),
+                f"{ground.mean:,.{decimals}f} {interval}".strip(),
+                _as_range([_measured(paper) for paper in figure.papers], decimals) or "–",
             ]
         )
-    header = ["Figure", "Measured on the ground", "Simulated on the ground", "Simulated in orbit", "Answer"]
-    return markdown_table(header, rows, trailing=1)
+    header = ["Figure", "Answer", "Simulated in orbit", "Simulated on the ground", "Measured on the ground"]
+    return markdown_table(header, rows, names=2)
 
 
 def _estimate(comparison: Comparison, *levels: str) -> Estimate:
