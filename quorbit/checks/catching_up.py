@@ -159,7 +159,10 @@ def _sources(setup: Setup, backlog: _Backlog) -> dict[ReplicaId, int]:
 def _undisturbed_since_ns(setup: Setup, backlog: _Backlog, retry_ns: int) -> int:
     """Return the time from which the host and a quorum were up, and no fault kept it from learning of its backlog."""
     first_ns, until_ns = backlog.first_ns, backlog.until_ns
-    since_ns = max(int(first_ns[0]), _up_since_ns(setup, backlog.host, until_ns), _calm_since_ns(setup, until_ns))
+    if calm_ns := _calm_since_ns(setup, until_ns):
+        # A fetch cannot tell lost answers from slow ones, so its last request may have the longest timeout.
+        calm_ns += Timing.of(setup.config.delta_ns).turn_ns
+    since_ns = max(int(first_ns[0]), _up_since_ns(setup, backlog.host, until_ns), calm_ns)
     if since_ns >= until_ns:
         return until_ns
     sources = _sources(setup, backlog)

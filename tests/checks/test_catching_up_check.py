@@ -10,7 +10,9 @@ from quorbit.consensus.epochs.chain_server import ChainServer
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.fuzz.trial import attempt
 from quorbit.protocol import Fetch
+from tests.laboratory import constant
 from tests.simulation.runs import crash, partition
+from tests.simulation.test_view_changes import run
 
 pytestmark = pytest.mark.falls_behind
 
@@ -104,3 +106,28 @@ def test_gossip_that_takes_several_times_delta_is_no_backlog():
 def test_a_replica_that_never_catches_up_is_named_with_gossip_too():
     network = {"model": "fixed", "delay_ms": 5, "dissemination": "gossip"}
     assert "replica 3 at lab/3 stayed behind" in warning(serving_from(9), network=network)
+
+
+def test_a_request_that_a_fault_lost_may_wait_for_the_longest_timeout():
+    """Losses raise replica 0's timeout to 32Δ, and the last of them hits its request at 1.87 s."""
+
+    def fault(kind, window_s, replicas, **more):
+        return {"kind": kind, "window_s": window_s, "target": [f"replica/{each}" for each in replicas], **more}
+
+    result = run(
+        "quorbit.starter.my_protocol:MyProtocol",
+        constant(6, 7),
+        3.0,
+        fault("partition", [0.001, 1.064], [4, 2, 5, 1]),
+        fault("partition", [0.226, 0.577], [5, 0, 4]),
+        fault("loss", [0.2, 1.906], [1, 5, 0, 3, 4], rate=0.5),
+        fault("loss", [0.15, 1.415], [3, 5], rate=0.5),
+        parameters={"block_interval_ms": 10},
+        delta_ms=20,
+        seed=86,
+        compute={"signatures": "modelled", "sign_us": 500, "verify_us": 0},
+        workload={"transactions_per_s": 50},
+    )
+    commits = (row for row in result.arrivals.to_pylist() if row["replica"] == 0 and row["committed_ns"])
+    assert 2.4e9 < min(row["committed_ns"] for row in commits) < 2.6e9
+    assert not catching_up_failures(result.warnings)
