@@ -49,6 +49,8 @@ PAGE = re.compile(r"\]\(([\w/-]+)\.md\)")
 """A link to a page, and to no section of one."""
 SENTENCES = {"meaning", "sets", "because"}
 """The headings of the references' columns that hold sentences."""
+MOST_COLUMNS = 4
+"""On a phone, a table with more columns shows each row as a list. Its last columns would be out of sight."""
 DEMO_LINK = '<p>See a result without installing anything: <a href="demo/report.html">the report of the demo</a>.</p>'
 
 
@@ -96,6 +98,25 @@ def mark_sentences(app: Sphinx, page: nodes.document) -> None:
                     cell["classes"].append("sentence")
 
 
+def label_wide_tables(_app: Sphinx, page: nodes.document) -> None:
+    """Repeat a wide table's headings in its cells, for phones. The style sheet hides these labels elsewhere."""
+    for table in page.findall(nodes.table):
+        head, *rows = (list(row.findall(nodes.entry)) for row in table.findall(nodes.row))
+        if len(head) <= MOST_COLUMNS or "has-sentences" in table["classes"]:
+            continue
+        table["classes"].append("stacked")
+        for row in rows:
+            for heading, cell in zip(head[1:], row[1:], strict=True):
+                cell.insert(0, nodes.paragraph(text=heading.astext(), classes=["heading"]))
+
+
+def mark_options(_app: Sphinx, page: nodes.document) -> None:
+    """Mark options such as `--steps`, so that no line breaks after their hyphens."""
+    for code in page.findall(nodes.literal):
+        if re.fullmatch(r"--[\w-]+( \w+)?", code.astext()):
+            code["classes"].append("option")
+
+
 def make_first_page(app: Sphinx, exception: Exception | None) -> None:
     """Servers look for `index.html`."""
     if exception is None:
@@ -114,5 +135,7 @@ def setup(app: Sphinx) -> None:
     """Called by Sphinx."""
     app.connect("source-read", complete)
     app.connect("doctree-read", mark_sentences)
+    app.connect("doctree-read", label_wide_tables)
+    app.connect("doctree-read", mark_options)
     app.connect("build-finished", make_first_page)
     app.connect("build-finished", add_demo_report)

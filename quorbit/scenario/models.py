@@ -439,8 +439,8 @@ class Scenario(Table):
     ground_stations: Annotated[Stations | None, Label("Ground stations"), QUESTION] = None
     """CSV of further ground stations, with the columns name, latitude_deg, longitude_deg and, if wanted, altitude_m,
     elevation_mask_deg, access_delay_ms, access_jitter_ms, up_mbps, down_mbps, weight, operator and id. Or a list of
-    known cities, such as ["Tokyo", "London"], or "cities" for all 50. Loading reads it into `ground_station` and leaves
-    this key empty."""
+    known cities, such as `["Tokyo", "London"]`, or "cities" for all 50. Loading reads it into `ground_station` and
+    leaves this key empty."""
     network: Network = Field(default_factory=Network.model_construct)
     """Links, rates and delays."""
     workload: Workload = Field(default_factory=Workload.model_construct)
