@@ -228,7 +228,7 @@ class Comparison:
         """Average a lower bound as the measured times are: geometrically, and over the same runs.
 
         Returns None if the bound does not hold, because of blocks that its check skips. With random delays it is an
-        estimate, which the runs may undercut by chance.
+        estimate, which the runs may undercut at random.
         """
         runs = [row.numbers for row in self.runs[name] if row.ok and self.metric.key in row.numbers]
         bounds = np.array([run.get(key, math.nan) for run in runs])
