@@ -216,8 +216,9 @@ def test_any_flood_is_the_same(seed: int, runs: Runs) -> None:
     assert_same(*runs.both(make_scenario(draw_flood(random.Random(seed)))))
 
 
+# In the last two, a connection delivers a block and then its parent in the same nanosecond.
 @pytest.mark.quick_cases(2)
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [*range(12), 1010, 1021])
 def test_any_gossip_and_any_transport_is_the_same(seed: int, runs: Runs) -> None:
     assert_same(*runs.both(make_scenario(draw_realistic(random.Random(seed)))))
 

@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 
 from quorbit.consensus.messages import GENESIS, Block
-from quorbit.network.arrays import FAR_NS, IntArray
+from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
 
 MISSING_BLOCK: Final = "a miner requests a missing block"
 
@@ -57,7 +57,7 @@ class ArrivalTable:
         joined_ns, by = came_ns, np.full(len(came_ns), row)
         if parent >= 0:
             ready_ns = self.joined_ns[parent]
-            early = came_ns < ready_ns
+            early = self._arrives_before_ancestor(parent, came_ns, turns)
             if early.any():
                 asks_ns = came_ns + self._delta_ns
                 if (early & (asks_ns <= ready_ns) & (asks_ns <= self.until_ns)).any():
@@ -72,6 +72,15 @@ class ArrivalTable:
         last_ns = int(came_ns.max(initial=0, where=came_ns < FAR_NS))
         self.last_ns.append(max(last_ns, self.last_ns[-1] if row else 0))
         self._highest.append(max(block.height, self._highest[-1] if row else 0))
+
+    def _arrives_before_ancestor(self, parent: int, came_ns: IntArray, turns: IntArray) -> BoolArray:
+        """Return for each miner whether a child of the block in row `parent` arrives before one of its ancestors."""
+        ready_ns = self.joined_ns[parent]
+        early = came_ns < ready_ns
+        # A connection can deliver several blocks in the same nanosecond, in any order of heights.
+        for miner in np.flatnonzero((came_ns == ready_ns) & (came_ns < FAR_NS)).tolist():
+            early[miner] = turns[miner] < self.turns[self.by[parent][miner]][miner]
+        return early
 
     def truncate_from(self, row: int) -> None:
         """Delete the block in `row` and all later blocks."""
