@@ -286,6 +286,32 @@ def test_busy_cpus_that_do_two_things_at_once_need_events(
     assert runs.ended == 0
 
 
+RELAYED = {
+    "committee": [{"on": "laboratory", "count": 4}],
+    "network": {"model": "fixed", "delay_ms": 0, "dissemination": "gossip", "gossip": {"push": 2, "retry_ms": 0}},
+}
+"""Four who relay each other's blocks at once."""
+PAIRED = {
+    "shell": [SHELL],
+    "committee": [{"on": "s", "select": "first", "count": 3}] * 2,
+    "network": FLOOD["network"] | {"isl_rate_gbps": float("inf")},
+}
+"""Two miners on each of three satellites, between which every block takes equally long."""
+
+
+@pytest.mark.parametrize(
+    ("tables", "seed", "reason"),
+    [(RELAYED, 35, "finds its next block while its CPU is busy"), (PAIRED, 6, "on its sender's node just as")],
+)
+def test_a_block_that_waited_for_the_cpu_and_ties_with_a_message_needs_events(
+    tables: dict[str, Any], seed: int, reason: str, runs: Runs
+) -> None:
+    compute = {"signatures": "modelled", "sign_us": 0, "verify_us": 4_000}
+    lazy, events = runs.both(scenario_of(tables, {"compute": compute, "seed": seed}, interval_s=0.01))
+    assert_same(lazy, events)
+    assert reason in lazy.engine.ruled_out
+
+
 CRASH = {"fault": [{"kind": "crash", "target": "replica/3", "window_s": [20, 40]}]}
 LOSSES = {"network": FIXED["network"] | {"loss": 0.01}}
 JITTER = {

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import FAR_NS, BoolArray
+from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.batch import BatchArrivals, BlockBatch
 from quorbit.virtual.batched_mining.flood_arrays import FIRST_TURN, FloodArrays, LinkCrossings
 from quorbit.virtual.batched_mining.flood_counters import FloodCounters
@@ -54,7 +54,21 @@ class BatchedFlood:
             came_ns[block, beside], turns[block, beside] = at_ns + self._within_ns[me], FIRST_TURN - 1
             came_ns[block, self._links.cut_off(at_ns, int(self._senders[me]))] = FAR_NS
             turns[block, me] = 0
+        self._check_local_copies(mined, came_ns)
         return BatchArrivals(came_ns, turns, flooding.over_ns)
+
+    def _check_local_copies(self, mined: BlockBatch, came_ns: IntArray) -> None:
+        """Raise `NeedsEventsError` if a block reaches a miner on its sender's node just as another block arrives.
+
+        Busy CPUs cause such ties. Local copies have no sequence numbers of their own, which would break them.
+        """
+        local_ns = mined.at_ns + self._within_ns[mined.miner]
+        shares_node = np.bincount(self._senders)[self._senders[mined.miner]] > 1
+        if not shares_node.any():
+            return
+        times_ns = np.concatenate((local_ns, came_ns[came_ns != local_ns[:, None]]))
+        if np.isin(times_ns, local_ns[shares_node]).sum() > shares_node.sum():
+            raise NeedsEventsError("a block reaches a miner on its sender's node just as another block arrives")
 
     def forget(self, rows: BoolArray) -> None:
         """Discard the link traffic that was recorded for some blocks. `rows` is a boolean mask over all blocks."""

@@ -15,7 +15,7 @@ from quorbit.consensus.messages import GENESIS
 from quorbit.network.arrays import FAR_NS
 from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import ArrivalTable
+from quorbit.virtual.batched_mining.arrival_table import ArrivalTable, NeedsEventsError
 from quorbit.virtual.batched_mining.cpu_times import free_ns
 from quorbit.virtual.batched_mining.fixed_point import ReportProgress
 from quorbit.virtual.batched_mining.mined_blocks import MinedBlock, Timers, make_block
@@ -99,12 +99,15 @@ def mine_in_order(
     """Mine one block at a time, and return the table of arrival times, the blocks, and the time when the run ended."""
     config, mined_blocks = machine.setup.config, list[MinedBlock]()
     arrivals = KnownArrivals(machine) if machine.setup.messaging.arrivals_known else GossipedArrivals(machine)
-    known = arrivals.known
+    known, last_sent_ns = arrivals.known, dict[int, int]()
     while (timer := timers.next)[0] <= config.duration_ns:
         due_ns, me, instant = timer
         reached_ns = arrivals.advance(due_ns - 1)
         if machine.clock.stopped:
             return known, mined_blocks, reached_ns
+        # A timer that waited for the miner's previous block is not random, so it can tie with that block's messages.
+        if due_ns == last_sent_ns.get(me) == machine.clock.next_ns:
+            raise NeedsEventsError("a miner finds its next block while its CPU is busy")
         now_ns = free_ns(config.cpu, known, me, due_ns)
         tip = known.tip(me, due_ns)
         mined_block = make_block(machine, known.blocks[tip] if tip >= 0 else GENESIS, me, instant, now_ns)
@@ -113,6 +116,7 @@ def mine_in_order(
         )
         arrivals.add(mined_block, tip, due_ns)
         mined_blocks.append(mined_block)
+        last_sent_ns[me] = mined_block.sent_ns
         timers.go_on(now_ns)
         report_progress(due_ns, len(mined_blocks))
     return known, mined_blocks, arrivals.advance(config.duration_ns)
