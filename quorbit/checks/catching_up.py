@@ -17,8 +17,9 @@ from quorbit.checks.observers import Watch
 from quorbit.consensus.fetcher import MAX_ANSWER_BYTES, Timing, block_bytes
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import Block
+from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
 from quorbit.network.delivery.faults import NETWORK_FAULTS
@@ -52,7 +53,7 @@ class _Backlog(NamedTuple):
     is_voter: bool
     blocks: Sequence[Block]
     first_ns: IntArray
-    """The time of each block's first commit."""
+    """The time of each block's first commit or, in a mined chain, of the next news from an honest miner."""
     until_ns: int
     """The time at which the host committed the last of them, or at which the run ended."""
     lacking: int
@@ -108,6 +109,8 @@ def _backlogs(setup: Setup, watch: Watch, metrics: BlockMetrics, retry_ns: int) 
         return
     committed_ns, blocks = ledger.committed_ns, [ledger.blocks[row] for row in rows.tolist()]
     first_ns = committed_ns.min(axis=1, where=committed_ns != NOT_YET, initial=NEVER_NS)[rows]
+    if isinstance(setup.facts.shape, Lottery):
+        first_ns = _next_honest_news_ns(setup, ledger, first_ns, end_ns)
     epoch = 0 if watch.router is None else watch.router.current
     begin = sum(epoch_of(block) < epoch for block in blocks) if epoch else 0
     tables = [(_voters(setup, epoch), True, begin, committed_ns, rows[begin:])]
@@ -129,12 +132,29 @@ def _backlogs(setup: Setup, watch: Watch, metrics: BlockMetrics, retry_ns: int) 
                     )
 
 
+def _next_honest_news_ns(setup: Setup, ledger: Ledger, times_ns: IntArray, end_ns: int) -> IntArray:
+    """Return for each time when an honest miner next makes the longest chain longer, or `end_ns` if none does.
+
+    Only such a block is sure to tell a host what it lacks, because a Byzantine miner can withhold its own.
+    """
+    news_ns, highest = [], 0
+    for block, proposed_ns in zip(ledger.blocks, ledger.proposed_ns.tolist(), strict=True):
+        if block.height > highest and block.proposer in setup.honest:
+            news_ns.append(proposed_ns)
+        highest = max(highest, block.height)
+    ordered_ns = np.array([*sorted(news_ns), end_ns], np.int64)
+    return ordered_ns[np.searchsorted(ordered_ns[:-1], times_ns)]
+
+
 def _late_spans(own_ns: IntArray, first_ns: IntArray, retry_ns: int, end_ns: int) -> Iterator[tuple[slice, int, int]]:
     """Yield each run of blocks that a host committed late, the time at which it ended, and how many are lacking."""
     # A new voter skips the blocks before its snapshot, so a later block counts for them.
     reached_ns = np.minimum.accumulate(np.where(own_ns == NOT_YET, NEVER_NS, own_ns)[::-1])[::-1]
     late = np.minimum(reached_ns, end_ns) > first_ns + retry_ns
-    for begin, end in np.flatnonzero(np.diff(late, prepend=False, append=False)).reshape(-1, 2).tolist():
+    # A run of late blocks ends where the host has caught up before it could know of the next block.
+    continues = np.concatenate(([False], late[:-1] & late[1:] & (reached_ns[:-1] > first_ns[1:]), [False]))
+    begins, ends = np.flatnonzero(late & ~continues[:-1]), np.flatnonzero(late & ~continues[1:]) + 1
+    for begin, end in zip(begins.tolist(), ends.tolist(), strict=True):
         if end - begin >= FEW_BLOCKS:
             lacking = int((reached_ns[begin:] == NEVER_NS).sum()) if reached_ns[end - 1] == NEVER_NS else 0
             # The last few may wait for the chain to go on.

@@ -7,6 +7,7 @@ import pytest
 from quorbit import make_scenario, simulate
 from quorbit.checks.catching_up import CATCHING_UP, catching_up_failures
 from quorbit.consensus.epochs.chain_server import ChainServer
+from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.fuzz.trial import attempt
 from quorbit.protocol import Fetch
@@ -17,8 +18,8 @@ from tests.simulation.test_view_changes import run
 pytestmark = pytest.mark.falls_behind
 
 
-def serving_from(begin_s):
-    class Stingy(Pbft):
+def serving_from(begin_s, protocol=Pbft):
+    class Stingy(protocol):
         def on_message(self, sender, message):
             if not isinstance(message, Fetch) or self.now_ns > begin_s * 1e9:
                 super().on_message(sender, message)
@@ -131,3 +132,28 @@ def test_a_request_that_a_fault_lost_may_wait_for_the_longest_timeout():
     commits = (row for row in result.arrivals.to_pylist() if row["replica"] == 0 and row["committed_ns"])
     assert 2.4e9 < min(row["committed_ns"] for row in commits) < 2.6e9
     assert not catching_up_failures(result.warnings)
+
+
+def withheld_from_a_miner(seed):
+    """One of four miners never sends its blocks to replica 3, which learns of them only from the others' next block."""
+    parameters = {"block_interval_s": 3, "confirmations": 6}
+    attack = {"kind": "byzantine", "behaviour": "withhold_block", "target": "replica/1", "victims": ["replica/3"]}
+    return {
+        "duration_s": 600,
+        "seed": seed,
+        "consensus": {"protocol": "longest_chain", "delta_ms": 60, "parameters": parameters},
+        "network": {"model": "fixed", "delay_ms": 30},
+        "fault": [attack],
+    }
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("seed", range(6))
+def test_a_miner_is_not_blamed_for_blocks_that_nobody_has_told_it_of(seed):
+    assert warning(None, **withheld_from_a_miner(seed)) is None
+
+
+def test_a_miner_that_never_gets_the_withheld_blocks_is_named():
+    changes = withheld_from_a_miner(0) | {"duration_s": 90}
+    changes["committee"] = [{"on": "laboratory", "count": 3}, {"on": "laboratory", "count": 1, "weight": 0.01}]
+    assert "replica 3 at lab/3 stayed behind" in warning(serving_from(999, LongestChain), **changes)
