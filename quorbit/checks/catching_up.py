@@ -16,7 +16,7 @@ import numpy as np
 from quorbit.checks.observers import Watch
 from quorbit.consensus.fetcher import MAX_ANSWER_BYTES, Timing, block_bytes
 from quorbit.consensus.membership import epoch_of
-from quorbit.consensus.messages import Block
+from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block
 from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_ledger import NOT_YET, Ledger
@@ -24,6 +24,7 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.node.cpu import Work
+from quorbit.scenario.quantities import milliseconds
 from quorbit.time_units import format_duration
 from quorbit.world.run_settings import Setup, protocol_parameters, retry_ns_of
 
@@ -89,8 +90,9 @@ def catching_up_warning(setup: Setup, watch: Watch, metrics: BlockMetrics, work:
     )
     for backlog, begin_ns in islice(suspects, EXAMINED):
         routes = _routes_since(setup, backlog.host, _sources(setup, backlog), begin_ns, backlog.until_ns)
-        if routes.since_ns + _allowed_ns(setup, backlog, routes, retry_ns) < backlog.until_ns:
-            yield _describe(setup, backlog, routes.since_ns)
+        since_ns = begin_ns if routes.since_ns == begin_ns else _told_ns(setup, backlog, routes.since_ns, retry_ns)
+        if since_ns + _allowed_ns(setup, backlog, routes, retry_ns) < backlog.until_ns:
+            yield _describe(setup, backlog, since_ns)
             return
 
 
@@ -140,10 +142,18 @@ def _next_honest_news_ns(setup: Setup, ledger: Ledger, times_ns: IntArray, end_n
     news_ns, highest = [], 0
     for block, proposed_ns in zip(ledger.blocks, ledger.proposed_ns.tolist(), strict=True):
         if block.height > highest and block.proposer in setup.honest:
-            news_ns.append(proposed_ns)
+            published_ns = proposed_ns + _building_ns(setup, block.proposer)
+            if _up_since_ns(setup, block.proposer, published_ns) <= proposed_ns:
+                news_ns.append(min(published_ns, end_ns))
         highest = max(highest, block.height)
     ordered_ns = np.array([*sorted(news_ns), end_ns], np.int64)
     return ordered_ns[np.searchsorted(ordered_ns[:-1], times_ns)]
+
+
+def _building_ns(setup: Setup, miner: int) -> int:
+    """Return the time from a block's proposal to its publication. Only with slots do the two differ."""
+    parameters = setup.config.parameters_of(miner, setup.protocol)
+    return milliseconds(getattr(parameters, "build_ms", 0)) if getattr(parameters, "slot_ms", 0) else 0
 
 
 def _late_spans(own_ns: IntArray, first_ns: IntArray, retry_ns: int, end_ns: int) -> Iterator[tuple[slice, int, int]]:
@@ -189,6 +199,12 @@ def _undisturbed_since_ns(setup: Setup, backlog: _Backlog, retry_ns: int) -> int
     if setup.committee.votes(list(sources)) < setup.committee.quorum:
         return until_ns
     since_ns = max(since_ns, *(_up_since_ns(setup, host, until_ns) for host in sources.values()))
+    return _told_ns(setup, backlog, since_ns, retry_ns)
+
+
+def _told_ns(setup: Setup, backlog: _Backlog, since_ns: int, retry_ns: int) -> int:
+    """Return the time from which a host that is up and connected from `since_ns` can know of its backlog."""
+    first_ns, until_ns = backlog.first_ns, backlog.until_ns
     parameters = protocol_parameters(setup.scenario, setup.protocol)
     if not setup.facts.has_leaders or not getattr(parameters, "propose_empty", True):
         # These protocols send nothing between blocks, so only a later block tells a host that it is behind.
@@ -243,6 +259,8 @@ def _allowed_ns(setup: Setup, backlog: _Backlog, routes: _Routes, retry_ns: int)
     if backlog.is_voter and sync is not None:
         size_bytes += sync.state_bytes or 0
     round_trips = max(len(backlog.blocks) / BLOCKS_PER_ROUND_TRIP, 2 * size_bytes / MAX_ANSWER_BYTES)
+    # A fetch begins with a small request, and needs a round trip for each doubling.
+    round_trips += (min(size_bytes, MAX_ANSWER_BYTES) // MIN_ANSWER_BYTES).bit_length()
     sending_ns = (VOTER_SLOWDOWN if backlog.is_voter else FOLLOWER_SLOWDOWN) * size_bytes * routes.ns_per_byte
     return RETRIES * retry_ns + asking_ns + round(max(sending_ns, round_trips * routes.round_trip_ns))
 

@@ -157,3 +157,35 @@ def test_a_miner_that_never_gets_the_withheld_blocks_is_named():
     changes = withheld_from_a_miner(0) | {"duration_s": 90}
     changes["committee"] = [{"on": "laboratory", "count": 3}, {"on": "laboratory", "count": 1, "weight": 0.01}]
     assert "replica 3 at lab/3 stayed behind" in warning(serving_from(999, LongestChain), **changes)
+
+
+def returning_miner(seed, *faults, **parameters):
+    """Replica 3 hardly ever mines, and blocks are rare compared with the time that it gets to catch up."""
+    parameters |= {"block_interval_s": 20}
+    return withheld_from_a_miner(seed) | {
+        "duration_s": 450,
+        "consensus": {"protocol": "longest_chain", "delta_ms": 60, "parameters": parameters},
+        "committee": [{"on": "laboratory", "count": 3}, {"on": "laboratory", "count": 1, "weight": 1e-6}],
+        "fault": list(faults),
+    }
+
+
+SLOW_BUILDING = {"slot_ms": 1000, "build_ms": 1500}
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        returning_miner(12, crash(3, 50, 300)),
+        returning_miner(12, {"kind": "outage", "target": "replica/3", "window_s": [50, 300]}),
+        returning_miner(10, crash(3, 50, 300), **SLOW_BUILDING),
+    ],
+    ids=["requests begin small", "no block since the outage", "the slot's block is being built"],
+)
+def test_a_miner_that_returns_is_named_only_if_it_stays_behind(changes):
+    assert warning(None, **changes) is None
+    assert "replica 3 at lab/3 stayed behind" in warning(serving_from(999, LongestChain), **changes)
+
+
+def test_short_lags_in_a_row_do_not_add_up():
+    assert warning(None, **withheld_from_a_miner(15)) is None
