@@ -75,10 +75,15 @@ def catching_up_failures(warnings: Sequence[str]) -> dict[str, str]:
     return {CATCHING_UP: found[0]} if found else {}
 
 
-def catching_up_warning(setup: Setup, watch: Watch, metrics: BlockMetrics, work: Sequence[Work]) -> Iterator[str]:
-    """Yield a warning if a host of a safe run stayed behind for longer than its peers and its links explain."""
+def catching_up_warning(
+    setup: Setup, watch: Watch, metrics: BlockMetrics, work: Sequence[Work], drops: Mapping[str, int]
+) -> Iterator[str]:
+    """Yield a warning if a host of a safe run stayed behind for longer than its peers and its links explain.
+
+    `drops` counts the run's lost messages by cause.
+    """
     is_reliable = setup.world.network.contacts is None and setup.scenario.network.loss <= MAX_LOSS
-    if not is_reliable or any(check.broken for check in watch.checks):
+    if not is_reliable or drops.get("buffer_full") or any(check.broken for check in watch.checks):
         return
     retry_ns = retry_ns_of(setup.scenario, setup.protocol) + _gossip_ns(setup)
     busy = {host for host, each in enumerate(work) if each.queued_max_ns > retry_ns}

@@ -93,6 +93,20 @@ def test_links_that_are_too_slow_for_the_chain_excuse_a_host(rate_mbps, warns):
     assert bool(warning(serving_from(99), **changes)) == warns
 
 
+@pytest.mark.parametrize(("buffer_mb", "warns"), [(1000, True), (0.03, False)])
+def test_messages_that_a_full_buffer_drops_excuse_a_host(buffer_mb, warns):
+    shell = {"name": "s", "planes": 6, "satellites_per_plane": 11, "altitude_km": 780, "inclination_deg": 86.4}
+    changes = {
+        "duration_s": 10,
+        "consensus": {"protocol": "pbft", "delta_ms": 100, "parameters": {"block_interval_ms": 400}},
+        "committee": [{"on": "s", "count": 4}],
+        "shell": [shell],
+        "network": {"model": "links", "isl_rate_gbps": 1, "isl_buffer_mb": buffer_mb},
+        "workload": {"block_bytes": 20_000},
+    }
+    assert bool(warning(serving_from(99), **changes)) == warns
+
+
 def test_the_fuzzer_counts_it_as_a_failure():
     assert attempt(tables(), serving_from(9)).failed == (CATCHING_UP,)
 
