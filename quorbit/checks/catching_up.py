@@ -21,6 +21,7 @@ from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
+from quorbit.measure.network_load import NetworkMetrics
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.node.cpu import Work
@@ -76,16 +77,15 @@ def catching_up_failures(warnings: Sequence[str]) -> dict[str, str]:
 
 
 def catching_up_warning(
-    setup: Setup, watch: Watch, metrics: BlockMetrics, work: Sequence[Work], drops: Mapping[str, int]
+    setup: Setup, watch: Watch, metrics: BlockMetrics, work: Sequence[Work], network: NetworkMetrics
 ) -> Iterator[str]:
-    """Yield a warning if a host of a safe run stayed behind for longer than its peers and its links explain.
-
-    `drops` counts the run's lost messages by cause.
-    """
+    """Yield a warning if a host of a safe run stayed behind for longer than its peers and its links explain."""
     is_reliable = setup.world.network.contacts is None and setup.scenario.network.loss <= MAX_LOSS
-    if not is_reliable or drops.get("buffer_full") or any(check.broken for check in watch.checks):
+    if not is_reliable or network.drops.get("buffer_full") or any(check.broken for check in watch.checks):
         return
     retry_ns = retry_ns_of(setup.scenario, setup.protocol) + _gossip_ns(setup)
+    # The routes below are those of an idle network, but a burst of other messages can hold up a request or its answer.
+    queued_ns = 0 if network.delays_ms is None else milliseconds(network.delays_ms.longest_queueing)
     busy = {host for host, each in enumerate(work) if each.queued_max_ns > retry_ns}
     suspects = (
         (backlog, begin_ns)
@@ -96,7 +96,7 @@ def catching_up_warning(
     for backlog, begin_ns in islice(suspects, EXAMINED):
         routes = _routes_since(setup, backlog.host, _sources(setup, backlog), begin_ns, backlog.until_ns)
         since_ns = begin_ns if routes.since_ns == begin_ns else _told_ns(setup, backlog, routes.since_ns, retry_ns)
-        if since_ns + _allowed_ns(setup, backlog, routes, retry_ns) < backlog.until_ns:
+        if since_ns + _allowed_ns(setup, backlog, routes, retry_ns) + queued_ns < backlog.until_ns:
             yield _describe(setup, backlog, since_ns)
             return
 

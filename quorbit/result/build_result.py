@@ -163,7 +163,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
             *_warn_of_idle_faults(setup, account),
             *refusal_warnings(workload.dropped, workload.submitted),
             *([NO_TRANSACTIONS] if scenario.application and not scenario.client and not workload.submitted else []),
-            *catching_up_warning(setup, watch, metrics, account.work, network.drops),
+            *catching_up_warning(setup, watch, metrics, account.work, network),
             *(() if stop is not None and stop.lacks_votes else lost_quorum_warning(setup)),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects, stopped=stop is not None),
         ],

@@ -203,3 +203,46 @@ def test_a_miner_that_returns_is_named_only_if_it_stays_behind(changes):
 
 def test_short_lags_in_a_row_do_not_add_up():
     assert warning(None, **withheld_from_a_miner(15)) is None
+
+
+def queues_after_a_restart():
+    """Replica 0 has caught up at 57.8 s. What it sends then keeps replica 1's messages in a queue for 4 s."""
+    shell = {"name": "s", "pattern": "walker_star", "planes": 6, "satellites_per_plane": 11, "phasing": 2}
+    return {
+        "seed": 122690919,
+        "duration_s": 64,
+        "consensus": {"protocol": "mysticeti", "delta_ms": 150},
+        "committee": [{"on": "s", "select": "spread", "count": 4}],
+        "follower": [{"on": "ground"}],
+        "ground_station": [{"name": "svalbard", "latitude_deg": 78.2, "longitude_deg": 15.4}],
+        "shell": [shell | {"altitude_km": 780, "inclination_deg": 86.4}],
+        "network": {
+            "model": "links",
+            "isl_max_range_km": 8000,
+            "isl_grazing_altitude_km": 0,
+            "isl_rate_gbps": 0.005,
+            "gsl_rate_mbps": {"up": 0.2, "down": 100},
+        },
+        "workload": {"transaction_bytes": 1000, "transactions_per_s": 41, "block_max_bytes": 15625},
+        "fault": [crash(0, 1, 39.8), crash(4, 1, 39.8)],
+    }
+
+
+@pytest.mark.validate
+def test_time_in_queues_is_allowed_for():
+    assert warning(None, **queues_after_a_restart()) is None
+
+
+def test_queues_do_not_hide_a_replica_that_never_catches_up():
+    shell = {"name": "s", "planes": 6, "satellites_per_plane": 11, "altitude_km": 780, "inclination_deg": 86.4}
+    changes = {
+        "duration_s": 30,
+        "consensus": {"protocol": "pbft", "delta_ms": 100, "parameters": {"block_interval_ms": 400}},
+        "committee": [{"on": "s", "count": 4}],
+        "shell": [shell],
+        "network": {"model": "links", "isl_rate_gbps": 0.1},
+        "workload": {"block_bytes": 20_000},
+    }
+    result = simulate(make_scenario(tables(**changes)), protocol=serving_from(99))
+    assert result.network.delays_ms.longest_queueing > 0
+    assert "replica 3" in catching_up_failures(result.warnings)[CATCHING_UP]
