@@ -233,16 +233,18 @@ def test_time_in_queues_is_allowed_for():
     assert warning(None, **queues_after_a_restart()) is None
 
 
-def test_queues_do_not_hide_a_replica_that_never_catches_up():
+def test_a_replica_that_lags_for_longer_than_the_longest_queue_is_named():
     shell = {"name": "s", "planes": 6, "satellites_per_plane": 11, "altitude_km": 780, "inclination_deg": 86.4}
     changes = {
         "duration_s": 30,
         "consensus": {"protocol": "pbft", "delta_ms": 100, "parameters": {"block_interval_ms": 400}},
         "committee": [{"on": "s", "count": 4}],
+        "follower": [{"on": "ground"}],
+        "ground_station": [{"name": "svalbard", "latitude_deg": 78.2, "longitude_deg": 15.4}],
         "shell": [shell],
-        "network": {"model": "links", "isl_rate_gbps": 0.1},
+        "network": {"model": "links", "gsl_rate_mbps": {"up": 100, "down": 0.3}},
         "workload": {"block_bytes": 20_000},
     }
     result = simulate(make_scenario(tables(**changes)), protocol=serving_from(99))
-    assert result.network.delays_ms.longest_queueing > 0
+    assert result.network.delays_ms.longest_queueing > 1000
     assert "replica 3" in catching_up_failures(result.warnings)[CATCHING_UP]
