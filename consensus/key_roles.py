@@ -1,12 +1,13 @@
-"""How `quorbit sweep --sensitivity` accounts for a scenario key or a protocol parameter.
+"""How `quorbit sweep --sensitivity` accounts for a scenario key or a protocol parameter, and when it applies.
 
 Each declares one role in its annotation, as in `window: Annotated[int, Refines("Pacing")]`, so that no setting decides
-an answer unseen. The role of a table applies to those of its keys that have none.
+an answer unseen. The role of a table applies to those of its keys that have none. A key that belongs to a part that
+can be switched off also declares what it `Needs`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias, get_args, get_origin
 
@@ -50,6 +51,16 @@ DESCRIPTION: Final = Exempt("only names or describes")
 REAL_PROCESSES: Final = Exempt("only for real processes")
 
 
+@dataclass(frozen=True)
+class Needs:
+    """A condition without which a key, or every key of a table, has no effect. A user who writes the key is warned."""
+
+    holds: Callable[[Any, Any], object]
+    """Gets the table that has the key, and the scenario's `UsedParts`. For an array of tables it gets each entry."""
+    otherwise: str | Callable[[Any], str]
+    """The words after "KEY has no effect", with the remedy; or a function that makes them from the `UsedParts`."""
+
+
 class Parameter(NamedTuple):
     """A field of a protocol's `Parameters`, with its type and its role apart."""
 
@@ -57,6 +68,11 @@ class Parameter(NamedTuple):
     type: Any
     default: object
     role: Role | None
+    needs: tuple[Needs, ...] = ()
+
+
+def needs_among(marks: Iterable[object]) -> tuple[Needs, ...]:
+    return tuple(mark for mark in marks if isinstance(mark, Needs))
 
 
 def role_among(marks: Iterable[object]) -> Role | None:
@@ -65,16 +81,22 @@ def role_among(marks: Iterable[object]) -> Role | None:
 
 
 def without_role(hint: Any) -> Any:
-    """Return a type hint with all its marks but the role."""
+    """Return a type hint with all its marks but the role and the conditions."""
     if get_origin(hint) is not Annotated:
         return hint
     kind, *marks = get_args(hint)
-    others = [mark for mark in marks if not isinstance(mark, Role)]
+    others = [mark for mark in marks if not isinstance(mark, Role | Needs)]
     return Annotated[(kind, *others)] if others else kind
 
 
 def list_parameters(parameters: type[msgspec.Struct]) -> list[Parameter]:
     return [
-        Parameter(field.name, without_role(field.type), field.default, role_among(get_args(field.type)))
+        Parameter(
+            field.name,
+            without_role(field.type),
+            field.default,
+            role_among(get_args(field.type)),
+            needs_among(get_args(field.type)),
+        )
         for field in msgspec.structs.fields(parameters)
     ]

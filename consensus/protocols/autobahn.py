@@ -61,7 +61,7 @@ from quorbit.consensus.effects import (
     SetTimer,
 )
 from quorbit.consensus.fetcher import Fetcher
-from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines, Varied
+from quorbit.consensus.key_roles import PROTOCOL_RULE, Needs, Refines, Varied
 from quorbit.consensus.messages import GENESIS, Message, QuorumCertificate, Vote
 from quorbit.consensus.pacemaker import timeout_ns
 from quorbit.consensus.protocols.autobahn_lanes import LaneReplica
@@ -139,7 +139,9 @@ class AutobahnParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True
     acknowledged them."""
     fast_path: Annotated[bool, PROTOCOL_RULE] = True
     """If true, the votes of all replicas decide at once."""
-    fast_path_wait_ms: Annotated[float, Refines("Timeouts")] = 0
+    fast_path_wait_ms: Annotated[
+        float, Refines("Timeouts"), Needs(lambda own, _: own.fast_path, "without fast_path = true")
+    ] = 0
     """Time that a leader with a quorum of votes waits for the remaining ones before it begins the slow path."""
     batch_interval_ms: Annotated[float, Varied("Pacing")] = 0
     """Minimum time between two batches of a lane; 0 makes them as soon as the protocol allows."""

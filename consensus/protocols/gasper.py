@@ -31,7 +31,7 @@ import msgspec
 from quorbit.consensus.chain import ChainReplica, blocks_in
 from quorbit.consensus.checkpoints import ATTESTATION, Attestation
 from quorbit.consensus.effects import Adopted, Broadcast, Persist, Reason, SetTimer
-from quorbit.consensus.key_roles import PROTOCOL_RULE, Refines, Varied
+from quorbit.consensus.key_roles import PROTOCOL_RULE, Needs, Refines, Varied
 from quorbit.consensus.messages import GENESIS, Ancestors, Block, Fetch, Message, body_of, with_body
 from quorbit.consensus.protocols.gasper_duties import shared_duties
 from quorbit.consensus.protocols.gasper_finality import CountedVote
@@ -73,7 +73,9 @@ class GasperParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, 
     """Whether a proposer builds beside a block that came late and has few votes."""
     publish_ms: Annotated[float, Varied("Building")] = 0
     """Mean time from the start of a slot until its proposer publishes the block."""
-    publish_spread_ms: Annotated[float, Refines("Building")] = 0
+    publish_spread_ms: Annotated[
+        float, Refines("Building"), Needs(lambda own, _: own.publish_ms, "without publish_ms above 0")
+    ] = 0
     """Standard deviation of that time, which has a gamma distribution; it has no effect if the mean is 0."""
 
     per_replica: ClassVar[tuple[str, ...]] = ("publish_ms", "publish_spread_ms")

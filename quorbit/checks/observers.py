@@ -176,7 +176,6 @@ def setup_warnings(setup: Setup) -> Iterator[str]:
         from quorbit.scenario.assumptions.network import nearest_dish_warnings
 
         yield from nearest_dish_warnings(setup.scenario)
-    yield from setup.scenario.network.unused_by_transport()
     yield from _quorum_warning(setup)
     yield from _weights_warning(setup)
     yield from _first_epoch_with(_too_many_byzantine_warning, setup)

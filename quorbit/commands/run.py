@@ -4,7 +4,7 @@ import json
 import os
 import sys
 import webbrowser
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -127,7 +127,6 @@ def run(
     mqtt = {"mqtt.broker": broker, "mqtt.time_scale": _parse_time_scale(time_scale), "mqtt.clock": clock}
     settings = [f"{key}={json.dumps(value)}" for key, value in mqtt.items() if value is not None]
     loaded = load_scenario(scenario, (*settings_of(seed, sets), *settings))
-    warn(_unused_constellation_warning(loaded, sets or ()))
     folder = out or run_folder(scenario.stem, loaded, bus)
     check_writable(folder, "--out")
     kept = (each for each in settings_of(seed, sets) if not each.startswith("duration_"))
@@ -143,28 +142,6 @@ def run(
         if code == DONE and not (as_json or loaded.program):
             _print_next_steps(folder, scenario, settings_of(seed, sets))
         return code
-
-
-def _unused_constellation_warning(scenario: "Scenario", sets: Sequence[str]) -> Iterator[str]:
-    """Yield a warning if `--set` chose a constellation that no message can reach.
-
-    Files and studies get no such warning, because their variants on the ground often keep the satellites.
-    """
-    from quorbit.scenario.name_lookup import TERRESTRIAL
-    from quorbit.scenario.overrides import Setting
-
-    if scenario.network.hybrid or all(Setting.read(each).key != "constellation" for each in sets):
-        return
-    on_fibre = [table.on == TERRESTRIAL for table in scenario.committee]
-    on_fibre += [table.on == TERRESTRIAL for table in scenario.follower]
-    on_fibre += [client.at.startswith("net/") for client in scenario.client]
-    if scenario.network.laboratory:
-        yield "the constellation is not used: a laboratory network has no satellites"
-    elif all(on_fibre):
-        yield (
-            "the constellation is not used: all replicas and clients are connected by fibre;"
-            " to move replicas to satellites, add --set committee.0.on=orbit"
-        )
 
 
 def _print_next_steps(folder: Path, scenario: Path, settings: Sequence[str]) -> None:

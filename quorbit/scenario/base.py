@@ -7,7 +7,7 @@ from pydantic import BaseModel, ConfigDict, Field, GetJsonSchemaHandler, create_
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema
 
-from quorbit.consensus.key_roles import Role
+from quorbit.consensus.key_roles import Needs, Role
 from quorbit.network.key_declarations import Key, field_docstring
 from quorbit.scenario.labels import label_of_key
 from quorbit.scenario.quantities import VALUES
@@ -38,6 +38,10 @@ class Table(BaseModel):
             if key.description is None:
                 entries[name]["description"] = field_docstring(cls, name)
         return found
+
+    def implied_values(self) -> Mapping[str, object]:
+        """Return the values that loading gives to keys of this table because of another key, such as a preset."""
+        return {}
 
     if not TYPE_CHECKING:  # checkers must still see a misspelt attribute as an error
 
@@ -71,6 +75,11 @@ def _field_definition(key: Key, meaning: str, role: Role | None) -> tuple[object
     kind = VALUES[key.values]
     kind = kind if key.default is not None else kind | None
     return Annotated[kind, label_of_key(key), role], Field(default=key.default, description=meaning)
+
+
+def with_needs(fields: Fields, needs: Mapping[str, Needs]) -> Fields:
+    """Return `fields` with a condition added to those that `needs` names."""
+    return fields | {name: (Annotated[fields[name][0], need], fields[name][1]) for name, need in needs.items()}
 
 
 def with_fields(base: type[Table], fields: Fields, name: str, module: str, does: str) -> type[Table]:

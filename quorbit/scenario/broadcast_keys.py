@@ -3,20 +3,39 @@
 
 from typing import Annotated, Final
 
+from quorbit.consensus.key_roles import Needs
 from quorbit.network.key_declarations import keys_of
 from quorbit.network.spreading import DISSEMINATIONS
-from quorbit.scenario.base import Table, key_fields, with_fields
+from quorbit.scenario.base import Table, key_fields, with_fields, with_needs
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Flag, Name, NonNegativeInteger, Share, Shares
 
 FULL_BLOCKS_ONLY: Final = "whole"
 """The value of `committee.receiver` for replicas that send and receive only full blocks."""
 
+_COMPACT: Final = Needs(lambda _, used: used.scenario.network.compact.enabled, "without network.compact.enabled = true")
+_MISSES: Final = Needs(lambda table, _: table.misses, "while no receiver lacks a transaction; set misses above 0")
+_REQUESTS: Final = Needs(
+    lambda table, _: table.misses or any(kind.misses for kind in table.receiver), _MISSES.otherwise
+)
+_CHOSEN: Final = Needs(
+    lambda kind, used: any(table.receiver == kind.name for table in used.scenario.committee),
+    "unless a committee.receiver names it",
+)
+_ANNOUNCED: Final = Needs(lambda gossip, _: gossip.lazy, "without announcements; set network.gossip.lazy above 0")
+_RULE_NEEDS: Final = {
+    "gossip": {
+        "peers": Needs(lambda gossip, _: gossip.peers_file is None, "with network.gossip.peers_file; give one"),
+        "round_ms": Needs(lambda gossip, _: gossip.rounds > 1, "with one round; set network.gossip.rounds above 1"),
+        **dict.fromkeys(("announcement_bytes", "request_bytes", "heartbeat_ms", "retry_ms"), _ANNOUNCED),
+    }
+}
+"""The conditions of the keys that `quorbit.network` declares, since that package knows nothing of scenarios."""
 
 RULES_TABLES: Final = {
     name: with_fields(
         Table,
-        key_fields({name: keys_of(method.rules)}),
+        with_needs(key_fields({name: keys_of(method.rules)}), _RULE_NEEDS.get(name, {})),
         f"{name.title()}Table",
         __name__,
         f'The keys of dissemination = "{name}": {method.does}.',
@@ -42,7 +61,7 @@ class Receiver(Table):
     """Name by which `committee.receiver` selects this type."""
     misses: Annotated[Share, Label("Blocks with missing transactions", "%")] = 0.0
     """Share of compact blocks of which such a replica lacks some transactions."""
-    missing: Annotated[Shares, Label("Missing share of a block", "%")] = (0.1,)
+    missing: Annotated[Shares, Label("Missing share of a block", "%"), _MISSES] = (0.1,)
     """Share of the block's bytes that the replica then lacks. Given a list, one entry is drawn at random each time."""
 
 
@@ -51,13 +70,13 @@ class CompactTable(Table):
 
     enabled: Annotated[Flag, Label("Compact blocks")] = False
     """If true, blocks are sent as compact blocks. This needs dissemination = "unicast" or "gossip"."""
-    reference_bytes: Annotated[NonNegativeInteger, Label("Reference size")] = 6
+    reference_bytes: Annotated[NonNegativeInteger, Label("Reference size"), _COMPACT] = 6
     """Size in bytes of the reference to one transaction."""
-    misses: Annotated[Share, Label("Receivers with missing transactions", "%")] = 0.0
+    misses: Annotated[Share, Label("Receivers with missing transactions", "%"), _COMPACT] = 0.0
     """Share of receivers that lack some transactions of a block."""
-    missing: Annotated[Shares, Label("Missing share of a block", "%")] = (0.1,)
+    missing: Annotated[Shares, Label("Missing share of a block", "%"), _COMPACT, _MISSES] = (0.1,)
     """Share of the block's bytes that such a receiver lacks. Given a list, one entry is drawn at random each time."""
-    request_bytes: Annotated[NonNegativeInteger, Label("Request size")] = 64
+    request_bytes: Annotated[NonNegativeInteger, Label("Request size"), _COMPACT, _REQUESTS] = 64
     """Size in bytes of a request for missing transactions."""
-    receiver: tuple[Receiver, ...] = ()
+    receiver: Annotated[tuple[Receiver, ...], _COMPACT, _CHOSEN] = ()
     """Types of replicas that have their own values of `misses` and `missing`."""

@@ -14,7 +14,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import tomli_w
 from pydantic import Field, PrivateAttr, Strict, WithJsonSchema
 
-from quorbit.consensus.key_roles import DESCRIPTION, DRAWN, PROTOCOL_RULE, QUESTION, REAL_PROCESSES, Refines, Varied
+from quorbit.consensus.key_roles import (
+    DESCRIPTION,
+    DRAWN,
+    PROTOCOL_RULE,
+    QUESTION,
+    REAL_PROCESSES,
+    Refines,
+    Varied,
+)
 from quorbit.example_menu import chain_names
 from quorbit.network.key_declarations import described, keys_of, optional, rules_from
 from quorbit.network.space.conditions import CONDITIONS, Condition
@@ -55,6 +63,8 @@ from quorbit.scenario.quantities import (
     TimeScale,
     Weights,
 )
+from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.scenario.unused import needs
 from quorbit.scenario.workload import Client, Workload
 
 DEFAULT_START: Final = datetime(2026, 1, 1, tzinfo=UTC)
@@ -109,9 +119,11 @@ class Consensus(Table):
     which `command` runs. When left out, it is the scenario's own folder."""
     delta_ms: Annotated[TimeoutMs, Label("Assumed delay bound Δ"), Varied("Timeouts")] = 500.0
     """Δ, the longest message delay in ms that the protocol assumes."""
-    timeout_ms: Annotated[TimeoutMs | None, Label("View timeout"), Varied("Timeouts")] = None
+    timeout_ms: Annotated[
+        TimeoutMs | None, Label("View timeout"), Varied("Timeouts"), needs.VIEWS, needs.SHARED_TIMEOUT
+    ] = None
     """Timeout of the first view in ms. When left out, it is the protocol's own multiple of Δ."""
-    first_leader: Annotated[NonNegativeInteger, Label("First leader"), DRAWN] = 0
+    first_leader: Annotated[NonNegativeInteger, Label("First leader"), DRAWN, needs.LEADERS] = 0
     """Offset of the leader rotation: with 3, replica 3 leads where replica 0 would."""
     leaders: Annotated[
         Literal["in_turn", "recent_voters"],
@@ -167,7 +179,7 @@ class CommitteeTable(Table):
     "stratified" or "random": Seed of the selection, instead of the scenario's seed."""
     near: Annotated[Text | None, Label("Centre of the committee"), Refines("Placement")] = None
     """select = "compact": Ground station or known city above which the replicas are at the start."""
-    weight: Annotated[Weights, Label("Stake"), QUESTION] = 1.0
+    weight: Annotated[Weights, Label("Stake"), QUESTION, needs.TABLE_WEIGHTS] = 1.0
     """Stake of each replica of the group, in any unit: its number of votes, and its share of the views to lead. Under
     longest_chain it is hash power, relative to that of the others, and 0 is a node that only relays. A list has one
     weight for each replica."""
@@ -432,9 +444,9 @@ class Scenario(Table):
     """A known satellite system, whose shells are called s1, s2 and so on. A `[[shell]]` table changes the shell of its
     name or position, or adds one. If the file names no constellation, `--set constellation=NAME` replaces the file's
     shells. Loading turns this key into `shell` and leaves it empty."""
-    shell: tuple[Shell, ...] = ()
+    shell: Annotated[tuple[Shell, ...], needs.GEOMETRY, needs.SATELLITES] = ()
     """The satellites, one table for each shell."""
-    ground_station: tuple[GroundStationTable, ...] = ()
+    ground_station: Annotated[tuple[GroundStationTable, ...], needs.GEOMETRY, needs.STATION_IN_USE] = ()
     """The ground stations, one table for each. A station with the name of a known city needs no coordinates."""
     ground_stations: Annotated[Stations | None, Label("Ground stations"), QUESTION] = None
     """CSV of further ground stations, with the columns name, latitude_deg, longitude_deg and, if wanted, altitude_m,
@@ -464,6 +476,8 @@ class Scenario(Table):
 
     _sources: Sources = PrivateAttr(default_factory=lambda: Sources("scenario"))
     _duration_blocks: object = PrivateAttr(default=None)
+    _excused: frozenset[KeyPath] = PrivateAttr(default=frozenset())
+    """The keys that get no warning if they have no effect, as when they act in another variant of a study."""
 
     @property
     def group_computes(self) -> list[Compute]:

@@ -3,24 +3,25 @@
 This module only declares the keys. `quorbit.world` builds the network from them.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
 
 from pydantic import Discriminator, Field, Tag
 
-from quorbit.consensus.key_roles import DESCRIPTION, DRAWN, QUESTION, Refines, Small, Varied
+from quorbit.consensus.key_roles import DESCRIPTION, DRAWN, QUESTION, Needs, Refines, Small, Varied
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.key_declarations import described, rules_from
 from quorbit.network.space.gsl import GSL_RULES
 from quorbit.network.space.isl import ISL_RULES
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
+from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.spreading.gossip import Gossip, GossipRules
-from quorbit.scenario.access_presets import ACCESS_PRESETS
+from quorbit.scenario.access_presets import ACCESS_PRESETS, access_times
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.broadcast_keys import RULES_TABLES, CompactTable
-from quorbit.scenario.dishes import DISHES
+from quorbit.scenario.dishes import DISH_KEYS, DISH_RATES_MBPS, DISHES
 from quorbit.scenario.files.data_files import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import (
@@ -71,6 +72,7 @@ from quorbit.scenario.quantities import (
     Text,
 )
 from quorbit.scenario.transport_keys import TransportTable
+from quorbit.scenario.unused import needs
 
 PACKET_BYTES = 9000
 """Packet size of background traffic: a jumbo frame, the usual maximum in data centres."""
@@ -98,6 +100,26 @@ _PATTERN = Label("Constellation type", values={"walker_delta": "Walker delta", "
 _SEAM = Label("Seam", values={"closed": "closed seam", "open": "open seam"})
 _SERVICES = {name: name.replace("_", " ").capitalize() for name in ACCESS_PRESETS}
 
+_QUEUES = needs.choice("network.model", "links")
+_INTERNET = needs.choice("network.model", "internet")
+_RELAYED = needs.choice("network.dissemination", Gossip.name, Flood.name)
+_NO_TRANSPORT = Needs(
+    lambda network, _: network.transport.kind == "none",
+    "with network.transport.kind, because the transport decides when a message leaves; give one",
+)
+_BUSY = Needs(lambda network, _: network.isl_busy, "without background traffic; set network.isl_busy above 0")
+_NO_PRIORITY = Needs(lambda network, _: not network.isl_priority, "with network.isl_priority = true; give one")
+_FEW_SATELLITES = needs.choice("network.gsl_policy", *(name for name in GSL_RULES if name != "all"))
+_NO_OTHER_RELAY = Needs(
+    lambda network, _: not (network.hybrid or network.store_and_forward),
+    "with network.hybrid or network.store_and_forward, under which stations always relay; leave it out",
+)
+_HOPS = Needs(
+    lambda network, _: MODELS[network.model].draw is None,
+    "where each message draws its whole delay; add the time to that delay",
+)
+_SOME_ISLS = Needs(lambda shell, _: shell.isl != "none", 'with shell.isl = "none"; choose another layout')
+
 ShellNames = Annotated[tuple[Name, ...], Allowed("", kind='a list of shell names, such as ["s1"]')]
 
 
@@ -112,11 +134,13 @@ class ShellKeys(Table):
     isl: Annotated[IslPolicy, _ISL, Refines("Laser layout")] = Field(
         description=_describe_isl_policies(_WALKER_ISL_POLICIES)
     )
-    isl_per_satellite: Annotated[Count, Label("ISLs per satellite", counts="ISLs"), Refines("Laser layout")] = 4
+    isl_per_satellite: Annotated[
+        Count, Label("ISLs per satellite", counts="ISLs"), Refines("Laser layout"), needs.choice("shell.isl", "nearest")
+    ] = 4
     """Number of links that a satellite chooses under isl = "nearest"."""
     operator: Annotated[PlaceName | None, Label("Operator"), DESCRIPTION] = None
     """Name of the shell's operator. A fault with the target operator/NAME affects all of its shells and stations."""
-    polar_cutoff_deg: Annotated[PolarCutoff | None, Label("Polar cut-off"), Refines("Laser layout")] = None
+    polar_cutoff_deg: Annotated[PolarCutoff | None, Label("Polar cut-off"), Refines("Laser layout"), needs.ISLS] = None
     """Latitude in degrees, north or south, beyond which a satellite has no cross-plane links."""
     links_to: Annotated[ShellNames, Label("Linked shells"), Varied("Other shells")] = ()
     """Names of other shells. Each satellite of this shell links to the nearest satellite of each of them. Under isl =
@@ -124,7 +148,7 @@ class ShellKeys(Table):
     link to its southbound satellites."""
     ground_links: Annotated[Flag, Label("Ground links"), QUESTION] = True
     """If false, ground stations do not link to these satellites."""
-    isl_rate_gbps: Annotated[Gigabits | None, Label("ISL rate"), Varied("Link rates")] = None
+    isl_rate_gbps: Annotated[Gigabits | None, Label("ISL rate"), Varied("Link rates"), needs.ISLS] = None
     """Bit rate in Gbit/s of this shell's inter-satellite links, in each direction; inf means no limit. When left out,
     it is `network.isl_rate_gbps`. A link between two shells has the lower of their rates."""
 
@@ -163,7 +187,7 @@ class Walker(ShellKeys):
     isl: Annotated[IslPolicy, _ISL, Refines("Laser layout")] = Field(
         default="plus_grid", description=_describe_isl_policies(_WALKER_ISL_POLICIES)
     )
-    cross_plane_shift: Annotated[Integer, Label("Cross-plane shift"), Refines("Phasing")] = 0
+    cross_plane_shift: Annotated[Integer, Label("Cross-plane shift"), Refines("Phasing"), _SOME_ISLS] = 0
     """Shift of cross-plane links: satellite j of a plane links to satellite j + shift of the next. From the last plane
     back to the first of a closed delta the link goes F (phasing) slots further, to j + shift + F."""
     in_plane_stride: Annotated[Count, Label("In-plane stride"), Refines("Laser layout")] = 1
@@ -192,7 +216,7 @@ class WalkerDelta(Walker):
 
     pattern: Annotated[Literal["walker_delta"], _PATTERN, QUESTION] = "walker_delta"
     """Planes spread over 360 degrees."""
-    seam: Annotated[Literal["closed", "open"], Choice(), _SEAM, Varied("Laser layout")] = "closed"
+    seam: Annotated[Literal["closed", "open"], Choice(), _SEAM, Varied("Laser layout"), _SOME_ISLS] = "closed"
     """Links between the last plane and the first: closed has them, open has none. The default is closed for
     walker_delta and open for walker_star."""
 
@@ -202,7 +226,7 @@ class WalkerStar(Walker):
 
     pattern: Annotated[Literal["walker_star"], _PATTERN, QUESTION] = "walker_star"
     """Planes spread over 180 degrees."""
-    seam: Annotated[Literal["closed", "open"], Choice(), _SEAM, Varied("Laser layout")] = "open"
+    seam: Annotated[Literal["closed", "open"], Choice(), _SEAM, Varied("Laser layout"), _SOME_ISLS] = "open"
     """Links between the last plane and the first: closed has them, open has none. The default is closed for
     walker_delta and open for walker_star."""
 
@@ -273,26 +297,34 @@ class GroundStationTable(Table):
     """Longitude in degrees, east positive; 243 is the same as -117."""
     altitude_m: Annotated[StationAltitude, Label("Station altitude"), QUESTION] = 0.0
     """Height in metres above the ellipsoid."""
-    elevation_mask_deg: Annotated[Elevation, Label("Elevation mask"), Refines("Antennas")] = 25.0
+    elevation_mask_deg: Annotated[
+        Elevation, Label("Elevation mask"), Refines("Antennas"), needs.LINKED_STATION, needs.MASKS
+    ] = 25.0
     """Minimum elevation in degrees above the horizon at which the station uses a satellite. It can be negative
     only with `horizon_deg`."""
-    horizon_deg: Annotated[Horizon | None, Label("Horizon"), Refines("Antennas")] = None
+    horizon_deg: Annotated[Horizon | None, Label("Horizon"), Refines("Antennas"), needs.LINKED_STATION] = None
     """Skyline as [azimuth, elevation] pairs in degrees, clockwise from north, with straight lines between them. It
     replaces the default of `elevation_mask_deg`; if both are given, a satellite must be above both. Elevations may be
     negative, as on a mountain."""
-    antennas: Annotated[Count | None, Label("Antennas", counts="antennas"), Varied("Antennas")] = None
+    antennas: Annotated[
+        Count | None, Label("Antennas", counts="antennas"), Varied("Antennas"), needs.LINKED_STATION
+    ] = None
     """Number of satellites that the station links to at once; unlimited when left out. With `store_and_forward`, an
     antenna serves passes first come, first served, and stays with a satellite until its pass ends. Otherwise the
     station takes the best satellites under `network.gsl_policy` at each reconfiguration; under "all", the nearest."""
-    setup_s: Annotated[Instant | None, Label("Antenna set-up time"), Refines("Antennas")] = None
+    setup_s: Annotated[Instant | None, Label("Antenna set-up time"), Refines("Antennas"), needs.LINKED_STATION] = None
     """Time in seconds that an antenna needs between two passes. It needs `antennas` and `store_and_forward`."""
-    access_delay_ms: Annotated[AccessTime | None, Label("Access delay"), Refines("Access delay")] = None
+    access_delay_ms: Annotated[
+        AccessTime | None, Label("Access delay"), Refines("Access delay"), needs.LINKED_STATION
+    ] = None
     """Access delay in ms of this station's links to satellites. When left out, it is `network.access_delay_ms`."""
-    access_jitter_ms: Annotated[AccessTime | None, Label("Access jitter"), Refines("Access delay")] = None
+    access_jitter_ms: Annotated[
+        AccessTime | None, Label("Access jitter"), Refines("Access delay"), needs.LINKED_STATION
+    ] = None
     """Access jitter in ms of this station's links to satellites. When left out, it is `network.access_jitter_ms`."""
-    gsl_rate_mbps: Annotated[StationGslRate | None, Refines("Link rates")] = None
+    gsl_rate_mbps: Annotated[StationGslRate | None, Refines("Link rates"), needs.LINKED_STATION] = None
     """Bit rates of this station's links to satellites, up and down, such as { up = 20, down = 200 }."""
-    weight: Annotated[Positive | None, Label("Stake"), QUESTION] = None
+    weight: Annotated[Positive | None, Label("Stake"), QUESTION, needs.STATION_WITH_REPLICA] = None
     """Weight of the replica at this station, in place of `committee.weight`."""
     operator: Annotated[PlaceName | None, Label("Operator"), DESCRIPTION] = None
     """Name of the station's operator, as in `shell.operator`."""
@@ -312,6 +344,9 @@ class GroundStationTable(Table):
     everything is lost, and then a pause of 170 ms. The station's own keys win. The pauses and gaps are faults, which
     follow the scenario's own and begin at `network.reconfiguration_offset_s`."""
 
+    def implied_values(self) -> Mapping[str, object]:
+        return {**DISH_KEYS, "gsl_rate_mbps": StationGslRate(**DISH_RATES_MBPS)} if self.dish else {}
+
     @property
     def has_antenna(self) -> bool:
         return not (self.customer or self.fibre_only)
@@ -320,9 +355,13 @@ class GroundStationTable(Table):
 class GslRate(Table):
     """Bit rates of ground-satellite links."""
 
-    up: Annotated[Megabits, Label("Uplink rate", "Mbit/s"), Varied("Link rates")] = 160.0
+    up: Annotated[
+        Megabits, Label("Uplink rate", "Mbit/s"), Varied("Link rates"), needs.station_without("gsl_rate_mbps.up")
+    ] = 160.0
     """Bit rate from the ground to a satellite, in Mbit/s; inf means no limit."""
-    down: Annotated[Megabits, Label("Downlink rate", "Mbit/s"), Varied("Link rates")] = 1000.0
+    down: Annotated[
+        Megabits, Label("Downlink rate", "Mbit/s"), Varied("Link rates"), needs.station_without("gsl_rate_mbps.down")
+    ] = 1000.0
     """Bit rate from a satellite to the ground, in Mbit/s; inf means no limit."""
 
 
@@ -371,7 +410,7 @@ else:
         key_fields({name: model.keys for name, model in MODELS.items()}, "model", QUESTION)
         | {
             name: (
-                Annotated[table, Refines("Broadcasts")],
+                Annotated[table, Refines("Broadcasts"), needs.choice("network.dissemination", name)],
                 Field(default_factory=table.model_construct, description=f'Keys of dissemination = "{name}".'),
             )
             for name, table in RULES_TABLES.items()
@@ -390,76 +429,108 @@ class Network(_WithDeclared):
     """Blocks that carry references in place of transactions."""
     transport: TransportTable = Field(default_factory=TransportTable.model_construct)
     """TCP or QUIC connections between replicas."""
-    validation_us: Annotated[MicrosecondsOrZero, Label("Validation time per hop"), Varied("Block checks")] = 0.0
+    validation_us: Annotated[MicrosecondsOrZero, Label("Validation time per hop"), Varied("Block checks"), _RELAYED] = (
+        0.0
+    )
     """Time in µs for which each node holds a flooded or gossiped message before forwarding it, in addition to the times
     in `[compute]`."""
-    update_interval_s: Annotated[Interval, Label("Delay update interval"), Small("0.1")] = 1.0
+    update_interval_s: Annotated[Interval, Label("Delay update interval"), Small("0.1"), needs.SATELLITES] = 1.0
     """Time in seconds between two updates of the delays along routes; inf keeps the first ones."""
-    reconfiguration_interval_s: Annotated[Interval, Label("Rerouting interval"), Small("2")] = 15.0
+    reconfiguration_interval_s: Annotated[Interval, Label("Rerouting interval"), Small("2"), needs.SATELLITES] = 15.0
     """Time in seconds between reconfigurations, at which links and routes are recomputed; inf keeps the
     initial ones."""
-    reconfiguration_offset_s: Annotated[Instant, Label("Rerouting offset"), Small("2")] = 0.0
+    reconfiguration_offset_s: Annotated[Instant, Label("Rerouting offset"), Small("2"), needs.SATELLITES] = 0.0
     """Time in seconds from the start to the first reconfiguration; with 0 they occur at multiples of the interval.
     Starlink reconfigures at seconds 12, 27, 42 and 57 of each minute, so use 12 for a start at a full minute."""
-    isl_rate_gbps: Annotated[Gigabits, Label("ISL rate"), Varied("Link rates")] = 100.0
+    isl_rate_gbps: Annotated[Gigabits, Label("ISL rate"), Varied("Link rates"), needs.ISLS, needs.SHARED_ISL_RATE] = (
+        100.0
+    )
     """Bit rate in Gbit/s of inter-satellite links, each way, where their shell has no `isl_rate_gbps` of its own; inf
     means no limit."""
-    isl_busy: Annotated[Share, Label("ISL background load", "%"), Refines("Queues")] = 0.0
+    isl_busy: Annotated[Share, Label("ISL background load", "%"), Refines("Queues"), needs.ISLS] = 0.0
     """Share of the time in which each inter-satellite link carries background traffic, such as the training of a model.
     That traffic is not simulated: each message waits the mean queueing time at each link. Routing takes this wait into
     account."""
-    isl_burst_mb: Annotated[Burst, Label("Background burst size"), Refines("Queues")] = 10.0
+    isl_burst_mb: Annotated[
+        Burst, Label("Background burst size"), Refines("Queues"), needs.ISLS, _BUSY, _NO_PRIORITY
+    ] = 10.0
     """Size in MB of the background traffic that is queued ahead of a message at a busy link."""
-    isl_priority: Annotated[Flag, Label("Priority on ISLs"), Refines("Queues")] = False
+    isl_priority: Annotated[Flag, Label("Priority on ISLs"), Refines("Queues"), needs.ISLS, _BUSY] = False
     """If true, messages have priority over background traffic. They wait only for the rest of the 9,000-byte packet
     that is being sent."""
-    isl_max_range_km: Annotated[Range, Label("ISL range"), Refines("Laser layout")] = 5016.0
+    isl_max_range_km: Annotated[Range, Label("ISL range"), Refines("Laser layout"), needs.ISLS] = 5016.0
     """Maximum length in km of an inter-satellite link. At an altitude of 550 km, a link of 5,016 km passes 80 km above
     the Earth."""
-    isl_grazing_altitude_km: Annotated[Grazing, Label("Grazing altitude"), Refines("Laser layout")] = 80.0
+    isl_grazing_altitude_km: Annotated[Grazing, Label("Grazing altitude"), Refines("Laser layout"), needs.ISLS] = 80.0
     """Minimum height in km that a link's line of sight keeps above a sphere of the equatorial radius, 6,378.137 km; a
     link that dips below it is down."""
-    isl_terminals: Annotated[Count | None, Label("ISL terminals", counts="terminals"), Varied("Laser layout")] = None
+    isl_terminals: Annotated[
+        Count | None, Label("ISL terminals", counts="terminals"), Varied("Laser layout"), needs.ISLS
+    ] = None
     """Number of ISL terminals per satellite. When left out, it is four under isl = "planes", and otherwise unlimited.
     With three, `plus_grid` becomes a brick wall: both links across planes, and every second link within a plane. If
     links across planes can go down, as near the poles, it is these that are halved. A fifth of the satellites then keep
     a terminal for `links_to`. In other cases, permanent in-plane links get terminals first, then existing links, then
     the shortest links."""
-    isl_delay_us: Annotated[HopTime, Label("Delay per laser hop"), Refines("Forwarding")] = 0.0
+    isl_delay_us: Annotated[HopTime, Label("Delay per laser hop"), Refines("Forwarding"), needs.ISLS] = 0.0
     """Time in µs that each inter-satellite link adds to its propagation delay. Unlike `processing_us_per_hop`, it
     leaves ground links and fibre as they are. Starlink's published round trips fit 0 to 1,000."""
-    isl_acquisition_s: Annotated[Acquisition, Label("ISL acquisition time"), Refines("Laser layout")] = 12.0
+    isl_acquisition_s: Annotated[Acquisition, Label("ISL acquisition time"), Refines("Laser layout"), needs.ISLS] = 12.0
     """Time in seconds until a new inter-satellite link carries traffic; Starlink's fastest is about 12 s. Links at the
     start are ready at once. So are permanent in-plane links, except after an outage."""
-    gsl_rate_mbps: GslRate = Field(default_factory=GslRate.model_construct)
+    gsl_rate_mbps: Annotated[GslRate, needs.GROUND_LINKS] = Field(default_factory=GslRate.model_construct)
     """Bit rates of ground-satellite links, up and down, where their station has none of its own."""
-    gsl_policy: Annotated[str, Choice(tuple(GSL_RULES)), Label("Ground link policy"), Varied("Antennas")] = Field(
+    gsl_policy: Annotated[
+        str, Choice(tuple(GSL_RULES)), Label("Ground link policy"), Varied("Antennas"), needs.GROUND_LINKS
+    ] = Field(
         default="all",
         description="Satellites that a station links to, chosen again at every reconfiguration."
         f" {described({name: rule.does for name, rule in GSL_RULES.items()})}",
     )
-    gsl_best: Annotated[Count, Label("Satellites per station"), Refines("Antennas")] = 1
+    gsl_best: Annotated[
+        Count, Label("Satellites per station"), Refines("Antennas"), needs.GROUND_LINKS, _FEW_SATELLITES
+    ] = 1
     """Number of satellites that a station links to, unless gsl_policy = "all"."""
-    gsl_terminals: Annotated[Count | None, Label("Stations per satellite"), Refines("Antennas")] = None
+    gsl_terminals: Annotated[Count | None, Label("Stations per satellite"), Refines("Antennas"), needs.GROUND_LINKS] = (
+        None
+    )
     """Number of stations that a satellite serves at once. When left out, it serves all. If more stations compete, those
     that rank best under `gsl_policy` are served; under "all", the nearest."""
-    gsl_max_range_km: Annotated[Range | None, Label("Ground link range"), Refines("Antennas")] = None
+    gsl_max_range_km: Annotated[Range | None, Label("Ground link range"), Refines("Antennas"), needs.GROUND_LINKS] = (
+        None
+    )
     """Maximum length in km of a ground-satellite link; when given, it replaces the elevation masks."""
     access_preset: Annotated[
-        Annotated[str, Choice(ACCESS_PRESETS)] | None, Label("Access service", values=_SERVICES), Varied("Access delay")
+        Annotated[str, Choice(ACCESS_PRESETS)] | None,
+        Label("Access service", values=_SERVICES),
+        Varied("Access delay"),
+        needs.GROUND_LINKS,
+        needs.station_without("access_delay_ms", "access_jitter_ms"),
     ] = None
     """Satellite service that supplies the defaults of `access_delay_ms` and `access_jitter_ms`. They follow from
     Starlink's published round trips between users and their gateways' exchanges, with a median of 25.7 ms in 2025.
     Propagation takes 7 to 15 ms of that, and a round trip crosses a ground link four times, so 2.7 to 4.6 ms are left
     for each crossing."""
-    access_delay_ms: Annotated[AccessTime, Label("Access delay"), Refines("Access delay")] = 0.0
+    access_delay_ms: Annotated[
+        AccessTime,
+        Label("Access delay"),
+        Refines("Access delay"),
+        needs.GROUND_LINKS,
+        needs.station_without("access_delay_ms"),
+    ] = 0.0
     """Time in ms added to the propagation delay whenever a message crosses a ground link, up or down, for scheduling,
     frames and gateways. A message between two cities crosses two ground links."""
-    access_jitter_ms: Annotated[AccessTime, Label("Access jitter"), Refines("Access delay")] = 0.0
+    access_jitter_ms: Annotated[
+        AccessTime,
+        Label("Access jitter"),
+        Refines("Access delay"),
+        needs.GROUND_LINKS,
+        needs.station_without("access_jitter_ms"),
+    ] = 0.0
     """Mean in ms of an additional, exponentially distributed delay at each crossing of a ground link."""
-    ground_relay: Annotated[Flag, Label("Ground relays"), QUESTION] = False
+    ground_relay: Annotated[Flag, Label("Ground relays"), QUESTION, needs.GROUND_LINKS, _NO_OTHER_RELAY] = False
     """If true, ground stations relay traffic between satellites."""
-    hybrid: Annotated[Flag, Label("Fibre between stations"), QUESTION] = False
+    hybrid: Annotated[Flag, Label("Fibre between stations"), QUESTION, needs.GEOMETRY, needs.SHELLS] = False
     """If true, satellites and the fibre between stations form one network, so a route can use both, and stations relay
     traffic."""
     store_and_forward: Annotated[Flag, Label("Store and forward"), QUESTION] = False
@@ -469,7 +540,9 @@ class Network(_WithDeclared):
     bookings: Annotated[DataFiles | None, Label("Booked passes"), QUESTION] = None
     """Table of booked passes, or a list or folder of such tables, with the columns station, satellite, start and end,
     as UTC times or seconds from the start. Under `store_and_forward`, ground links then exist only in these passes."""
-    bookings_start: Annotated[DateTime | None, Label("Start of the bookings"), QUESTION] = None
+    bookings_start: Annotated[DateTime | None, Label("Start of the bookings"), QUESTION, needs.BOOKINGS_IN_SECONDS] = (
+        None
+    )
     """Time from which `bookings` count if they are in seconds. When left out, it is `start`. A study sets it to the
     scenario's own start, so that the passes stay in place when a repetition starts later."""
     satellite_names: Annotated[OtherNames | None, Label("Satellite names in the bookings"), DESCRIPTION] = None
@@ -480,28 +553,32 @@ class Network(_WithDeclared):
     not fit is dropped. inf means no limit."""
     message_lifetime_s: Annotated[Interval, Label("Message lifetime"), Refines("Queues")] = inf
     """Time in seconds after which an undelivered message is dropped under `store_and_forward`; inf means never."""
-    processing_us_per_hop: Annotated[HopTime, Label("Processing time per hop"), Varied("Forwarding")] = 0.0
+    processing_us_per_hop: Annotated[HopTime, Label("Processing time per hop"), Varied("Forwarding"), _HOPS] = 0.0
     """Time in µs added to a message's delay for every link on its route. Routing takes it into account."""
-    mtu_bytes: Annotated[Count, Label("Packet size"), Refines("Queues")] = 9000
+    mtu_bytes: Annotated[Count, Label("Packet size"), Refines("Queues"), _QUEUES] = 9000
     """model = "links": Size in bytes of the packets in which messages are switched; smaller ones take longer to
     simulate."""
-    isl_buffer_mb: Annotated[Megabytes, Label("ISL buffer"), Refines("Queues")] = 1000.0
+    isl_buffer_mb: Annotated[Megabytes, Label("ISL buffer"), Refines("Queues"), _QUEUES] = 1000.0
     """model = "links": Size in MB of the queue before each inter-satellite or terrestrial link; messages that arrive
     when it is full are dropped. inf means no limit."""
-    gsl_buffer_mb: Annotated[Megabytes, Label("Ground link buffer"), Refines("Queues")] = 1000.0
+    gsl_buffer_mb: Annotated[Megabytes, Label("Ground link buffer"), Refines("Queues"), needs.GROUND_LINKS, _QUEUES] = (
+        1000.0
+    )
     """model = "links": Size in MB of the queue before each ground-satellite link; messages that arrive when it is full
     are dropped. inf means no limit."""
     vanished_links: Annotated[
-        Literal["lose", "reroute"], Choice(), Label("Messages on a broken link"), Refines("Queues")
+        Literal["lose", "reroute"], Choice(), Label("Messages on a broken link"), Refines("Queues"), _QUEUES
     ] = "lose"
     """model = "links": Fate of messages on a link that goes away. lose: they are lost. reroute: the node before the
     link sends them by another route, except messages of a flood."""
     loss: Annotated[Share, Label("Message loss", "%"), Varied("Packet loss")] = 0.0
     """Share of all messages that are lost, each independently. With a transport it is the share of all packets."""
-    terrestrial: Annotated[Terrestrial, Label("Terrestrial links"), QUESTION] = "fibre"
+    terrestrial: Annotated[Terrestrial, Label("Terrestrial links"), QUESTION, needs.GEOMETRY, needs.FIBRE] = "fibre"
     """Terrestrial links between stations. none: no links. fibre: modelled optical fibre. Or a CSV of round-trip times.
     Replicas and clients at net/NAME use these links. Stations at gs/NAME use them only with `hybrid = true`."""
-    terrestrial_rate_gbps: Annotated[Gigabits, Label("Terrestrial link rate"), Varied("Link rates")] = 100.0
+    terrestrial_rate_gbps: Annotated[
+        Gigabits, Label("Terrestrial link rate"), Varied("Link rates"), needs.GEOMETRY, needs.FIBRE
+    ] = 100.0
     """Bit rate in Gbit/s of every terrestrial link, each way; inf means no limit."""
     file: Annotated[DataFile | None, Label("Delay table"), QUESTION] = None
     """model = "matrix": CSV of delays in ms, either with the columns source, target (or from, to) and one_way_ms, or as
@@ -514,7 +591,7 @@ class Network(_WithDeclared):
     nodes: Annotated[NodeNames, Label("Nodes of the contact plan"), QUESTION] = ()
     """model = "contacts": Nodes of the contact plan that become lab/0, lab/1 and so on, and so host the replicas. The
     other nodes follow, ascending if they are numbers and otherwise in file order. All nodes relay messages."""
-    round_trips: Annotated[Flag, Label("Round-trip times"), QUESTION] = False
+    round_trips: Annotated[Flag, Label("Round-trip times"), QUESTION, needs.choice("network.model", "matrix")] = False
     """model = "matrix": If true, the numbers of a matrix with labels are round-trip times, which are halved, and a pair
     given in one direction applies to both. A corner label such as "RTT (ms)" or "one way (ms)" overrides this key."""
     regions_file: Annotated[DataFile | None, Label("Region table"), QUESTION] = None
@@ -522,23 +599,27 @@ class Network(_WithDeclared):
     with the mean latency to it in ms. Every message draws its own latency from a Pareto distribution with that mean.
     Each committee names its region."""
     uplink: Annotated[
-        Literal["until_sent", "until_arrival"], Choice(), Label("Uplink occupancy"), Refines("Transport")
+        Literal["until_sent", "until_arrival"],
+        Choice(),
+        Label("Uplink occupancy"),
+        Refines("Transport"),
+        _INTERNET,
+        _NO_TRANSPORT,
     ] = "until_sent"
     """model = "internet": Time for which a large message occupies its sender's uplink. until_sent: until
     it is sent. until_arrival: until it has arrived, as in SimBlock, though the uplink is idle while the message is in
     flight."""
-    small_below_bytes: Annotated[NonNegativeInteger, Label("Small message threshold"), Refines("Transport")] = 1024
+    small_below_bytes: Annotated[
+        NonNegativeInteger, Label("Small message threshold"), Refines("Transport"), _INTERNET, _NO_TRANSPORT
+    ] = 1024
     """model = "internet": Size in bytes below which messages neither wait for the uplink nor take time to send."""
-    small_message_ms: Annotated[MillisecondsOrZero, Label("Small message delay"), Refines("Transport")] = 0.0
+    small_message_ms: Annotated[
+        MillisecondsOrZero, Label("Small message delay"), Refines("Transport"), _INTERNET, _NO_TRANSPORT
+    ] = 0.0
     """model = "internet": Extra delay in ms of messages smaller than `small_below_bytes`."""
 
-    def unused_by_transport(self) -> Iterator[str]:
-        """Yield a warning for each key that has no effect with the chosen transport."""
-        yield from self.transport.unused_keys()
-        if self.transport.kind != "none":
-            for key in ("uplink", "small_below_bytes", "small_message_ms"):
-                if getattr(self, key) != type(self).model_fields[key].default:
-                    yield f"network.{key} is not used: the transport decides when a message leaves"
+    def implied_values(self) -> Mapping[str, object]:
+        return access_times(self.access_preset)
 
     @property
     def stations_relay(self) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Annotated, Final, Literal
 
 from pydantic import Field, Strict
@@ -12,6 +11,7 @@ from quorbit.network.transport.rules import Control, TransportRules
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import AS_INTEGER, Allowed, Choice, Flag
+from quorbit.scenario.unused import needs
 
 _Window = Annotated[
     int, Strict(), Field(ge=1, le=10**6), Allowed("between 1 and 1,000,000 segments", "an integer"), AS_INTEGER
@@ -23,6 +23,10 @@ _KINDS: Final = {"none": "ideal network", "tcp": "TCP", "quic": "QUIC"}
 _CONTROLS: Final = {"cubic": "CUBIC", "bbr": "BBR", "reno": "Reno"}
 _LANES: Final = {"one": "one connection", "by_type": "connections by message type"}
 
+_CONNECTIONS: Final = needs.choice("network.transport.kind", "tcp", "quic")
+_TCP: Final = needs.choice("network.transport.kind", "tcp")
+_LOSS_BASED: Final = needs.choice("network.transport.control", "cubic", "reno")
+
 
 class TransportTable(Table):
     """Connections between replicas. With connections, a loss, a partition or an outage delays a message instead of
@@ -33,28 +37,36 @@ class TransportTable(Table):
     ] = "none"
     """Transport protocol. none: an ideal network, in which a message of any size takes one propagation delay and its
     transmission time. tcp: Linux's TCP. quic: QUIC with one stream for each message."""
-    control: Annotated[Control, Choice(), Label("Congestion control", values=_CONTROLS), Refines("Transport")] = "cubic"
+    control: Annotated[
+        Control, Choice(), Label("Congestion control", values=_CONTROLS), Refines("Transport"), _CONNECTIONS
+    ] = "cubic"
     """Congestion control. bbr is version 1."""
-    restart_after_idle: Annotated[Flag, Label("Slow start after idle"), Varied("Transport")] = True
+    restart_after_idle: Annotated[Flag, Label("Slow start after idle"), Varied("Transport"), _TCP, _LOSS_BASED] = True
     """If true, the window of an idle connection shrinks, as with Linux's tcp_slow_start_after_idle. Only TCP with CUBIC
     or Reno does this."""
-    initial_window: Annotated[_Window, Label("Initial window", counts="segments"), Refines("Transport")] = 10
+    initial_window: Annotated[
+        _Window, Label("Initial window", counts="segments"), Refines("Transport"), _CONNECTIONS
+    ] = 10
     """Number of segments that a new connection may send before the first acknowledgement. A segment holds 1,448 bytes
     under TCP, and 1,160 under QUIC."""
-    buffer_mb: Annotated[_Buffer, Label("Socket buffer"), Refines("Transport")] = 4.194304
+    buffer_mb: Annotated[_Buffer, Label("Socket buffer"), Refines("Transport"), _CONNECTIONS] = 4.194304
     """Limit in MB on the unacknowledged data of one connection, as set by Linux's tcp_wmem; inf means no limit."""
-    nagle: Annotated[Flag, Label("Nagle's algorithm"), Refines("Transport")] = False
+    nagle: Annotated[Flag, Label("Nagle's algorithm"), Refines("Transport"), _TCP] = False
     """If true, a partly filled segment waits until the previous one is acknowledged, as on a socket without
     TCP_NODELAY. Only TCP does this."""
-    handshake_trips: Annotated[_Trips, Label("Handshake", counts="round trips"), Refines("Transport")] = 1
+    handshake_trips: Annotated[_Trips, Label("Handshake", counts="round trips"), Refines("Transport"), _CONNECTIONS] = 1
     """Round trips before the first message of a connection, and again after a crash of either end: 1 for TCP or QUIC, 2
     for TCP with TLS 1.3, and 0 for connections that were opened beforehand."""
-    warm: Annotated[Flag, Label("Warm connections"), Varied("Transport")] = False
+    warm: Annotated[Flag, Label("Warm connections"), Varied("Transport"), _CONNECTIONS] = False
     """If true, connections start as after long use: open, and with the congestion window that earlier messages of the
     same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
     idle. A connection that is opened after a crash is new."""
     lanes: Annotated[
-        Literal["one", "by_type"], Choice(), Label("Connections per pair", values=_LANES), Refines("Transport")
+        Literal["one", "by_type"],
+        Choice(),
+        Label("Connections per pair", values=_LANES),
+        Refines("Transport"),
+        _CONNECTIONS,
     ] = "one"
     """Connections per pair of replicas. one: all messages from one replica to another share a connection. by_type:
     messages with blocks, messages with transactions, and all others (such as votes) each have their own. So do the
@@ -76,16 +88,3 @@ class TransportTable(Table):
             lanes=self.lanes,
             warm=self.warm,
         )
-
-    def unused_keys(self) -> Iterator[str]:
-        """Yield a warning for each key that was changed from its default and has no effect with the chosen kind."""
-        reasons = {}
-        if self.kind == "none":
-            reasons = dict.fromkeys(type(self).model_fields, 'there is no transport; set kind = "tcp" or "quic"')
-        elif self.kind == "quic":
-            reasons = dict.fromkeys(("restart_after_idle", "nagle"), "it is a setting of TCP, not of QUIC")
-        elif self.control == "bbr":
-            reasons = {"restart_after_idle": "BBR keeps its window while a connection is idle"}
-        for key, reason in reasons.items():
-            if getattr(self, key) != type(self).model_fields[key].default:
-                yield f"network.transport.{key} is not used: {reason}"

@@ -16,6 +16,7 @@ from quorbit.scenario.quantities import (
     Text,
     TimeoutMs,
 )
+from quorbit.scenario.unused import needs
 
 
 class Batches(Table):
@@ -41,9 +42,11 @@ class Workload(Table):
     transactions_per_s: Annotated[PerSecond | None, Label("Offered load"), Varied("Block size")] = 1000.0
     """Mean number of transactions per second, as a Poisson process. Every replica knows a transaction as soon as it
     arrives. With `[[client]]` tables each client has a rate of its own instead."""
-    transaction_bytes: Annotated[Count, Label("Transaction size"), Refines("Block size")] = 250
+    transaction_bytes: Annotated[Count, Label("Transaction size"), Refines("Block size"), needs.TRANSACTIONS] = 250
     """Size in bytes of each transaction."""
-    block_max_bytes: Annotated[NonNegativeInteger, Label("Block size limit"), Refines("Block size")] = 1_000_000
+    block_max_bytes: Annotated[
+        NonNegativeInteger, Label("Block size limit"), Refines("Block size"), needs.TRANSACTIONS
+    ] = 1_000_000
     """Maximum size in bytes of a block's transactions. The time between blocks is a parameter of the protocol:
     `consensus.parameters.block_interval_ms`, or block_interval_s for longest_chain."""
     block_bytes: Annotated[Count | None, Label("Block size"), Varied("Block size")] = None
@@ -57,7 +60,13 @@ class Workload(Table):
     """Forwarding of a client's transactions. all: the replica that receives them forwards them to all others, so that
     any leader can propose them. none: only that replica proposes them, when it leads. This is always so in protocols in
     which all propose at once, such as mysticeti."""
-    share_interval_ms: Annotated[Milliseconds, Label("Sharing interval"), Refines("Broadcasts")] = 50.0
+    share_interval_ms: Annotated[
+        Milliseconds,
+        Label("Sharing interval"),
+        Refines("Broadcasts"),
+        needs.ONE_PROPOSER,
+        needs.choice("workload.share", "all"),
+    ] = 50.0
     """share = "all": Time in ms for which a replica collects transactions before it passes them on together. The
     default is that of Diem's shared mempool."""
     batches: Annotated[Batches | None, Refines("Broadcasts")] = None

@@ -17,6 +17,7 @@ from quorbit.node.protocol_registry import load_protocol, source_of
 from quorbit.node.protocol_source import is_ours
 from quorbit.scenario import Scenario
 from quorbit.scenario.load import load_warnings
+from quorbit.scenario.unused.keys import unused_key_warnings
 
 
 def run_key(scenario: Scenario) -> str:
@@ -34,7 +35,8 @@ def run_key(scenario: Scenario) -> str:
     if any(not is_ours(module) and module not in code for module in modules):
         return secrets.token_hex(16)
     # A stored result has the warnings about unused input, which the resolved scenario no longer shows.
-    inputs = (source_digest(), sorted(code.items()), scenario.toml(), *load_warnings(scenario))
+    warnings = (*load_warnings(scenario), *unused_key_warnings(scenario))
+    inputs = (source_digest(), sorted(code.items()), scenario.toml(), *warnings)
     whole = blake2b(repr(inputs).encode(), digest_size=16)
     built_in = (_module_hash(each) for each in classes if is_ours(each.__module__))
     for part in (*built_in, *map(_data_hash, scenario.files())):

@@ -15,6 +15,7 @@ import msgspec
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY
+from quorbit.scenario.unused.keys import excuse_among
 from quorbit.study.repetition import OVER, repetition, with_epochs
 from quorbit.study.row import Job, Row, read_row
 from quorbit.study.run_key import run_key, user_code
@@ -57,14 +58,16 @@ class Sweep:
         return cls(variants, tuple(varied), finish)
 
     def jobs(self, number: int) -> list[Job]:
-        found = []
+        found = {}
         seed = next(iter(self.variants.values())).seed
         for name, scenario in self.variants.items():
             drawn = repetition(scenario, number, start_of(scenario), self.over, seed)
             if self.finish is not None:
                 drawn = self.finish[name](drawn)
-            found.append(Job(run_key(drawn), name, number, drawn, code=user_code(drawn)))
-        return found
+            found[name] = drawn
+        return [
+            Job(run_key(each), name, number, each, code=user_code(each)) for name, each in excuse_among(found).items()
+        ]
 
 
 def _is_variable(what: str, scenario: Scenario) -> bool:

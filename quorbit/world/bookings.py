@@ -192,8 +192,6 @@ def booking_warnings(scenario: Scenario, orbits: OrbitDelays | None) -> Iterator
     The causes are an unknown name, a satellite that is out of view, or a station without a free antenna.
     """
     file = scenario.network.bookings
-    if scenario.network.bookings_start is not None and (file is None or read_bookings(file).absolute):
-        yield "network.bookings_start is not used: there are no bookings in seconds"
     if file is None or orbits is None:
         return
     constellation, stations = orbits.topology.constellation, orbits.topology.stations

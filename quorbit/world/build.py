@@ -24,7 +24,7 @@ from quorbit.network.space.isl import pairs_in, read_pairs
 from quorbit.network.space.links import Links, Topology
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.tables.table_files import TableError
-from quorbit.scenario import CommitteeTable, Fault, GroundStationTable, Scenario, ScenarioError
+from quorbit.scenario import CommitteeTable, Fault, Scenario, ScenarioError
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.cities import cities, suggest_city
 from quorbit.scenario.fault_kinds import FAULTS
@@ -34,6 +34,7 @@ from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
+from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.world.bookings import booking_warnings
 from quorbit.world.committee_schedule import Placement, place_hosts
 from quorbit.world.fault_draws import draw_mistakes, draw_warnings, with_drawn_targets
@@ -312,7 +313,7 @@ def build_world(
     plan = Among(whole_plan, len(tables)) if len(tables) < len(whole_plan.endpoints) else whole_plan
     begin("finding routes")
     warnings += [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
-    warnings += (*topology.warnings, *_unused_mask_warning(scenario)) if topology else ()
+    warnings += [*(topology.warnings if topology else ()), *unused_key_warnings(scenario, to_run=to_run)]
     network = network_model_of(scenario, whole_plan)
     warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
     if not warn or (members and network.contacts is not None):
@@ -383,7 +384,8 @@ def world_for(scenario: Scenario, world: World) -> World:
     start = built.start if scenario.start is None else scenario.start
     dated = scenario.model_copy(update={"start": start})
     wanted = with_drawn_targets(dated, world.directory, lambda: _isls_at_start(world.topology))
-    if wanted == built:
+    told, to_tell = ((*load_warnings(each), *unused_key_warnings(each)) for each in (built, wanted))
+    if wanted == built and told == to_tell:
         return world
     differ = [key for key in Scenario.model_fields if getattr(wanted, key) != getattr(built, key)]
     # The episodes of recurring faults, such as eclipses, and the epochs depend on the run's duration.
@@ -395,8 +397,8 @@ def world_for(scenario: Scenario, world: World) -> World:
             "leave it out, or build one with build_world(scenario)"
         )
     warnings = world.warnings
-    if load_warnings(wanted) != load_warnings(built):
-        warnings = (*load_warnings(wanted), *(each for each in warnings if each not in load_warnings(built)))
+    if told != to_tell:
+        warnings = (*to_tell, *(each for each in warnings if each not in told))
     if wanted.consensus.delta_ms != built.consensus.delta_ms:
         before = set(short_delta_warning(built, world.plan))
         warnings = (*(each for each in warnings if each not in before), *short_delta_warning(wanted, world.plan))
@@ -535,18 +537,6 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
             else:
                 continue
             yield Mistake(("fault", number, "target"), text, target)
-
-
-def _unused_mask_warning(scenario: Scenario) -> Iterator[str]:
-    """Yield a warning if a ground station's minimum elevation is ignored because `gsl_max_range_km` is set."""
-    usual_deg = GroundStationTable.model_fields["elevation_mask_deg"].default
-    masked = next((each for each in scenario.ground_station if each.elevation_mask_deg != usual_deg), None)
-    range_km = scenario.network.gsl_max_range_km
-    if masked is not None and range_km is not None:
-        yield (
-            f"network.gsl_max_range_km = {range_km:g} replaces all elevation masks, such as the"
-            f" {masked.elevation_mask_deg:g} degrees of {masked.name}"
-        )
 
 
 def short_delta_warning(scenario: Scenario, plan: DelayMap) -> Iterator[str]:

@@ -182,10 +182,10 @@ FIBRE = 'ground_stations = ["London", "Paris", "Tokyo", "Chicago"]\ncommittee = 
         (LABORATORY, ["constellation=iridium"], True),
         (FIBRE, ["constellation=iridium", "committee.0.on=orbit", "committee.0.count=4"], False),
         (FIBRE, ["constellation=iridium", "network.hybrid=true"], False),
-        (FIBRE + 'constellation = "iridium"', [], False),
+        (FIBRE + 'constellation = "iridium"', [], True),
     ],
 )
 def test_a_run_reports_a_constellation_that_is_set_in_vain(tmp_path, capsys, text, settings, warns):
     (file := tmp_path / "mine.toml").write_text(text)
     assert main(["run", str(file), "--json", "--out", str(tmp_path / "run"), "--set", "duration_s=0.5", *settings]) == 0
-    assert ("the constellation is not used" in capsys.readouterr().err) == warns
+    assert ("the constellation has no effect" in capsys.readouterr().err) == warns

@@ -212,7 +212,7 @@ def test_a_livelock_by_cold_connections_names_a_delta_that_ends_it():
 )
 def test_a_key_without_effect_is_reported(keys, unused):
     (told,) = run(duration_s=1, **keys).warnings
-    assert told.startswith(f"network.transport.{unused} is not used")
+    assert told.startswith(f"network.transport.{unused} has no effect without network.transport.")
 
 
 @pytest.mark.parametrize("settings", [["store_and_forward=true"], ["model=links", "dissemination=flood"]])

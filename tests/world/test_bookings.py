@@ -77,7 +77,7 @@ def test_a_repetition_does_not_move_bookings_in_seconds(passes, tmp_path):
 
 def test_a_start_of_bookings_without_any_is_reported(tmp_path):
     scenario = changed(five_satellites(), {"network.bookings_start": START}, tmp_path)
-    assert "network.bookings_start is not used: there are no bookings in seconds" in build_world(scenario).warnings
+    assert "network.bookings_start has no effect without network.bookings in seconds" in build_world(scenario).warnings
 
 
 def test_only_the_booked_part_of_a_pass_is_a_contact(passes, tmp_path):

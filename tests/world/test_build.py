@@ -376,7 +376,7 @@ def test_warnings():
         {"on": "ground"}, {"on": "s1", "count": 4}, ground_station=[polar | {"elevation_mask_deg": 8}], network=near
     )
     replaced, missing = build_world(masked).warnings
-    assert replaced == "network.gsl_max_range_km = 600 replaces all elevation masks, such as the 8 degrees of pole"
+    assert replaced.startswith("ground_station.elevation_mask_deg (of pole) has no effect with network.gsl_max_range")
     assert missing.endswith("; no satellite is within network.gsl_max_range_km = 600 of gs/pole")
     starlink = build_world(scenario({"on": "x", "count": 2}, shell=elements()))
     assert "2 of 3023 satellites left out" in starlink.warnings[0]

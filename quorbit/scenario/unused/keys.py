@@ -1,0 +1,167 @@
+"""Finds the keys that the user wrote and that cannot act, by the `Needs` in their declarations, and warns of them."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import cache
+from typing import Final, NamedTuple
+
+import msgspec
+
+from quorbit.consensus.key_roles import Needs, list_parameters, needs_among
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.scenario.base import Table
+from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.models import Scenario
+from quorbit.scenario.quantities import in_short
+from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.scenario.unused.used_parts import UsedParts
+
+_SHELL, _STATION = "shell", "ground_station"
+_SHORTHANDS: Final[Mapping[object, KeyPath]] = {_SHELL: ("constellation",), _STATION: ("ground_stations",)}
+"""The arrays of tables that a single key can stand for."""
+_OF_THE_NETWORK: Final = (_SHELL, _STATION, "network")
+_MOST_STATIONS_NAMED: Final = 3
+
+
+class _Key(NamedTuple):
+    """A key that has a value, or a whole entry of an array of tables."""
+
+    path: KeyPath
+    is_default: bool
+    conditions: tuple[tuple[Needs, Sequence[object]], ...]
+    """The conditions of the tables around the key, and then its own. Each must hold for one of the tables beside it."""
+
+
+def unused_keys(scenario: Scenario, *, to_run: bool = True) -> dict[KeyPath, str]:
+    """Return the written keys that cannot act, each with its reason. Defaults are left out.
+
+    Without `to_run`, only the network is examined.
+    """
+    used = UsedParts(scenario, to_run)
+    found: dict[KeyPath, str] = {}
+    for key in _written_keys(used):
+        is_covered = any(key.path[:length] in found for length in range(len(key.path)))
+        if not (key.is_default or is_covered or key.path in scenario._excused) and (why := _reason(key, used)):
+            found[key.path] = why
+    return found
+
+
+def unused_key_warnings(scenario: Scenario, *, to_run: bool = True) -> list[str]:
+    """Return one warning for each reason why written keys have no effect."""
+    by_reason: dict[str, list[KeyPath]] = {}
+    for path, why in unused_keys(scenario, to_run=to_run).items():
+        by_reason.setdefault(why, []).append(path)
+    return [f"{_subject(scenario, paths)} no effect {why}" for why, paths in by_reason.items()]
+
+
+def excuse(scenario: Scenario, paths: Collection[KeyPath]) -> Scenario:
+    """Return a copy of the scenario that does not warn of the keys at `paths`."""
+    copy = scenario.model_copy()
+    copy._excused = scenario._excused.union(paths)
+    return copy
+
+
+def excuse_among(variants: Mapping[str, Scenario]) -> dict[str, Scenario]:
+    """Return a study's variants so that none warns of a key that acts in another."""
+    unused = {path for scenario in variants.values() for path in unused_keys(scenario)}
+    if not unused:
+        return dict(variants)
+    acting: set[KeyPath] = set()
+    for used in map(UsedParts, variants.values()):
+        acting.update(key.path for key in _written_keys(used) if not _reason(key, used))
+    return {name: excuse(scenario, acting) for name, scenario in variants.items()}
+
+
+def _reason(key: _Key, used: UsedParts) -> str:
+    """Return why a key has no effect, or "" if it may have one."""
+    for need, tables in key.conditions:
+        if not any(need.holds(table, used) for table in tables):
+            return need.otherwise if isinstance(need.otherwise, str) else need.otherwise(used)
+    return ""
+
+
+def _written_keys(used: UsedParts) -> Iterator[_Key]:
+    """Yield the keys that the user wrote and that have conditions. An entry of an array comes before its keys."""
+    scenario = used.scenario
+    written = {path[:length] for path in _written_paths(scenario) for length in range(1, len(path) + 1)}
+    if not written:
+        return
+    for key in _keys_in(scenario, _Key((), is_default=False, conditions=())):
+        # The columns of a station file are the user's, but the keys of a known constellation are not.
+        in_shorthand = _SHORTHANDS.get(key.path[0]) in written and (key.path[0] == _STATION or len(key.path) == 2)
+        if (key.path in written or in_shorthand) and (used.to_run or key.path[0] in _OF_THE_NETWORK):
+            yield key
+    if used.to_run and used.facts is not None:
+        yield from (key for key in _parameters_in(scenario) if key.path in written)
+
+
+def _written_paths(scenario: Scenario) -> Collection[KeyPath]:
+    from quorbit.example_menu import FOLDER
+
+    sources = scenario._sources
+    if hasattr(sources, "written"):
+        return frozenset(sources.written)
+    if not sources.lines and scenario.real_chain is None:
+        return [key.path for key in _keys_in(scenario, _Key((), is_default=False, conditions=()))]
+    return [*(() if sources.name.startswith(str(FOLDER)) else sources.lines), *sources.overrides]
+
+
+def _keys_in(table: Table, outer: _Key) -> Iterator[_Key]:
+    implied = table.implied_values()
+    for name, default, needs in _declarations(type(table)):
+        value = getattr(table, name)
+        if value is None:
+            continue
+        is_default = outer.is_default or value == implied.get(name, default)
+        if isinstance(value, tuple) and value and isinstance(value[0], Table):
+            for index, entry in enumerate(value):
+                own = ((need, [entry]) for need in needs)
+                key = _Key((*outer.path, name, index), is_default, (*outer.conditions, *own))
+                if key.conditions:
+                    yield key
+                yield from _keys_in(entry, key)
+            continue
+        key = _Key((*outer.path, name), is_default, (*outer.conditions, *((need, [table]) for need in needs)))
+        if isinstance(value, Table):
+            yield from _keys_in(value, key)
+        elif key.conditions:
+            yield key
+
+
+@cache
+def _declarations(model: type[Table]) -> list[tuple[str, object, tuple[Needs, ...]]]:
+    return [(name, field.default, needs_among(field.metadata)) for name, field in model.model_fields.items()]
+
+
+def _parameters_in(scenario: Scenario) -> Iterator[_Key]:
+    """Yield the protocol's parameters. A shared one acts if it does so for any `[[committee]]` table."""
+    model, shared = load_protocol(scenario.consensus.protocol).Parameters, scenario.consensus.parameters
+    own = [table.parameters or {} for table in scenario.committee]
+    places: dict[KeyPath, tuple[dict[str, object], list[dict[str, object]]]] = {("consensus",): (shared, own)}
+    places |= {("committee", index): (given, [given]) for index, given in enumerate(own)}
+    for parameter in list_parameters(model):
+        for path, (given, groups) in places.items():
+            if parameter.needs and parameter.name in given:
+                merged = [msgspec.convert(shared | group, model) for group in groups]
+                conditions = tuple((need, merged) for need in parameter.needs)
+                yield _Key(
+                    (*path, "parameters", parameter.name), given[parameter.name] == parameter.default, conditions
+                )
+
+
+def _subject(scenario: Scenario, paths: Sequence[KeyPath]) -> str:
+    """Name the keys at `paths`, with "has" or "have". A key of many stations is named once."""
+    stations = list({scenario.ground_station[int(path[1])].name: None for path in paths if path[0] == _STATION})
+    which = in_short(stations, _MOST_STATIONS_NAMED) if stations else ""
+    whole = {_SHELL: "the constellation", _STATION: f"the ground station{'s' * (len(stations) > 1)} {which}"}
+
+    def name(path: KeyPath) -> str:
+        if path[0] in whole and len(path) == 2:
+            return whole[str(path[0])]
+        return key_text((_STATION, *path[2:]) if path[0] == _STATION else path)
+
+    *others, last = dict.fromkeys(map(name, paths))
+    text = f"{', '.join(others)} and {last}" if others else last
+    if any(path[0] == _STATION and len(path) > 2 for path in paths):
+        text += f" (of {which})"
+    is_plural = others or (last == whole[_STATION] and len(stations) > 1)
+    return f"{text} {'have' if is_plural else 'has'}"

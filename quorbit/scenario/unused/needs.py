@@ -1,0 +1,102 @@
+"""The conditions that the keys of several tables share, or that look beyond a key's own table.
+
+A key lists them in its annotation, the most basic first, because a warning names the first that fails. `used` is the
+scenario's `UsedParts`.
+"""
+
+from typing import Final
+
+from quorbit.consensus.key_roles import Needs
+
+
+def choice(key: str, *values: str) -> Needs:
+    """Return the condition that `key`, which is dotted and in the same table, has one of `values`."""
+    name = key.rpartition(".")[2]
+    menu = " or ".join(f'"{value}"' for value in values)
+    return Needs(lambda table, _: getattr(table, name) in values, f"without {key} = {menu}")
+
+
+GEOMETRY: Final = Needs(
+    lambda _, used: not used.scenario.network.laboratory,
+    'in a laboratory network, which has no places; use network.model = "latency" or "links"',
+)
+SHELLS: Final = Needs(lambda _, used: used.has_shells, "without satellites; add a constellation")
+SATELLITES: Final = Needs(
+    lambda _, used: used.satellites,
+    'while no message crosses a satellite; put replicas into a constellation, with committee.on = "orbit"',
+)
+ISLS: Final = Needs(
+    lambda _, used: used.isls,
+    "while no message crosses a link between satellites; that takes a constellation with such links (shell.isl),"
+    ' and committee.on = "orbit" or "ground"',
+)
+GROUND_LINKS: Final = Needs(
+    lambda _, used: used.linked_stations,
+    "while no host or gateway on the ground has a link to a satellite; that takes a constellation, and"
+    ' committee.on = "ground"',
+)
+FIBRE: Final = Needs(
+    lambda network, used: used.fibre or network.terrestrial == "none",
+    'while no message crosses fibre; use committee.on = "terrestrial", or network.hybrid = true',
+)
+SHARED_ISL_RATE: Final = Needs(
+    lambda _, used: any(shell.isl_rate_gbps is None for shell in used.scenario.shell),
+    "while every shell has its own; set shell.isl_rate_gbps",
+)
+BOOKINGS_IN_SECONDS: Final = Needs(lambda _, used: used.bookings_in_seconds, "without network.bookings in seconds")
+
+STATION_IN_USE: Final = Needs(
+    lambda station, used: station.name in used.stations,
+    "while no replica, client or route is there; for a replica at each, give a [[committee]] table"
+    ' on = "terrestrial" and select = "all"',
+)
+STATION_WITH_REPLICA: Final = Needs(
+    lambda station, used: station.name in used.replica_stations,
+    "at a station without a replica; name it in committee.select",
+)
+LINKED_STATION: Final = Needs(
+    lambda station, used: station.name in used.linked_stations,
+    'at a station that uses no link to a satellite; that takes a constellation, and committee.on = "ground"',
+)
+MASKS: Final = Needs(
+    lambda _, used: used.scenario.network.gsl_max_range_km is None,
+    "with network.gsl_max_range_km, which replaces all elevation masks; give one",
+)
+
+
+def station_without(*keys: str) -> Needs:
+    """Return the condition that a station with ground links leaves out one of its `keys`, so `[network]` decides."""
+
+    def lacks(table: object, key: str) -> bool:
+        for name in key.split("."):
+            table = getattr(table, name, None)
+        return table is None
+
+    return Needs(
+        lambda _, used: any(lacks(station, key) for station in used.linked_stations.values() for key in keys),
+        f"while every station, or its dish, has a value of its own; set ground_station.{keys[0]}",
+    )
+
+
+TABLE_WEIGHTS: Final = Needs(
+    lambda table, used: not used.stations_give_weights(table),
+    "while each of the table's stations has a weight of its own; change ground_station.weight",
+)
+TRANSACTIONS: Final = Needs(
+    lambda _, used: used.transactions, "while blocks are empty; set workload.transactions_per_s above 0"
+)
+LEADERS: Final = Needs(
+    lambda _, used: used.facts is None or used.facts.has_leaders,
+    "in a protocol whose leaders do not take turns; change the seed instead",
+)
+VIEWS: Final = Needs(
+    lambda _, used: used.facts is None or used.facts.timeout_deltas is not None or used.borrows_timeout,
+    "in a protocol without view timeouts; quorbit protocols NAME lists its own parameters",
+)
+SHARED_TIMEOUT: Final = Needs(
+    lambda _, used: not used.own_timeouts or used.borrows_timeout,
+    lambda used: f"while consensus.parameters has {', '.join(used.own_timeouts)}; change those",
+)
+ONE_PROPOSER: Final = Needs(
+    lambda _, used: not used.all_propose, "in a protocol in which all replicas propose; leave it out"
+)
