@@ -298,6 +298,11 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     """True if honest replicas build on a head that may change, which they report with `Adopted`."""
     reversible_commits: bool = False
     """True if another branch may replace committed blocks. Runs then count reversals instead of checking agreement."""
+    finality_blocks: int | None = None
+    """The length of the chain that makes a block final, with that block. With None, it follows from the shape, or from
+    a parameter `confirmations`."""
+    timeout_follows_pace: bool = False
+    """True if a view does not time out while its leader waits for the block interval, however long that is."""
 
     @property
     def has_leaders(self) -> bool:

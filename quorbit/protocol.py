@@ -20,7 +20,7 @@ It receives events and emits effects. `docs/writing-a-protocol.md` walks through
   the fact that a block is final there;
 - counting: `Tally`, `TimeoutTally`, `may_open`;
 - numbers: `Committee`, `ReplicaId`, `View`, `Height`, `BlockId`;
-- time: `BftParameters`, `timeout_ns`, `epoch_ns`, `ProposalPace`;
+- time: `BftParameters`, `timeout_ns`, `epoch_ns`, `ProposalPace`; `PACE`, the mark of a block interval;
 - describing a protocol: `ProtocolFacts`, and the shapes `AllToAll`, `TwoPaths`, `PlaneByPlane`, `Chained`, `Star`,
   `Lockstep`, `Dag`, `LaneCuts`, `Lottery`, `Checkpoints`.
 """
@@ -67,6 +67,7 @@ from quorbit.consensus.messages import (
     with_body,
 )
 from quorbit.consensus.notarizing import NotarizingPromise, NotarizingReplica
+from quorbit.consensus.pace import PACE
 from quorbit.consensus.pacemaker import BftParameters, ProposalPace, epoch_ns, timeout_ns
 from quorbit.consensus.replica import (
     AllToAll,
@@ -89,6 +90,7 @@ from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
 
 __all__ = [
     "GENESIS",
+    "PACE",
     "Adopted",
     "AllToAll",
     "Ancestors",

@@ -61,6 +61,7 @@ class Minimmit(NotarizingReplica):
         shape=AllToAll(phases=1),
         by_stake=True,
         timeout_deltas=2.0,
+        timeout_follows_pace=True,
         one_vote_per=("view",),
         final_phase=NOTARIZE,
         resilience=5,

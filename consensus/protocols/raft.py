@@ -174,6 +174,7 @@ class Raft(ChainReplica):
         shape=Star(),
         by_stake=True,
         timeout_deltas=TIMEOUT_DELTAS,
+        timeout_follows_pace=True,
         one_vote_per=("view", "height"),
         final_phase=ACKNOWLEDGE,
         resilience=2,

@@ -49,6 +49,7 @@ class Simplex(NotarizingReplica):
         shape=AllToAll(phases=2, relayed=True),
         by_stake=True,
         timeout_deltas=3.0,
+        timeout_follows_pace=True,
         one_vote_per=("view",),
         final_phase=FINALIZE,
     )

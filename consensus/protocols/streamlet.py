@@ -106,6 +106,7 @@ class Streamlet(ChainReplica):
         shape=Lockstep(),
         by_stake=True,
         timeout_deltas=EPOCH_DELTAS,
+        timeout_follows_pace=True,
         one_vote_per=("view",),
         final_phase=PHASE,
     )

@@ -181,6 +181,7 @@ class Tendermint(ChainReplica):
         shape=AllToAll(phases=2),
         by_stake=True,
         timeout_deltas=TIMEOUT_DELTAS,
+        timeout_follows_pace=True,
         one_vote_per=("view",),
         final_phase=PRECOMMIT,
         verifies_in_batches=True,  # `VerifyCommit` in CometBFT's types/validation.go

@@ -15,7 +15,8 @@ import numpy as np
 from quorbit.bounds.contact_arrivals import ContactArrivals
 from quorbit.bounds.leaders import sampled_leaders
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, first_views, turns_needed
-from quorbit.consensus.replica import Dag, Lockstep, Lottery, ProtocolFacts, Replica
+from quorbit.consensus.pace import pace_keys, units_per_s
+from quorbit.consensus.replica import Checkpoints, Dag, Lockstep, Lottery, ProtocolFacts, Replica
 from quorbit.consensus.types import View
 from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
@@ -30,7 +31,7 @@ from quorbit.world.contact_waits import (
     median_pass_s,
     wait_horizon_ns,
 )
-from quorbit.world.run_settings import Setup, committee_of, protocol_parameters
+from quorbit.world.run_settings import Setup, committee_of, protocol_parameters, scenario_pace
 
 if TYPE_CHECKING:
     pass
@@ -41,15 +42,6 @@ MAX_DECISION_STEPS: Final = 8
 """Maximum number of sequential message delays in one decision."""
 TIMEOUT_MARGIN: Final = 1.1
 """Safety factor: the initial view timeout is this multiple of the slowest decision found."""
-PACES: Final = ("block_interval_ms", "batch_interval_ms", "round_interval_ms")
-MINING_INTERVAL: Final = "block_interval_s"
-INTERVALS: Final = (*PACES, MINING_INTERVAL)
-"""Names of the protocol parameters that set the time between blocks. A protocol has at most one of them."""
-
-
-def paced_interval_ms(parameters: Mapping[str, object]) -> float:
-    """Return the time between blocks that a protocol's parameters set, or 0 if they set none."""
-    return float(str(next((parameters[pace] for pace in PACES if pace in parameters), 0)))
 
 
 def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
@@ -70,17 +62,19 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
             text = f"must be given, as {describe_disconnected_replicas(world)}"
             raise world.scenario.error([Mistake(("consensus", "delta_ms"), text)])
         found["delta_ms"] = longest_s * 1e3
-    for pace in PACES:
-        if pace in protocol.Parameters.__struct_fields__ and pace not in consensus.parameters:
-            found[pace] = median_pass_s(world) * 1e3
-    if MINING_INTERVAL in protocol.Parameters.__struct_fields__ and MINING_INTERVAL not in consensus.parameters:
-        found |= {} if longest_s is None else {MINING_INTERVAL: float(longest_s)}
+    interval_s = scenario_pace(world.scenario, protocol).interval_s
+    key = next(iter(pace_keys(protocol)), None)
+    # Slots follow from Δ. Miners need the longest wait between blocks to avoid forks, and leaders make one per pass.
+    if key is not None and key not in consensus.parameters and not isinstance(facts.shape, Checkpoints):
+        derived_s = longest_s if facts.reverts else median_pass_s(world)
+        if derived_s is not None:
+            interval_s = derived_s
+            found[key] = float(derived_s) * units_per_s(key)
     takes_time = facts.timeout_deltas is not None and not isinstance(facts.shape, Lockstep | Dag | Lottery | None)
     if consensus.timeout_ms is None and takes_time:
         slowest_s = None if longest_s is None else slowest_decision_s(world, protocol, facts, longest_s)
         if slowest_s is not None:
-            interval_ms = paced_interval_ms({**consensus.parameters, **found})
-            found["timeout_ms"] = (floor(slowest_s * TIMEOUT_MARGIN + interval_ms / 1e3) + 1) * 1e3
+            found["timeout_ms"] = (floor(slowest_s * TIMEOUT_MARGIN + interval_s) + 1) * 1e3
     return found
 
 

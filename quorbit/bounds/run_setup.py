@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from quorbit.bounds.contact_timeouts import INTERVALS, MINING_INTERVAL, derive_timing, paced_interval_ms
+from quorbit.bounds.contact_timeouts import derive_timing
 from quorbit.bounds.ignored_faults import bound_ignores
+from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
@@ -22,7 +23,7 @@ from quorbit.world.contact_waits import (
     median_pass_s,
     wait_horizon_ns,
 )
-from quorbit.world.run_settings import Setup, protocol_parameters
+from quorbit.world.run_settings import Setup, scenario_pace
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
@@ -50,8 +51,8 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
         warnings = tuple(dict.fromkeys((*world.warnings, *short_delta_warning(scenario, world.plan))))
         return Setup(replace(world, warnings=warnings), protocol)
     consensus, found = scenario.consensus, derive_timing(world, protocol)
-    parameters = consensus.parameters | {key: value for key, value in found.items() if key in INTERVALS}
-    others = {key: value for key, value in found.items() if key not in INTERVALS}
+    parameters = consensus.parameters | {key: value for key, value in found.items() if key in pace_keys(protocol)}
+    others = {key: value for key, value in found.items() if key not in pace_keys(protocol)}
     consensus = consensus.model_copy(update={**others, "parameters": parameters})
     warnings = (
         *world.warnings,
@@ -120,12 +121,12 @@ def _warn_of_lost_contacts(scenario: Scenario, found: Mapping[str, float]) -> It
 
 def _warn_of_few_blocks(scenario: Scenario, consensus: Consensus, protocol: type[Replica]) -> Iterator[str]:
     """Yield a warning if a longest-chain run is probably too short for its first block to get enough confirmations."""
-    interval_s = float(str(consensus.parameters.get(MINING_INTERVAL, 0)))
-    deep = getattr(protocol_parameters(scenario, protocol), "confirmations", 1)
-    if scenario.duration_s < deep * interval_s:
+    pace = scenario_pace(scenario.model_copy(update={"consensus": consensus}), protocol)
+    if protocol.facts.reverts and scenario.duration_s < pace.finality_blocks * pace.interval_s:
         yield (
             f"duration_s = {scenario.duration_s:g} is short for this chain: it has a block every"
-            f" {format_duration(interval_s)} on average, and the first is final after {deep} blocks"
+            f" {format_duration(pace.interval_s)} on average,"
+            f" and the first is final after {pace.finality_blocks} blocks"
         )
 
 
@@ -140,7 +141,7 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
     if longest_s is not None or "delta_ms" in consensus.model_fields_set:
         consensus = setup_of(world, protocol).scenario.consensus
         delta_s = consensus.delta_ms / 1e3
-    mining_s, interval_ms = consensus.parameters.get(MINING_INTERVAL), paced_interval_ms(consensus.parameters)
+    pace = scenario_pace(world.scenario.model_copy(update={"consensus": consensus}), protocol)
     return {
         "contacts_per_day": len(plan.contacts) / 2 / (plan.until_ns / DAY_NS),
         "usual_pass_s": median_pass_s(world),
@@ -148,5 +149,5 @@ def contact_row(world: World, protocol: type[Replica]) -> dict[str, object]:
         "protocol": consensus.protocol,
         "delta_s": delta_s,
         "first_view_s": None if consensus.timeout_ms is None else consensus.timeout_ms / 1e3,
-        "block_interval_s": interval_ms / 1e3 if mining_s is None else mining_s,
+        "block_interval_s": pace.interval_s,
     }

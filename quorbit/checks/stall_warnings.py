@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from math import ceil, inf
+from math import ceil
 from statistics import median
 from typing import TYPE_CHECKING, Final
 
@@ -27,10 +27,9 @@ from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import PartitionedMempool
-from quorbit.scenario.leftovers import INTERVAL_UNITS_S
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
-from quorbit.world.run_settings import epoch_length_ns, protocol_parameters, view_ns_of
+from quorbit.world.run_settings import epoch_length_ns, view_ns_of
 
 if TYPE_CHECKING:
     from quorbit.measure.block_ledger import Ledger
@@ -47,8 +46,6 @@ FEW_VIEW_CHANGES, FEW_PER_BLOCK = 2, 0.1
 """Minimum number of view changes, in total and per proposed block, for a warning that the timeout is too short."""
 ENOUGH_VIEWS: Final = 10
 """Number of views after which any protocol should have a final block."""
-SPARE_INTERVALS: Final = 5
-"""Number of block intervals, beyond twice the confirmations, after which a run should have committed a block."""
 FIRST_FINAL_EPOCHS: Final = 4
 """Number of epochs after which Ethereum's rules finalise the first checkpoint."""
 SINGLE_BLOCK_EPOCHS: Final = 3
@@ -101,7 +98,7 @@ def _describe_withheld(setup: Setup, pool: PartitionedMempool, metrics: BlockMet
 
 def _short_run_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     """Yield a warning if nothing was committed in a run that lasted only a few block intervals."""
-    scenario, parameters = setup.scenario, protocol_parameters(setup.scenario, setup.protocol)
+    scenario = setup.scenario
     votes_wait = setup.world.network.contacts is not None and not setup.facts.forks
     if metrics.ledger.commits or not scenario.expect.progress or votes_wait or metrics.ledger.view_changes_ns:
         return  # waits for passes and timeouts do not follow from the block interval
@@ -113,12 +110,9 @@ def _short_run_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
                 f" {FIRST_FINAL_EPOCHS} epochs of {format_duration(epoch_s)}; try --set duration_s={ceil(10 * epoch_s)}"
             )
         return
-    # A user's protocol may give these names other types, such as None.
-    given = {key: getattr(parameters, key, None) for key in (*INTERVAL_UNITS_S, "confirmations")}
-    numbers = {key: value for key, value in given.items() if isinstance(value, int | float) and 0 < value < inf}
-    interval_s = max(numbers.get(key, 0) * unit_s for key, unit_s in INTERVAL_UNITS_S.items())
-    depth = numbers.get("confirmations", 1)
-    if scenario.duration_s < (2 * depth + SPARE_INTERVALS) * interval_s:
+    interval_s = setup.pace.interval_s
+    depth = setup.pace.finality_blocks
+    if scenario.duration_s < setup.pace.least_blocks * interval_s:
         yield (
             f"a run of {format_duration(scenario.duration_s)} is too short for a block every"
             f" {format_duration(interval_s)}{f' and {depth} confirmations' if depth > 1 else ''};"

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import numpy as np
 
+from quorbit.consensus.pace import units_per_s
 from quorbit.consensus.replica import Chained, Dag, LaneCuts
 from quorbit.measure.result_structs import LESS, ReportPart, Unit
 from quorbit.measure.statistics import MS, percentile
-from quorbit.world.run_settings import epoch_length_ns, protocol_parameters, view_ns_of
+from quorbit.world.run_settings import epoch_length_ns, view_ns_of
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics, PropagationMetrics
@@ -43,8 +44,8 @@ def _epochs(setup: Setup) -> Iterator[TimerWait]:
         return
     length_ms = round(length_ns / MS, 3)
     setting = _timeout_setting(setup)
-    if getattr(protocol_parameters(setup.scenario, setup.protocol), "block_interval_ms", 0) >= length_ms:
-        setting = f"block_interval_ms = {length_ms:.10g}"
+    if round(1e3 * setup.pace.interval_s, 3) >= length_ms:
+        setting = _pace_setting(setup)
     yield TimerWait(wait_ms=length_ms, cause=f"a block waits for the next epoch, whose length follows from {setting}")
 
 
@@ -54,22 +55,22 @@ def _pacing(
     """Yield the wait of a protocol in which later blocks make a block final, if a setting paces them."""
     shape, spread_ms, rows = setup.facts.shape, propagation.t90_ms, metrics.chain.rows
     if isinstance(shape, Chained):
-        key, step = "block_interval_ms", "block"
+        step = "block"
     elif isinstance(shape, Dag) and not isinstance(shape, LaneCuts):
-        key, step = "round_interval_ms", "round"
+        step = "round"
         rows = rows[metrics.proposers == metrics.proposers[0]]  # every replica proposes in every round
     else:
         return
-    pace_ms = getattr(protocol_parameters(setup.scenario, setup.protocol), key, 0)
-    if not (pace_ms and isinstance(pace_ms, int | float)) or spread_ms is None or len(rows) < 2:
+    pace_ms = 1e3 * setup.pace.interval_s
+    if not pace_ms or spread_ms is None or len(rows) < 2:
         return
     # Without pacing, a block and the votes for it would take about twice the block's propagation time. If blocks are
     # further apart than the pace and that time together, something else holds them up.
     each_ms = float(np.median(np.diff(np.sort(metrics.ledger.proposed_ns[rows] / MS))))
     if 0 < (idle_ms := each_ms - 2 * spread_ms.p50) <= pace_ms:
-        later = shape.chain - shape.returned if isinstance(shape, Chained) else int(finality_ms // each_ms)
+        later = setup.pace.finality_blocks - 1 if isinstance(shape, Chained) else int(finality_ms // each_ms)
         what = f"{later} more {step}s" if later > 1 else f"the next {step}"
-        cause = f"a block waits for {what}, paced by {key} = {pace_ms:.10g}"
+        cause = f"a block waits for {what}, paced by {_pace_setting(setup)}"
         yield TimerWait(wait_ms=round(later * idle_ms, 3), cause=cause)
 
 
@@ -90,6 +91,11 @@ def _timeouts(setup: Setup, metrics: BlockMetrics) -> Iterator[TimerWait]:
     waits_ns *= np.searchsorted(changes_ns, final_ns, "right") > np.searchsorted(changes_ns, proposed_ns, "right")
     cause = f"most blocks wait for a view's timeout, which follows from {_timeout_setting(setup)}"
     yield TimerWait(wait_ms=round(percentile(np.sort(waits_ns), 0.5) / MS, 3), cause=cause)
+
+
+def _pace_setting(setup: Setup) -> str:
+    key = str(setup.pace.key)
+    return f"{key} = {setup.pace.interval_s * units_per_s(key):.10g}"
 
 
 def _timeout_setting(setup: Setup) -> str:

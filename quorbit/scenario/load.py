@@ -8,7 +8,6 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Final, TypeGuard
 
-import msgspec
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.consensus.replica import Replica
@@ -21,7 +20,12 @@ from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
 from quorbit.scenario.chains import advice_on_name, expand_chain, join_hosts_to_satellites
 from quorbit.scenario.checks.crosscheck import cross_check
-from quorbit.scenario.checks.protocol import convert_integer_parameters, fill_in_code_folders, try_load_protocol
+from quorbit.scenario.checks.protocol import (
+    convert_integer_parameters,
+    fill_in_code_folders,
+    try_load_protocol,
+    try_read_pace,
+)
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
@@ -32,7 +36,7 @@ from quorbit.scenario.files.data_files import read_stations
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
-from quorbit.scenario.leftovers import INTERVAL_UNITS_S, drop_replaced_parameters, mark_changed_example
+from quorbit.scenario.leftovers import drop_replaced_parameters, mark_changed_example
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
@@ -444,13 +448,10 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
         return
     if protocol is None:
         return
-    try:
-        written = consensus.get("parameters", {}) if isinstance(consensus, dict) else {}
-        parameters = msgspec.convert(written, protocol.Parameters)
-    except msgspec.ValidationError:
+    if (pace := try_read_pace(consensus, protocol)) is None:
         return
-    key = next((key for key in INTERVAL_UNITS_S if hasattr(parameters, key)), None)
-    duration_s = 0.0 if key is None else blocks * getattr(parameters, key) * INTERVAL_UNITS_S[key]
+    key = pace.key
+    duration_s = blocks * pace.interval_s
     if not duration_s:
         remedy = "give duration_s" if key is None else f"set consensus.parameters.{key}, or give duration_s"
         yield Mistake((_BLOCKS,), f"needs a block interval, and {protocol.facts.name} has none; {remedy}", blocks)

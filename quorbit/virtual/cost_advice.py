@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.replica import AllToAll, Dag, Lockstep, Lottery
+from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.features import Feature
 from quorbit.time_units import format_duration, three_digits
+from quorbit.world.run_settings import scenario_pace
 
 if TYPE_CHECKING:
     from quorbit.scenario import Scenario
@@ -78,7 +80,9 @@ def short_runs(scenario: Scenario, block_s: float) -> list[str]:
 
     `block_s` is the virtual time from one block to the next.
     """
-    length_s = float(f"{_SHORT_RUN_BLOCKS * block_s:.1g}")
+    pace = scenario_pace(scenario, load_scenario_protocol(scenario))
+    blocks = max(_SHORT_RUN_BLOCKS, pace.least_blocks)
+    length_s = float(f"{blocks * max(block_s, pace.interval_s):.1g}")
     timed = scenario.active_faults or scenario.consensus.epochs or any(client.trace for client in scenario.client)
     if timed or not 0 < _SHORT_RUNS * length_s < scenario.duration_s / 2:
         return []

@@ -6,7 +6,6 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from quorbit.bounds.contact_timeouts import INTERVALS
 from quorbit.network.arrays import SECOND_NS
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.time_units import format_duration, three_digits
@@ -38,14 +37,13 @@ def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os
         or environment.get(LIMITS_VARIABLE) == "off"
     ):
         return
-    if any(setup.scenario.consensus.parameters.get(key) for key in INTERVALS):
+    if setup.pace.interval_s:
         return
     scenario, duration_ns = setup.scenario, setup.config.duration_ns
     blocks = duration_ns * len(ledger.blocks) / max(1, int(ledger.proposed_ns.max()))
     if blocks <= MAX_BLOCKS:
         return
-    known = setup.protocol.Parameters.__struct_fields__
-    interval = next((f", or set consensus.parameters.{key}" for key in INTERVALS if key in known), "")
+    interval = f", or set consensus.parameters.{setup.pace.key}" if setup.pace.key else ""
     text = (
         f"a single replica has no network delay, and would make {three_digits(blocks)} blocks in "
         f"{format_duration(duration_ns / SECOND_NS)}; use 4 or more replicas{interval}; "

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorbit.consensus.membership import Membership
+from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.replica import AllToAll, Checkpoints, Lockstep, ProtocolFacts, TwoPaths
 from quorbit.network.delivery.delay_models import MODELS
 from quorbit.network.delivery.faults import NETWORK_FAULTS
@@ -382,7 +383,7 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
 def _message_needs(scenario: Scenario, parameters: object, replicas: int, followers: int) -> Iterator[Need]:
     """Estimate the cost of blocks and their messages, assuming at most one block per round trip."""
     network = scenario.network
-    blocks = scenario.duration_s / max(_block_interval_s(parameters), 2 * _delay_s(scenario), _SHORTEST_PACE_S)
+    blocks = scenario.duration_s / max(_pace(scenario, parameters).interval_s, 2 * _delay_s(scenario), _SHORTEST_PACE_S)
     held_bytes = blocks * (_BLOCK_BYTES + _HOLDER_BYTES * (replicas + followers))
     delivery_s = blocks * (replicas + followers) * _DELIVERY_S
     what = f"{blocks:,.0f} blocks" + (f", each for {followers:,} followers," if followers else "")
@@ -454,16 +455,18 @@ def _timer_needs(scenario: Scenario, facts: ProtocolFacts, parameters: object, r
     for number, fault in enumerate(scenario.fault):
         if fault.behaviour == "amnesia" and (delay_ms := fault.values.get("delay_ms")) is not None:
             yield from repeated(("fault", number, "delay_ms"), delay_ms, "restarts", delay_ms / 1e3, replicas**2)
-    if interval_s := getattr(parameters, "block_interval_s", 0):
-        yield from repeated((*PARAMETERS, "block_interval_s"), interval_s, "blocks", interval_s, replicas**2)
-    elif facts.responsive.startswith("yes") and _is_unpaced(parameters) and not (delay_s >= 1e-6 or sign_us):
+    pace = _pace(scenario, parameters)
+    if facts.reverts and pace.key and pace.interval_s:
+        value = getattr(parameters, pace.key)
+        yield from repeated((*PARAMETERS, pace.key), value, "blocks", pace.interval_s, replicas**2)
+    elif facts.responsive.startswith("yes") and _is_unpaced(scenario, parameters) and not (delay_s >= 1e-6 or sign_us):
         yield from repeated(("compute", "sign_us"), 0, "blocks on a network without delay", 2 * delay_s, replicas)
 
 
 def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
     """Estimate the memory and CPU time for a leader that proposes `parameters.window` blocks in each round trip."""
     window = getattr(parameters, "window", 1)
-    if window == 1 or not _is_unpaced(parameters):
+    if window == 1 or not _is_unpaced(scenario, parameters):
         return
     round_trips = scenario.duration_s / max(3 * _delay_s(scenario), _SHORTEST_PACE_S)
     signed = scenario.duration_s / max(_least_sign_us(scenario) / 1e6, 1e-9)
@@ -475,16 +478,13 @@ def _window_needs(scenario: Scenario, parameters: object) -> Iterator[Need]:
     yield Need((*PARAMETERS, "window"), window, what, window * _BLOCK_BYTES, cpu_s, window > _EXTREME_WINDOW)
 
 
-def _block_interval_s(parameters: object) -> float:
-    wait_ms = max(getattr(parameters, name, 0) for name in ("block_interval_ms", "timeout_commit_ms"))
-    return float(getattr(parameters, "block_interval_s", 0) or wait_ms / 1e3)
+def _pace(scenario: Scenario, parameters: object) -> Pace:
+    return pace_of(load_scenario_protocol(scenario), parameters, scenario.consensus.delta_ms)
 
 
-def _is_unpaced(parameters: object) -> bool:
+def _is_unpaced(scenario: Scenario, parameters: object) -> bool:
     """Return True if leaders propose as fast as they can, without waiting for a block interval or for transactions."""
-    intervals_ms = (getattr(parameters, f"{name}_interval_ms", 0) for name in ("block", "round", "batch"))
-    commit_ms = getattr(parameters, "timeout_commit_ms", 0)
-    return max(commit_ms, *intervals_ms) < 0.001 and getattr(parameters, "propose_empty", True)
+    return _pace(scenario, parameters).interval_s < 1e-6 and getattr(parameters, "propose_empty", True)
 
 
 def _delay_s(scenario: Scenario) -> float:

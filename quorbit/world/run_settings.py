@@ -13,6 +13,7 @@ import msgspec
 from quorbit.consensus.byzantine import BEHAVIOURS, TIMEOUTS_PER_VIEW, Adversary, Schedule
 from quorbit.consensus.epochs.participant import SyncRules
 from quorbit.consensus.forecast import NO_FORECAST
+from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.pacemaker import epoch_ns
 from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica, Term
 from quorbit.consensus.types import Committee, Planes, ReplicaId
@@ -60,6 +61,10 @@ class Setup:
     def facts(self) -> ProtocolFacts:
         """The protocol's declared properties, such as its fault tolerance, adjusted for the scenario's parameters."""
         return self.protocol.facts_with(protocol_parameters(self.scenario, self.protocol))
+
+    @cached_property
+    def pace(self) -> Pace:
+        return scenario_pace(self.scenario, self.protocol)
 
     @cached_property
     def features(self) -> Features:
@@ -178,10 +183,10 @@ def slowest_bits_per_s(scenario: Scenario) -> float:
 
 def retry_ns_of(scenario: Scenario, protocol: type[Replica]) -> int:
     """Return the time within which a host hears of a new final block, if the chain is healthy."""
-    parameters, delta_ns = protocol_parameters(scenario, protocol), milliseconds(scenario.consensus.delta_ms)
-    interval_ms = sum(getattr(parameters, name, 0) for name in ("block_interval_ms", "timeout_commit_ms"))
+    delta_ns = milliseconds(scenario.consensus.delta_ms)
+    interval_s = sum(scenario_pace(scenario, protocol).waits_s.values())
     # A healthy chain grows at least once per block interval and view timeout, and a proof takes 2 Δ to arrive.
-    return milliseconds(interval_ms) + view_ns_of(scenario, protocol.facts) + 2 * delta_ns
+    return seconds(interval_s) + view_ns_of(scenario, protocol.facts) + 2 * delta_ns
 
 
 def _sync_rules_of(world: World, protocol: type[Replica]) -> SyncRules:
@@ -287,6 +292,10 @@ def planes_of(world: World, size: int | None = None) -> Planes:
 def protocol_parameters(scenario: Scenario, protocol: type[Replica]) -> Any:
     """Convert `consensus.parameters` to the protocol's `Parameters` struct, with defaults filled in."""
     return msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
+
+
+def scenario_pace(scenario: Scenario, protocol: type[Replica]) -> Pace:
+    return pace_of(protocol, protocol_parameters(scenario, protocol), scenario.consensus.delta_ms)
 
 
 def epoch_length_ns(scenario: Scenario, facts: ProtocolFacts) -> int | None:

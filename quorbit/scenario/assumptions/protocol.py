@@ -7,9 +7,9 @@ from functools import partial
 from typing import Final
 
 from quorbit.consensus.key_roles import Varied, list_parameters
+from quorbit.consensus.pace import USUAL_NAMES, units_per_s
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, Replica, TwoPaths
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
-from quorbit.scenario.leftovers import INTERVAL_UNITS_S
 from quorbit.scenario.models import Scenario
 from quorbit.time_units import format_duration
 
@@ -34,10 +34,12 @@ def pacing(scenario: Scenario) -> Assumption | None:
     if not paced:
         timed = isinstance(shape, Lockstep | TwoPaths | Checkpoints)
         text = f"No block interval is set, so {'Δ sets the pace' if timed else 'blocks come as soon as they can'}."
-        other = Alternative(f"a pace of {_PACE_MS} ms", [f"{key}={_PACE_MS}"], "Solana's slots before SIMD-0525.")
+        per_ms = units_per_s(key) / 1e3
+        setting = f"{key}={_PACE_MS * per_ms:.10g}"
+        other = Alternative(f"a pace of {_PACE_MS} ms", [setting], "Solana's slots before SIMD-0525.")
         if not timed and 0 < (most_ms := _first_timeout_ms(scenario, protocol) / 2) < _PACE_MS:
             source = "A longer one would let views time out."
-            other = Alternative("a pace of half the timeout", [f"{key}={most_ms:.6g}"], source)
+            other = Alternative("a pace of half the timeout", [f"{key}={most_ms * per_ms:.6g}"], source)
     elif isinstance(shape, Lottery | TwoPaths | Checkpoints):  # none can do without an interval
         text = f"Blocks are made at {'random, with a mean of' if isinstance(shape, Lottery) else 'a pace of'} {told}."
         other = Alternative("half the block interval", _scale(paced, 0.5), "A chain chooses its own interval.")
@@ -135,7 +137,7 @@ def _scale(parameters: Mapping[str, float], factor: float) -> list[str]:
 
 def _find_times(scenario: Scenario, protocol: type[Replica] | None, topic: str) -> dict[str, float]:
     """Return the parameters that `topic` varies, with their values. Those without a role are known by their names."""
-    written, usual = scenario.consensus.parameters, INTERVAL_UNITS_S if topic == "Pacing" else {}
+    written, usual = scenario.consensus.parameters, USUAL_NAMES if topic == "Pacing" else ()
     found = {name: value for name, value in written.items() if name in usual}
     if protocol is not None:
         found = {

@@ -16,13 +16,14 @@ from typing import Final, Literal, get_args, get_origin
 import msgspec
 
 from quorbit.consensus.key_roles import list_parameters
+from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, ProtocolFacts, Replica
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol, protocol_names, protocol_of
 from quorbit.node.protocol_source import module_file
 from quorbit.scenario.chains import advice_on_name
 from quorbit.scenario.mistakes import Mistake, ScenarioError
-from quorbit.scenario.models import CommitteeTable, Scenario
+from quorbit.scenario.models import CommitteeTable, Consensus, Scenario
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, did_you_mean, whole
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -30,6 +31,7 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 _KINDS = {"int": "an integer", "float": "a number", "bool": "true or false", "str": "text", "object": "a table"}
 
 PARAMETERS: Final[KeyPath] = ("consensus", "parameters")
+DEFAULT_DELTA_MS: Final[float] = Consensus.model_fields["delta_ms"].default
 
 
 def fill_in_code_folders(tables: dict[str, object], folder: Path) -> None:
@@ -67,6 +69,16 @@ def try_load_protocol(tables: Mapping[str, object], folder: Path) -> type[Replic
     try:
         return protocol_of(name, place) if _name_mistake(name, place) is None else None
     except (LookupError, OSError):
+        return None
+
+
+def try_read_pace(consensus: object, protocol: type[Replica]) -> Pace | None:
+    """Return the pace of a `[consensus]` table that is not yet validated, or None if one of its values is invalid."""
+    keys = consensus if isinstance(consensus, dict) else {}
+    try:
+        parameters = msgspec.convert(keys.get("parameters", {}), protocol.Parameters, strict=False)
+        return pace_of(protocol, parameters, msgspec.convert(keys.get("delta_ms", DEFAULT_DELTA_MS), float))
+    except (msgspec.ValidationError, ValueError, OverflowError):
         return None
 
 
