@@ -218,6 +218,18 @@ class Vote(Message, frozen=True, array_like=True, tag=True):
         yield self.phase, self.view, self.height, self.block
 
 
+def blocks_in(message: Message) -> list[Block]:
+    """Return the blocks in the field `blocks`. A user's message may have anything else under that name."""
+    value = getattr(message, "blocks", None)
+    return [each for each in value if isinstance(each, Block)] if isinstance(value, tuple | list) else []
+
+
+def number_in(message: Message, field: str) -> int | None:
+    """Return a field such as `view` if it holds a 64-bit integer. In a user's message it may hold anything."""
+    value = getattr(message, field, None)
+    return value if type(value) is int and value.bit_length() < 64 else None
+
+
 def votes_in(message: Message) -> Iterator[CastVote]:
     """Return the votes that `message` casts.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Collection, Iterable, Iterator, Sequence, Set
 from dataclasses import fields, is_dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -46,7 +46,7 @@ def aggregates_in(value: object) -> Iterator[Aggregate]:
     """Yield (signers, signatures) for each struct in a message that has these fields, however deeply nested."""
     if isinstance(value, msgspec.Struct) and _AGGREGATE_FIELDS.issubset(value.__struct_fields__):
         named = msgspec.structs.asdict(value)
-        if named["signers"]:
+        if named["signers"] and all(isinstance(named[field], Collection) for field in _AGGREGATE_FIELDS):
             yield tuple(named["signers"]), tuple(named["signatures"])
     for part in parts_of(value):
         yield from aggregates_in(part)

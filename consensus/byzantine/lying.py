@@ -11,7 +11,7 @@ import msgspec
 from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part, proposed_block, rewritten
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Send
-from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Message, QuorumCertificate, Vote
+from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Message, QuorumCertificate, Vote, number_in
 from quorbit.consensus.notarizing import Chain, Nullification
 from quorbit.consensus.protocols.monadbft import Reproposal, TipCertificate
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
@@ -279,8 +279,8 @@ class FloodCommittee(Byzantine):
 
 
 def _repeat_in_later_views(adversary: Byzantine, outgoing: Send | Broadcast, ahead: Iterable[int]) -> Iterator[Effect]:
-    view = getattr(outgoing.message, "view", None)
-    if isinstance(view, int):
+    view = number_in(outgoing.message, "view")
+    if view is not None:
         for more in ahead:
             yield from adversary.send_to_others(outgoing, rewritten(outgoing.message, view=View(view + more)))
 

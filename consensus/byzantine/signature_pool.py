@@ -15,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from quorbit.consensus.bounded_dict import BoundedDict
-from quorbit.consensus.messages import GENESIS, Block, Certificate, Message
+from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, number_in
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 
 CACHE_SIZE = 256
@@ -95,7 +95,10 @@ class SignaturePool:
         """Store the fields and signatures of `message`. Return True if they complete a new certificate."""
         self._index_value(message, "")
         block = message.proposes()
-        self.view = getattr(message, "view", self.view if block is None else block.view)
+        if (view := number_in(message, "view")) is not None:
+            self.view = View(view)
+        elif block is not None:
+            self.view = block.view
         same = self.said[type(message)].keep(self.view, {})
         news = type(message) in self._gathered and self._completes(same, sender)
         same.setdefault(sender, message)

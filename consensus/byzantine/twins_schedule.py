@@ -18,7 +18,7 @@ from collections.abc import Sequence
 import msgspec
 
 from quorbit.consensus.effects import Committed, Effect, Entered
-from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote
+from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote, number_in
 from quorbit.consensus.replica import NOTHING, Chained, Recovered, Replica, StateMachine
 from quorbit.consensus.types import Committee, Leaders, ReplicaId, View
 
@@ -73,7 +73,7 @@ class Rounds:
             number = self._turn(self._committee, message.view, message.height)
             return number + 1 if number is not None and message.phase == self._last_phase else number
         block = message.proposes()
-        view, height = getattr(message, "view", None), getattr(message, "height", None)
+        view, height = number_in(message, "view"), number_in(message, "height")
         if block is not None:
             view, height = block.view if view is None else view, block.height
         return None if view is None else self._turn(self._committee, view, height)

@@ -202,4 +202,4 @@ def rewritten(message: Message, **changes: object) -> Message:
 def proposed_block(message: Message) -> Block | None:
     """Return the block that `message` proposes, or None if it has none in a field called `block`."""
     block = message.proposes()
-    return block if block is not None and "block" in message.__struct_fields__ else None
+    return block if "block" in message.__struct_fields__ and getattr(message, "block", None) == block else None

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from quorbit.checks.invariants import Check, Verdict
-from quorbit.consensus.messages import Block
+from quorbit.consensus.messages import Block, blocks_in
 from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.arrays import IntArray
@@ -73,7 +73,7 @@ class FetchedBytes(Check):
         to, message = envelope.to, envelope.message
         if to is None or self._inapplicable_reason or not message.payload_bytes or message.proposes() is not None:
             return
-        blocks = [each for each in getattr(message, "blocks", ()) if isinstance(each, Block)]
+        blocks = blocks_in(message)
         if not blocks or to in self._down or (due_ns[0] < 0 and due_ns[0] != UNDER_WAY):
             return
         if due_ns[0] - now_ns > self._delta_ns:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from quorbit.checks.proposers import ProposerRule
-from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, votes_in
+from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, blocks_in, votes_in
 from quorbit.consensus.replica import NUMBERED, Dag, ProtocolFacts, ViewNames
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.measure.result_structs import ReportPart, Unit
@@ -327,7 +327,7 @@ class Validity(Check):
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         message, sender = envelope.message, envelope.sender
         block = message.proposes()
-        blocks: Sequence[Block] = (block,) if block is not None else getattr(message, "blocks", ())
+        blocks: Sequence[Block] = (block,) if block is not None else blocks_in(message)
         if any(each.proposer == sender for each in blocks) and self._notary.check(envelope):
             # A replica may have proposed a block to itself alone. It signs for the block when it sends it to others
             # that have asked for it.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from quorbit.consensus.messages import GENESIS, Message
+from quorbit.consensus.messages import GENESIS, Message, number_in
 from quorbit.consensus.types import ReplicaId, View
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.result_structs import ReportPart
@@ -198,7 +198,8 @@ class Recorder(Observer):
         block = message.proposes()
         if block is not None:
             return block.view, self.ledger.row(block.id)
-        view: int = getattr(message, "view", -1)
+        named = number_in(message, "view")
+        view = -1 if named is None else named
         try:
             return view, self.ledger.row(getattr(message, "block", GENESIS.id))
         except (KeyError, TypeError):  # the block was never proposed, or `block` is not a block id
