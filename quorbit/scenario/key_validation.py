@@ -17,6 +17,7 @@ from quorbit.consensus.key_roles import without_role
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.base import Table
 from quorbit.scenario.checks.protocol import parameters_of
+from quorbit.scenario.labels import unit_of_name
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.models import Consensus, Scenario
 from quorbit.scenario.network_keys import PATTERNS, Elements, WalkerDelta, WalkerStar, pattern_of
@@ -54,6 +55,7 @@ class Reader:
     stored: bool = False
     overridden: Collection[KeyPath] = ()
     mistakes: list[Mistake] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
     _tables: Mapping[str, object] = field(default_factory=dict)
 
     def scenario(self, tables: Mapping[str, object]) -> Scenario:
@@ -94,8 +96,9 @@ class Reader:
         why = invalid_value_reason(value, verbatim=Verbatim in getattr(hint, "__metadata__", ()))
         if why is not None and not self.stored:
             return self._fail(path, why, ABSENT if isinstance(value, list | dict) else value)
+        context = {"folder": self.folder, "stored": self.stored, "warnings": self.warnings}
         try:
-            return _adapter(hint).validate_python(value, context={"folder": self.folder, "stored": self.stored})
+            return _adapter(hint).validate_python(value, context=context)
         except ValidationError as error:
             if self.stored:
                 return tuple(value) if isinstance(value, list) else value
@@ -194,9 +197,15 @@ def _is_table(hint: object) -> bool:
 def _parameter_hint(key: str, model: type[Table], keys: Mapping[str, object]) -> str:
     """Return a hint if an unknown key in `[consensus]` belongs in `consensus.parameters`, else ""."""
     protocol = keys.get("protocol", Consensus.model_fields["protocol"].default)
-    if model is not Consensus or not isinstance(protocol, str) or key not in parameters_of(protocol):
+    if model is not Consensus or not isinstance(protocol, str):
         return ""
-    return f"; it is a parameter of {protocol}: say consensus.parameters.{key}"
+    if key in parameters_of(protocol):
+        return f"; it is a parameter of {protocol}: say consensus.parameters.{key}"
+    # A client's own configuration, such as CometBFT's, has the unit in the value.
+    for name in parameters_of(protocol):
+        if (unit := unit_of_name(name)) and name.rpartition("_")[0] == key:
+            return f"; it is a parameter of {protocol}: say consensus.parameters.{name}, with a number in {unit}"
+    return ""
 
 
 def _dotted_key_hint(key: str, path: KeyPath, tables: Mapping[str, object]) -> str:

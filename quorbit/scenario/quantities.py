@@ -126,9 +126,29 @@ class Allowed:
             return inner(value)
         except ValidationError as error:
             reason = error.errors()[0]["type"]
+        if _fits_without_quotes(value, inner):
+            raise mistake("has entries that are text; write the numbers without quotes")
         wrong_type = reason.endswith("_type") or reason == "int_from_float"
         wanted = ", ".join(filter(None, (self.kind, self.phrase))) if wrong_type else self.phrase
         raise mistake(f"must be {wanted}")
+
+
+def _fits_without_quotes(value: object, validate: Callable[[object], object]) -> bool:
+    """Return True if `value` is a list or a table that would be valid if its entries were not in quotes."""
+
+    def unquoted(entry: object) -> object:
+        return float(entry) if isinstance(entry, str) else entry
+
+    if not isinstance(value, list | tuple | dict):
+        return False
+    try:
+        if isinstance(value, dict):
+            validate({key: unquoted(entry) for key, entry in value.items()})
+        else:
+            validate([unquoted(entry) for entry in value])
+    except ValueError:
+        return False
+    return True
 
 
 @dataclass(frozen=True)
@@ -168,6 +188,14 @@ class Choice:
 
 MOST_FILES: Final = 20_000
 _HIDDEN_FILE: Final = re.compile(r"\.|~\$|(Thumbs\.db|desktop\.ini)$")
+_NO_DATA_FILE: Final = re.compile(
+    r"""
+    .+ (\.(bak|backup|old|orig|save|tmp)\d* | ~) | \#.+\#  # backups of editors and of patch
+    | (readme|notes?|licen[cs]e|changelog|todo) (\.(md|txt|rst))?  # other .md and .txt files may hold data
+    | .+ Zone\.Identifier  # Windows marks downloads so, and WSL shows the mark as a file
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
 
 
 @dataclass(frozen=True)
@@ -226,12 +254,24 @@ def _existing_files(value: object, info: ValidationInfo) -> Files:
             if len(names) > 1 and not context.get("stored") and not os.path.isfile(folder):
                 raise mistake(f"no such file: {folder}")
             files.append(existing_file(Path(name), context))
-        elif inside := _files_in(folder):
-            files += inside
         else:
-            raise mistake(f"the folder {folder} has no files")
+            files += _data_files_in(folder, context.get("warnings", []))
     distinct = tuple(dict.fromkeys(files))
     return distinct[0] if len(distinct) == 1 else distinct
+
+
+def _data_files_in(folder: Path, warnings: list[str]) -> list[Path]:
+    """List a folder's files without backups and notes, which are named in `warnings`."""
+    inside = _files_in(folder)
+    if not inside:
+        raise mistake(f"the folder {folder} has no files")
+    skipped = [str(file.relative_to(folder)) for file in inside if _NO_DATA_FILE.fullmatch(file.name)]
+    if len(skipped) == len(inside):  # then these must be the files that the user means
+        return inside
+    if skipped:
+        names = in_short([name if name.isprintable() else ascii(name) for name in skipped], 5)
+        warnings.append(f"{folder}: backups, notes and download marks are skipped: {names}; to read one, rename it")
+    return [file for file in inside if not _NO_DATA_FILE.fullmatch(file.name)]
 
 
 def _files_in(folder: Path) -> list[Path]:
