@@ -155,6 +155,8 @@ class TendermintParameters(BftParameters, frozen=True, forbid_unknown_fields=Tru
         *BftParameters.per_replica,
         *(f"timeout_{step}_ms" for step in (*STEPS, "growth", "commit")),
     )
+    replace_timeout: ClassVar[tuple[str, ...]] = tuple(f"timeout_{step}_ms" for step in (*STEPS, "growth"))
+    """The parameters that default to a share of `consensus.timeout_ms`."""
 
     def __post_init__(self) -> None:
         super().__post_init__()

@@ -46,9 +46,12 @@ SHARED_ISL_RATE: Final = Needs(
 BOOKINGS_IN_SECONDS: Final = Needs(lambda _, used: used.bookings_in_seconds, "without network.bookings in seconds")
 
 STATION_IN_USE: Final = Needs(
-    lambda station, used: station.name in used.stations,
-    "while no replica, client or route is there; for a replica at each, give a [[committee]] table"
-    ' on = "terrestrial" and select = "all"',
+    lambda station, used: station.name in used.stations or used.picks_stations,
+    lambda used: (
+        "on a run, because no replica, client or route is there; for a replica at each, give a [[committee]] table"
+        ' on = "terrestrial" and select = "all"'
+        + (", or make them gateways with network.hybrid = true" if used.has_shells else "")
+    ),
 )
 STATION_WITH_REPLICA: Final = Needs(
     lambda station, used: station.name in used.replica_stations,

@@ -99,6 +99,13 @@ class UsedParts:
         return found | {names.find(centre.removeprefix("gs/")) for centre in centres if centre}
 
     @cached_property
+    def picks_stations(self) -> bool:
+        """True if some listed station is used. The list may then be a catalogue, such as that of all cities."""
+        # The sites that `committee.cities` adds have no antenna or no fibre, and no dish.
+        listed = (each for each in self.scenario.ground_station if each.has_antenna and (each.fibre or each.dish))
+        return any(station.name in self.stations for station in listed)
+
+    @cached_property
     def replica_stations(self) -> set[str]:
         endpoints = self._station_endpoints(self.scenario.committee) if self.to_run else self._endpoints
         return {endpoint.partition("/")[2] for endpoint in endpoints}

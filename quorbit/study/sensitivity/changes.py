@@ -15,6 +15,7 @@ from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
 from quorbit.scenario.labels import Label
+from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design import Design, Factor, Level
 from quorbit.study.findings import Caveat, Change
 from quorbit.study.metric import Metric
@@ -51,7 +52,9 @@ def cross_with_changes(
     def add(change: str, changed: Mapping[str, Scenario], alternatives: Mapping[str, Alternative]) -> None:
         for variant in written:
             name = f"{variant} {change}" if kept else change
-            scenarios[name] = changed.get(variant, written[variant])
+            # The user wrote none of the changes, so they add no warnings about keys without effect.
+            scenario = changed.get(variant, written[variant])
+            scenarios[name] = excuse(scenario, unused_keys(scenario).keys() - unused_keys(written[variant]).keys())
             indices[name] = [*(old.variants[variant][factor] for factor in kept), len(levels)]
             values[name] = dict(old.values.get(variant, {}))
             if variant in alternatives:
