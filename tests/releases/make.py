@@ -22,9 +22,10 @@ from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
 STORED = {
-    "run_with_faults": "run scenarios/relays_pbft.toml",
+    "run_with_dishes": "run scenarios/dishes_tendermint.toml",
+    "run_of_gasper": "run scenarios/tables_gasper.toml",
+    "run_of_preset": "run small_cardano.toml",
     "study": "sweep study.toml --workers 1",
-    "sensitivity": "sweep sensitivity.toml --workers 1",
 }
 """Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
 
