@@ -78,6 +78,8 @@ class GasperParameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, 
     ] = 0
     """Standard deviation of that time, which has a gamma distribution; it has no effect if the mean is 0."""
 
+    follow_pace: ClassVar[tuple[str, ...]] = ("publish_ms", "publish_spread_ms")
+    """The parameters whose values in a preset keep their share of the slot, if a scenario changes its length."""
     per_replica: ClassVar[tuple[str, ...]] = ("publish_ms", "publish_spread_ms")
 
     def __post_init__(self) -> None:

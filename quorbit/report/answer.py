@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 from msgspec.structs import replace
 
+from quorbit.consensus.pace import USUAL_NAMES
 from quorbit.measure import pauses
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.statistics import MS
@@ -26,6 +27,7 @@ from quorbit.report.number_format import (
 )
 from quorbit.result.outcome import OF_LIVENESS, STOPPED, UNEVEN, UNSAFE
 from quorbit.scenario.assumptions.replicas import describe_relaying
+from quorbit.scenario.protocol_swap import advise_no_pace
 from quorbit.time_units import format_duration, format_timestamps, three_digits
 
 if TYPE_CHECKING:
@@ -182,7 +184,10 @@ def _describe_measurements(result: Result) -> Answer:
 def _describe_timers(result: Result) -> str:
     """Say so if timers make most of a block's time to finality, or of a client's wait."""
     if result.timers is not None:
-        return f"Timers, not the network, make most of a block's time: {result.timers.cause}."
+        paces = [key for key in USUAL_NAMES if result.scenario.consensus.parameters.get(key)]
+        is_paced_chain = paces and result.scenario.real_chain and not result.consensus.view_changes
+        advice = f"; {advise_no_pace(paces)}" if is_paced_chain else ""
+        return f"Timers, not the network, make most of a block's time: {result.timers.cause}{advice}."
     consensus, parts = result.consensus, {key: ms for key, _, ms in client_wait_parts(result)}
     interval_ms, finality_ms, waiting_ms = consensus.block_interval_ms, consensus.finality_ms, parts.get("waiting", 0.0)
     if (

@@ -10,7 +10,6 @@ from typing import Annotated, Any, Final
 from quorbit.example_menu import Example, chain_names
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
-from quorbit.scenario.overrides import drop_alternatives
 from quorbit.scenario.quantities import Count, Sentences, Text
 from quorbit.scenario.toml_line_numbers import KeyPath
 
@@ -85,13 +84,12 @@ def expand_chain(tables: dict[str, Any], name: object, lines: Mapping[KeyPath, i
         tables["chain"] = name  # validation reports an unknown name or malformed tables
         return dict(lines)
     preset: dict[str, Any] = deepcopy(Example(str(name)).tables)
-    if tables.pop("chain", None) is None:
-        _drop_own_chain(tables, preset)
-        lines = {path: line for path, line in lines.items() if _has(tables, path)}
+    tables.pop("chain", None)
     committees = preset.pop("committee")
     unchanged = {table["name"]: index for index, table in enumerate(committees)}
     moved = [_merge_committee(committees, table, unchanged) for table in tables.get("committee", [])]
-    _drop_outdated(preset, tables)
+    for key in _DESCRIPTION:
+        preset.pop(key, None)
     _fill_in(tables, preset)
     tables["committee"] = committees
     kept = {path: line for path, line in lines.items() if path[:1] != ("committee",)}
@@ -107,35 +105,14 @@ def join_hosts_to_satellites(tables: dict[str, Any]) -> None:
         network.setdefault("hybrid", True)
 
 
-def _drop_own_chain(tables: dict[str, Any], preset: Mapping[str, Any]) -> None:
-    """Remove what a preset replaces if only an override names it. The satellites and their links stay."""
+def keys_replaced_by_chain(tables: Mapping[str, Any], name: str) -> list[KeyPath]:
+    """Return the keys of a file that a preset replaces if only an override names it. The satellites' links stay."""
+    replaced = {*Example(name).tables, *_DESCRIPTION, "duration_s", "duration_blocks"}
     network = tables.get("network")
-    for key in (*preset, *_DESCRIPTION, "duration_s", "duration_blocks"):
-        tables.pop(key, None)
-    if isinstance(network, dict):
-        tables["network"] = {key: value for key, value in network.items() if key.startswith(_SATELLITE_KEYS)}
-
-
-def _has(tables: Mapping[str, Any], path: KeyPath) -> bool:
-    return path[0] in tables and (path[0] != "network" or len(path) == 1 or path[1] in tables["network"])
-
-
-def _drop_outdated(preset: dict[str, Any], written: Mapping[str, Any]) -> None:
-    """Remove from `preset` the keys that do not go with those that the user has `written`."""
-    for key in _DESCRIPTION:
-        preset.pop(key, None)
-    paths: list[KeyPath] = [(key,) for key, value in written.items() if not isinstance(value, dict)]
-    paths += [(key, inner) for key, value in written.items() if isinstance(value, dict) for inner in value]
-    drop_alternatives(preset, paths)
-    if written.get("client") or "application" in written:  # these bring the load, so a fixed size becomes the limit
-        workload = preset.get("workload", {})
-        workload.pop("transactions_per_s", None)
-        if "block_bytes" in workload:
-            workload["block_max_bytes"] = workload.pop("block_bytes")
-    own, usual = written.get("consensus"), preset["consensus"]
-    if isinstance(own, dict) and ("command" in own or own.get("protocol", usual["protocol"]) != usual["protocol"]):
-        del usual["protocol"]
-        usual.pop("parameters", None)
+    if not isinstance(network, dict):
+        return [(key,) for key in tables if key in replaced]
+    links = [("network", key) for key in network if not key.startswith(_SATELLITE_KEYS)]
+    return [*((key,) for key in tables if key in replaced - {"network"}), *links]
 
 
 def _merge_committee(committees: list[dict[str, Any]], written: dict[str, Any], unchanged: dict[str, int]) -> int:

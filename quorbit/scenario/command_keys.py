@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from quorbit.node.external.command import Command, CommandName, matching_files, named_files
-from quorbit.node.protocol_registry import BUILT_IN, protocol_names
+from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -60,7 +60,6 @@ def resolve_command(tables: dict[str, object], folder: Path, overridden: Collect
     if isinstance(name := keys.get("protocol"), CommandName) and "command" not in keys:
         keys |= name.command.scenario_keys() | {"command_hash": name.command.hash}
         return ResolvedCommand(name)
-    _drop_replaced(keys, overridden)
     if "command" not in keys:
         unused = [
             Mistake(("consensus", key), "has no effect without command", keys[key]) for key in _DETAILS if key in keys
@@ -99,22 +98,6 @@ def bind_stored_command(scenario: Scenario) -> None:
     with suppress(msgspec.ValidationError):  # the keys of a stored scenario are not validated
         command = msgspec.convert(keys | {"hash": consensus.command_hash}, Command)
         ResolvedCommand(CommandName(consensus.protocol, command, stored=True)).bind(scenario)
-
-
-def _drop_replaced(keys: dict[str, Any], overridden: Collection[KeyPath]) -> None:
-    """Let an override switch between a Python protocol and an external program.
-
-    `keys` is the `[consensus]` table. Overriding `command` removes the file's `protocol` from it. Overriding `protocol`
-    with a Python protocol removes the file's `command`.
-    """
-    if _COMMAND in overridden and _PROTOCOL not in overridden:
-        for key in ("protocol", "command_hash"):
-            keys.pop(key, None)
-    elif _PROTOCOL in overridden and "command" in keys:
-        name = keys["protocol"]
-        if isinstance(name, str) and (name in BUILT_IN or ":" in name or name in protocol_names()):
-            for key in ("command", *_DETAILS):
-                keys.pop(key, None)
 
 
 def _read_command(keys: dict[str, Any], folder: Path, overridden: bool) -> Command | None:

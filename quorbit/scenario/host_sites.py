@@ -1,7 +1,7 @@
 """Expands `committee.cities`: each replica gets a site of its own, in cities that are chosen by their shares."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
@@ -18,10 +18,10 @@ _SITES: Final = {TERRESTRIAL: ("net", {"fibre_only": True}), GROUND: ("gs", {"fi
 """For each location, the kind of its endpoints and the keys of its sites."""
 
 
-def expand_sites(tables: dict[str, Any], overridden: Collection[KeyPath]) -> Iterator[Mistake]:
+def expand_sites(tables: dict[str, Any]) -> Iterator[Mistake]:
     """Replace `cities` in each `[[committee]]` table by new stations and a `select` that lists them.
 
-    `overridden` has the keys that overrides have set. An invalid value is left in place for validation to report.
+    An invalid value is left in place for validation to report.
     """
     committees, stations = tables.get("committee"), tables.get("ground_station", [])
     if not isinstance(committees, list) or not isinstance(stations, list):
@@ -31,36 +31,17 @@ def expand_sites(tables: dict[str, Any], overridden: Collection[KeyPath]) -> Ite
         if not isinstance(table, dict) or "cities" not in table:
             continue
         path: KeyPath = ("committee", index, "cities")
-        if path in overridden:
-            for key in ("select", "offset"):
-                table.pop(key, None)
-        conflicts = {"select"} & table.keys() | ({"on"} if table.get("on") not in (TERRESTRIAL, GROUND) else set())
-        given = {each[2] for each in overridden if each[:2] == path[:2] and each[2:]}
-        if not conflicts:
-            yield from _add_sites(table, path, stations, numbers)
-        elif conflicts <= given and "cities" not in given:
-            _leave_cities(table)
-        else:
+        if "select" in table or table.get("on") not in (TERRESTRIAL, GROUND):
             del table["cities"]
-            if "real_chain" not in tables or path in overridden:  # a preset's replicas may move
-                needs = 'takes the place of select, and needs on = "terrestrial" or "ground"'
-                yield Mistake(path, f"{needs}; to place the replicas elsewhere, leave cities out")
+            needs = 'takes the place of select, and needs on = "terrestrial" or "ground"'
+            yield Mistake(path, f"{needs}; to place the replicas elsewhere, leave cities out")
+        else:
+            yield from _add_sites(table, path, stations, numbers)
     if stations:
         tables["ground_station"] = stations
 
 
-def _leave_cities(table: dict[str, Any]) -> None:
-    """Remove `cities` from a table that an override has moved. It keeps its size, unless `select` decides that."""
-    select = table.get("select", "spread")
-    if isinstance(select, str) and select != "all" and not select.startswith("plane:"):
-        try:
-            table["count"] = _read_cities(table)[1]
-        except ValidationError:
-            return
-    del table["cities"]
-
-
-def _read_cities(table: Mapping[str, Any]) -> tuple[Mapping[str, float], int]:
+def read_cities(table: Mapping[str, Any]) -> tuple[Mapping[str, float], int]:
     """Return the shares of a table's cities, and its number of replicas. Raises ValidationError."""
     shares = TypeAdapter(CityShares).validate_python(table["cities"])
     return shares, TypeAdapter(Count).validate_python(table.get("count", max(1, round(sum(shares.values())))))
@@ -69,7 +50,7 @@ def _read_cities(table: Mapping[str, Any]) -> tuple[Mapping[str, float], int]:
 def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], numbers: Counter[str]) -> Iterator[Mistake]:
     """Add the sites of one table to `stations`. `numbers` counts the sites in each city."""
     try:
-        shares, count = _read_cities(table)
+        shares, count = read_cities(table)
     except ValidationError:
         return
     for city in shares:

@@ -5,6 +5,7 @@ import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeGuard
 
@@ -16,9 +17,10 @@ from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
 from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import read_text
+from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
-from quorbit.scenario.chains import advice_on_name, expand_chain, join_hosts_to_satellites
+from quorbit.scenario.chains import advice_on_name, join_hosts_to_satellites
 from quorbit.scenario.checks.crosscheck import cross_check
 from quorbit.scenario.checks.protocol import (
     convert_integer_parameters,
@@ -29,22 +31,25 @@ from quorbit.scenario.checks.protocol import (
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
-from quorbit.scenario.constellations import expand_all_shells, expand_constellation
+from quorbit.scenario.constellations import expand_all_shells
 from quorbit.scenario.dishes import expand_dishes
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import read_stations
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
-from quorbit.scenario.leftovers import drop_replaced_parameters, mark_changed_example
+from quorbit.scenario.layers import Layers, name_shells, tables_at, value_at
+from quorbit.scenario.merge import PROTOCOL, settle_conflicts
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
-from quorbit.scenario.overrides import Setting, apply_overrides, drop_replaced_keys, settings_of
+from quorbit.scenario.overrides import Setting, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.programs import expand_scenario_folder
+from quorbit.scenario.protocol_swap import adapt_to_protocol
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
+from quorbit.scenario.stored_layer import is_stored, remove_filled_in
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
@@ -57,10 +62,7 @@ _ENDPOINT_KEYS = {
     "program": ("at",),
 }
 """For each array of tables, the keys whose values can name endpoints."""
-_ARRAYS = frozenset({"committee", "follower", "shell", "ground_station", "client", "fault", "program"})
 _BLOCKS: Final = "duration_blocks"
-_EXPANSIONS: Final = {"chain": expand_chain, "constellation": expand_constellation}
-"""The keys that name a bundle of other keys."""
 
 
 def load_scenario(
@@ -92,7 +94,9 @@ def load_scenario(
     if not to_run:
         tables.setdefault("committee", [])
     settings = [*overrides, *settings_of(set or {}, seed)]
-    return _build(tables, path.parent, settings, Sources(str(path), lines), to_run=to_run)
+    is_shipped = path.is_relative_to(FOLDER)
+    example = path.resolve().relative_to(FOLDER.resolve()).with_suffix("").as_posix() if is_shipped else ""
+    return _build(tables, path.parent, settings, Sources(example or str(path), lines, base=example), to_run=to_run)
 
 
 def stored_scenario(path: Path) -> Scenario:
@@ -136,40 +140,40 @@ def _build(
     to_run: bool = True,
 ) -> Scenario:
     settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
-    lines, named, problems = _expand_names(tables, settings, sources.lines)
-    written = deepcopy(tables) if settings else tables
-    placed, more = apply_overrides(tables, [each for each in settings if each.key not in _EXPANSIONS], _ARRAYS)
-    drop_replaced_keys(tables, list(placed))
-    placed, problems = named | placed, problems + more
-    if folder.is_relative_to(FOLDER):  # the text in a user's file stays as it is
-        mark_changed_example(tables, written)
-    shells = _name_shells(tables)
-    expand_all_shells([*_tables(tables, "committee"), *_tables(tables, "follower")], shells)
+    layers = _merge(tables, folder, settings, sources)
+    placed = layers.overrides
+    shells = name_shells(tables)
+    expand_all_shells([*tables_at(tables, "committee"), *tables_at(tables, "follower")], shells)
     _fill_in_contact_defaults(tables, folder)
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
     command = resolve_command(tables, folder, placed)
     fill_in_code_folders(tables, folder)
-    for program in _tables(tables, "program"):
+    for program in tables_at(tables, "program"):
         expand_scenario_folder(program, folder)
     if isinstance(application := tables.get("application"), dict):
         expand_scenario_folder(application, folder)
         fill_in_abci_name(application)
     protocol = try_load_protocol(tables, folder)
-    unused = list(drop_replaced_parameters(tables, written, settings, protocol))
-    for table in (tables.get("consensus"), *_tables(tables, "committee")):
+    if protocol is not None:
+        adapt_to_protocol(layers, protocol)
+    for table in (tables.get("consensus"), *tables_at(tables, "committee")):
         convert_integer_parameters(table, protocol)
-    fill_in_compute(tables, _tables(tables, "committee"), None if protocol is None else protocol.facts)
-    fill_in_access(tables)
-    _fill_in_rates(tables)
     duration_blocks = tables.get("duration_blocks")
     mistakes = [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
     station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
-    sources = Sources(sources.name, lines, placed, station_lines, (*warnings, *command.warnings, *unused))
-    mistakes += expand_sites(tables, placed)
-    expand_dishes(tables, _tables(tables, "ground_station"))
-    join_hosts_to_satellites(tables)
-    _fill_in_masks(tables)
+    sources = Sources(
+        name=sources.name,
+        lines=layers.lines,
+        overrides=placed,
+        tables=station_lines,
+        warnings=(*warnings, *command.warnings, *layers.warnings),
+        written=layers.written(),
+        base=layers.base,
+        inherited=frozenset(layers.inherited),
+    )
+    mistakes += expand_sites(tables)
+    _fill_in_defaults(tables, protocol)
     _add_named_cities(tables)
     _normalise_station_names(tables)
     reader = Reader(folder, to_run, overridden=placed)
@@ -180,8 +184,8 @@ def _build(
     mistakes += table_mistakes
     mistakes += [each for each in reader.mistakes if "chain" not in tables or each.path[0] != "committee"]
     mistakes += cross_check(draft)
-    if mistakes or problems:
-        raise sources.error(mistakes, problems)
+    if mistakes or layers.problems:
+        raise sources.error(mistakes, layers.problems)
     draft._sources, draft._duration_blocks = sources, duration_blocks
     return draft
 
@@ -191,25 +195,34 @@ def _hide_unexpanded(draft: Scenario, tables: dict[str, object]) -> None:
     expanded = {"ground_stations": "ground_station", "constellation": "shell", _BLOCKS: "duration_s"}
     for key in expanded.keys() & tables.keys():
         draft.__dict__.pop(expanded[key], None)
-    if "chain" in tables or any("cities" in table for table in _tables(tables, "committee")):
+    if "chain" in tables or any("cities" in table for table in tables_at(tables, "committee")):
         draft.__dict__.pop("committee", None)
 
 
-def _expand_names(
-    tables: dict[str, object], settings: Sequence[Setting], lines: Mapping[KeyPath, int]
-) -> tuple[Mapping[KeyPath, int], dict[KeyPath, str], list[str]]:
-    """Expand a named chain and constellation in the parsed scenario `tables`, and name all shells.
+def _merge(tables: dict[str, object], folder: Path, settings: Sequence[Setting], sources: Sources) -> Layers:
+    stored = is_stored(tables)
+    if stored:
+        # A user's protocol is not run here, because an override may replace it.
+        protocol = try_load_protocol(tables, folder) if str(value_at(tables, PROTOCOL)) in BUILT_IN else None
+        remove_filled_in(tables, protocol, partial(_fill_in_defaults, protocol=protocol), settings)
+    layers = Layers.stack(tables, sources.lines, settings, sources.base)
+    settle_conflicts(layers)
+    if stored and tables.get("ground_station") and "ground_stations" in tables:
+        # A stored scenario does not say which of its stations once came from that key.
+        layers.warnings.append(
+            "ground_stations adds to the stored stations; to replace them, add --set 'ground_station=[]'"
+        )
+    return layers
 
-    This comes before the other overrides, which may then refer to `shell.s1`. `lines` maps each key to its line number
-    in the file. Returns the updated line numbers, the text of each override of a name by key, and error messages.
-    """
-    chosen = {key: tables[key] for key in _EXPANSIONS if key in tables}
-    placed, problems = apply_overrides(chosen, [each for each in settings if each.key in _EXPANSIONS], _ARRAYS)
-    for key, expand in _EXPANSIONS.items():
-        if key in chosen:
-            lines = expand(tables, chosen[key], lines)
-    _name_shells(tables)
-    return lines, placed, problems
+
+def _fill_in_defaults(tables: dict[str, object], protocol: type[Replica] | None) -> None:
+    """Fill in the defaults that depend on other keys."""
+    fill_in_compute(tables, tables_at(tables, "committee"), None if protocol is None else protocol.facts)
+    fill_in_access(tables)
+    _fill_in_rates(tables)
+    expand_dishes(tables, tables_at(tables, "ground_station"))
+    join_hosts_to_satellites(tables)
+    _fill_in_masks(tables)
 
 
 def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
@@ -259,14 +272,6 @@ def _fill_in_contact_defaults(tables: dict[str, object], folder: Path) -> None:
                 tables["start"] = datetime_of(min(each.begin_ns for each in plan.contacts))
 
 
-def _name_shells(tables: dict[str, object]) -> list[dict[str, object]]:
-    """Give unnamed shells the names s1, s2, … by position, and return all shell tables."""
-    shells = _tables(tables, "shell")
-    for number, shell in enumerate(shells, start=1):
-        shell.setdefault("name", f"s{number}")
-    return shells
-
-
 def _read_station_table(
     tables: dict[str, object], folder: Path
 ) -> tuple[dict[KeyPath, tuple[Path, int]], tuple[str, ...], list[Mistake]]:
@@ -304,7 +309,7 @@ def _unused_station_columns(tables: dict[str, object]) -> tuple[str, ...]:
 
 def _fill_in_masks(tables: dict[str, object]) -> None:
     """Default the elevation mask of a station with `horizon_deg` to 0 degrees, or to the skyline's lowest point."""
-    for station in _tables(tables, "ground_station"):
+    for station in tables_at(tables, "ground_station"):
         if "horizon_deg" in station:
             lowest_deg = 0.0
             with suppress(ValidationError):  # `Reader` reports it
@@ -320,14 +325,17 @@ def _add_named_cities(tables: dict[str, object]) -> None:
     Nothing is added if a committee selects its replicas from all stations, because a new station would change that
     selection.
     """
-    stations, committees = tables.get("ground_station", []), _tables(tables, "committee") + _tables(tables, "follower")
+    stations, committees = (
+        tables.get("ground_station", []),
+        tables_at(tables, "committee") + tables_at(tables, "follower"),
+    )
     chooses = any(each.get("on") in (GROUND, TERRESTRIAL) and not _is_list(each.get("select")) for each in committees)
     if chooses or not isinstance(stations, list):
         return
     written = [each.get("select") for each in committees]
-    written += [each.get("at") for array in ("client", "program") for each in _tables(tables, array)]
+    written += [each.get("at") for array in ("client", "program") for each in tables_at(tables, array)]
     endpoints = [name for value in written for name in (value if _is_list(value) else [value])]
-    if added := cities_among(endpoints, (str(table.get("name")) for table in _tables(tables, "ground_station"))):
+    if added := cities_among(endpoints, (str(table.get("name")) for table in tables_at(tables, "ground_station"))):
         tables["ground_station"] = [*stations, *added]
 
 
@@ -337,7 +345,7 @@ def _is_list(value: object) -> TypeGuard[Sequence[object]]:
 
 def _normalise_station_names(tables: dict[str, object]) -> None:
     """Rewrite references such as gs/new-york to the spelling that the station's own table uses."""
-    names = PlaceNames(str(table.get("name")) for table in _tables(tables, "ground_station"))
+    names = PlaceNames(str(table.get("name")) for table in tables_at(tables, "ground_station"))
 
     def each(value: object) -> object:
         if isinstance(value, list):
@@ -345,14 +353,8 @@ def _normalise_station_names(tables: dict[str, object]) -> None:
         return names.spell(value) if isinstance(value, str) else value
 
     for array, keys in _ENDPOINT_KEYS.items():
-        for table in _tables(tables, array):
+        for table in tables_at(tables, array):
             table.update({key: each(table[key]) for key in keys if key in table})
-
-
-def _tables(tables: dict[str, object], array: str) -> list[dict[str, object]]:
-    """Return the entries of a TOML array of tables, such as "shell". Entries that are not dictionaries are skipped."""
-    written = tables.get(array, [])
-    return [table for table in written if isinstance(table, dict)] if isinstance(written, list) else []
 
 
 def _find_scenario_file(path: Path) -> Path:

@@ -67,6 +67,11 @@ class Sources:
     overrides: Mapping[KeyPath, str] = field(default_factory=dict)
     tables: Mapping[KeyPath, tuple[Path, int]] = field(default_factory=dict)
     warnings: tuple[str, ...] = ()
+    written: frozenset[KeyPath] = frozenset()
+    """The keys that the user has written, as opposed to those that are inherited or filled in."""
+    base: str = ""
+    inherited: frozenset[KeyPath] = frozenset()
+    """The keys whose values come from the preset or example `base`."""
 
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
         """Build a ScenarioError that lists the `mistakes` in file order, and then the extra messages `sentences`."""
@@ -83,6 +88,11 @@ class Sources:
             return f"{written}: {subject}{mistake.text}"
         file, line = self._place(mistake.path)
         place = f"{file}:{line}" if line is not None else file
+        if self.base and mistake.path in self.inherited:
+            # The base runs as it is, so the cause is among the user's changes.
+            changes = [*([] if self.name == self.base else [place]), *self.overrides.values()]
+            if changes:
+                return f"{', '.join(changes)}: {mistake.subject}, inherited from {self.base}: {mistake.text}"
         return f"{place}: {mistake.subject}: {mistake.text}" if mistake.subject else f"{place}: {mistake.text}"
 
     def order(self, mistake: Mistake) -> tuple[bool, bool, int]:

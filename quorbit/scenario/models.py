@@ -143,8 +143,8 @@ class Consensus(Table):
         Label("Protocol parameters"),
         PROTOCOL_RULE,
     ] = Field(default_factory=dict)
-    """The protocol's own parameters, which the protocol checks; `quorbit protocols NAME` lists them. If `--set` or a
-    study replaces the protocol, those that the new one does not have are left out with a warning."""
+    """The protocol's own parameters, which the protocol checks; `quorbit protocols NAME` lists them. If a later layer
+    replaces the protocol, those that do not mean the same to the new one are left out."""
     epochs: Annotated[Epochs | None, QUESTION] = None
     """Settings for a committee that changes from epoch to epoch. When left out, the committee never changes."""
 

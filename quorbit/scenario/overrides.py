@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -26,12 +26,7 @@ FILE_KEYS = frozenset(
 """Keys that can name a file."""
 _FOLDER_KEYS = frozenset({"file", "bookings"})
 """Those that can also name a folder, or list several files."""
-_ALTERNATIVES: Final[tuple[tuple[KeyPath, str, str], ...]] = (
-    ((), "duration_blocks", "duration_s"),
-    (("workload",), "block_bytes", "transactions_per_s"),
-    (("workload",), "block_bytes", "block_max_bytes"),
-)
-"""Pairs of mutually exclusive keys, as (path of their table, one key, the other key)."""
+_ARRAYS: Final = frozenset({"committee", "follower", "shell", "ground_station", "client", "fault", "program"})
 
 
 class Setting(NamedTuple):
@@ -42,12 +37,14 @@ class Setting(NamedTuple):
     """The new value. If `is_text` is true, it is TOML text that has yet to be parsed."""
     said: str
     is_text: bool = False
+    is_quiet: bool = False
+    """True if Quorbit made the override on purpose, so that the keys which it replaces are not reported."""
 
     @classmethod
     def read(cls, written: str, option: str = "--set") -> Setting:
         """Parse the `key=value` argument of a command-line option such as `--set`.
 
-        An argument without "=" gives an empty key, which `apply_overrides` later reports as an error.
+        An argument without "=" gives an empty key, which `apply_override` later reports as an error.
         """
         key, equals, value = written.partition("=")
         return cls(key.strip() if equals else "", value.strip(), f"{option} {written}", is_text=True)
@@ -72,47 +69,9 @@ def _to_toml_types(value: Any) -> object:
     return value.item() if hasattr(value, "item") else value
 
 
-def apply_overrides(
-    tables: dict[str, object], overrides: Iterable[str | Setting], arrays: frozenset[str]
-) -> tuple[dict[KeyPath, str], list[str]]:
-    """Write each `key=value` override into the parsed scenario `tables`.
-
-    `arrays` names the keys that hold lists of tables, such as "shell". Returns the text of each applied override by
-    key, and an error message for each invalid one.
-    """
+def apply_override(tables: dict[str, object], setting: Setting) -> KeyPath:
+    """Write an override into the parsed scenario `tables`, and return its key. Raises ValueError for the user."""
     # An override can extend a list: if there is one shell, `shell.1.planes=4` adds a second.
-    placed: dict[KeyPath, str] = {}
-    problems = []
-    for each in overrides:
-        setting = Setting.read(each) if isinstance(each, str) else each
-        try:
-            placed[_apply(tables, setting, arrays)] = setting.said
-        except ValueError as error:
-            problems.append(f"{setting.said}: {error}")
-    return placed, problems
-
-
-def drop_replaced_keys(tables: dict[str, object], overridden: Sequence[KeyPath]) -> None:
-    """Remove from a scenario's raw `tables` the keys that conflict with a key in `overridden`.
-
-    For example, overriding `duration_s` removes the file's `duration_blocks`. If both of these were overridden, the
-    later override is kept.
-    """
-    for (earlier,) in [path for path in overridden if path in (("duration_blocks",), ("duration_s",))][:-1]:
-        del tables[str(earlier)]
-    drop_alternatives(tables, overridden)
-
-
-def drop_alternatives(tables: dict[str, object], given: Sequence[KeyPath]) -> None:
-    """Remove from `tables` each key that is not `given` itself, but excludes one that is."""
-    for path, *pair in _ALTERNATIVES:
-        table = tables.get(str(path[0])) if path else tables
-        others = [key for key in pair if (*path, key) not in given and path not in given]
-        if isinstance(table, dict) and len(others) == 1:
-            table.pop(others[0], None)
-
-
-def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) -> KeyPath:
     names = re.sub(r"\[(\w+)\]", r".\1", setting.key).split(".")
     if not all(names):
         raise ValueError("must be key=value, such as consensus.delta_ms=250")
@@ -124,7 +83,7 @@ def _apply(tables: dict[str, object], setting: Setting, arrays: frozenset[str]) 
     for name in names[:-1]:
         part = _resolve_key_part(holder, name, path)
         if isinstance(holder, dict):
-            holder.setdefault(part, [] if not path and part in arrays else {})
+            holder.setdefault(part, [] if not path and part in _ARRAYS else {})
         elif part == len(holder):
             holder.append({})
         holder = holder[part]

@@ -86,9 +86,8 @@ class MergedStudy:
         if ("consensus", "protocol") in varied:  # it replaces the study's other protocols, whose parameters then go
             before += self._protocols
         settings = [*before, *variant.settings, *after]
-        if any(each.startswith("workload.block_bytes=") for each in changes):  # it takes the place of these keys
-            settings = [each for each in settings if each.key not in _LOAD_KEYS]
-        return load_scenario(self.study.scenario, (*settings, *(Setting.read(each, "with") for each in changes)))
+        settings += [Setting.read(each, "with")._replace(is_quiet=True) for each in changes]
+        return load_scenario(self.study.scenario, settings)
 
     @cached_property
     def _protocols(self) -> list[Setting]:

@@ -72,11 +72,6 @@ def test_clients_take_the_place_of_the_load_of_a_preset(name):
     assert make_scenario(tables, ["workload.block_max_bytes=90112"]).workload.block_max_bytes == 90112
 
 
-def test_another_protocol_leaves_the_parameters_of_the_preset_out():
-    assert make_scenario({"chain": "cosmos_hub", "consensus": {"protocol": "pbft"}}).consensus.parameters == {}
-    assert make_scenario({"chain": "cosmos_hub"}, ["consensus.protocol=pbft"]).consensus.parameters == {}
-
-
 def test_an_override_replaces_the_chain_of_a_file_and_keeps_its_satellites():
     scenario = load_scenario("orbit_pbft", ["chain=cardano"])
     assert scenario.shell == load_scenario("orbit_pbft").shell

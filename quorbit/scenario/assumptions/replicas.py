@@ -84,13 +84,10 @@ def processors(scenario: Scenario) -> Assumption:
     compute = scenario.compute
     hardened = is_in_orbit(scenario) and compute.preset != "radiation_hardened"
     preset = "radiation_hardened" if hardened else "server"
-    # A preset fills in only the keys that are left out, so the scenario's own times must be replaced one by one.
-    given = compute.model_fields_set if compute.preset is None else Compute.model_fields.keys()
-    filled = preset_times(compute.preset, compute.verification)
-    own = {key: getattr(compute, key) for key in given if getattr(compute, key) != filled.get(key)}
+    # A hardened processor must not make anything faster.
     new = preset_times(preset, compute.verification)
-    replaced = [key for key in new if key in own and not (hardened and (own[key] or 0) > new[key])]
-    settings = [f"compute.preset={preset}", *(f"compute.{key}={new[key]:.10g}" for key in replaced)]
+    slower = [key for key in new if hardened and (getattr(compute, key) or 0) > new[key]]
+    settings = [f"compute.preset={preset}", *(f"compute.{key}={getattr(compute, key):.10g}" for key in slower)]
     name, source = _PROCESSORS[preset]
     others = [Alternative(name, settings, source)] if preset != compute.preset else []
     return Assumption(_describe_processor("Each replica", compute), "compute", others)

@@ -121,6 +121,9 @@ def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Itera
         yield Mistake(path, text)
     if 0 in block.weights and facts_of(protocol) is not None and not is_lottery(protocol):
         text = f"must be more than 0 under {protocol}: only a miner can just relay; others are a [[follower]]"
+        if isinstance(block.weight, float) and (total := sum(sum(each.weights) for each in places.draft.committee)):
+            key = f"committee.{path[1]}.weight"
+            text += f"; to let these vote with a small stake, add --set {key}={total / 10_000:.1g}"
         yield Mistake(path, text, block.weight)
     elif block is places.draft.committee[0] and not any(any(each.weights) for each in places.draft.committee):
         yield Mistake(path, "must be more than 0 for some replica, or no block is ever mined", block.weight)

@@ -16,6 +16,7 @@ from quorbit.study.caveats import format_times
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import PROTOCOL, join_words
 from quorbit.study.findings import WARNED, Caveat
+from quorbit.study.paces import PACES
 from quorbit.study.repetition import CAN_VARY
 from quorbit.study.row import Row
 from quorbit.study.sentences.main_results import compare_across, describe_ranking, describe_trends
@@ -60,6 +61,7 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         *(Sentence(Importance.COMPARISON, text) for text in further),
         *following,
         *_mention_timers(writer),
+        *(Sentence(Importance.ESSENTIAL, note.text) for note in notes if note.kind == PACES),
         *_mention_waiting(writer),
         *_mention_caveats(writer),
     ]

@@ -1,0 +1,204 @@
+"""Stacks a preset, a file and overrides into one set of tables, and remembers which layer wrote each key."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from copy import deepcopy
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from quorbit.example_menu import Example, chain_names
+from quorbit.scenario.chains import expand_chain, keys_replaced_by_chain
+from quorbit.scenario.constellations import expand_constellation
+from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.overrides import Setting, apply_override
+from quorbit.scenario.toml_line_numbers import KeyPath, line_of
+
+PRESET: Final = 0
+FILE: Final = 1
+"""The ranks of the first two layers. Each override has a higher rank than the one before it."""
+_EXPANSIONS: Final = {"chain": expand_chain, "constellation": expand_constellation}
+"""The keys that name a bundle of other keys."""
+_NO_LINE: Final = 0
+
+
+@dataclass
+class Layers:
+    """The tables of a scenario before validation, in which any value may have the wrong type."""
+
+    tables: dict[str, Any]
+    base: str = ""
+    """The name of the preset or example from which keys are inherited."""
+    lines: Mapping[KeyPath, int] = field(default_factory=dict)
+    overrides: dict[KeyPath, str] = field(default_factory=dict)
+    """The text of each override, by its key."""
+    inherited: set[KeyPath] = field(default_factory=set)
+    """The keys that have the value of `base`, and that the user has not set."""
+    consensus_by_rank: list[dict[str, Any]] = field(default_factory=list)
+    """The `[consensus]` table after each layer. It tells for which protocol a parameter was meant."""
+    problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    _ranks: dict[KeyPath, int] = field(default_factory=dict)
+    _quiet_ranks: set[int] = field(default_factory=set)
+
+    @classmethod
+    def stack(
+        cls, tables: dict[str, Any], lines: Mapping[KeyPath, int], settings: Sequence[Setting], example: str
+    ) -> Layers:
+        """Put a preset under the `tables` of a file, and `settings` over them. `example` names a shipped file."""
+        layers = cls(tables, example)
+        # Names come before the other overrides, which may then refer to `shell.s1`.
+        layers._expand_names(dict(lines), [each for each in settings if each.key in _EXPANSIONS])
+        name_shells(tables)
+        for setting in settings:
+            if setting.key not in _EXPANSIONS:
+                layers._override(setting)
+        return layers
+
+    def get(self, path: KeyPath) -> Any:
+        return value_at(self.tables, path)
+
+    def rank(self, path: KeyPath) -> int:
+        """Return the rank of the last layer that wrote this key, or any key inside it."""
+        return self._ranks.get(path, PRESET)
+
+    def is_later(self, path: KeyPath, other: KeyPath) -> bool:
+        """Return True if both keys have a value, and the first comes from a later layer."""
+        return self.rank(path) > self.rank(other) and self.get(path) is not None and self.get(other) is not None
+
+    def is_own(self, path: KeyPath) -> bool:
+        """Return True if the user has written this key."""
+        return path in self._ranks and path not in self.inherited
+
+    def is_quiet(self, path: KeyPath) -> bool:
+        return self.rank(path) in self._quiet_ranks
+
+    def drop(self, path: KeyPath) -> None:
+        if isinstance(table := self.get(path[:-1]), dict):
+            for each, _ in walk(table.pop(path[-1], None), path):
+                self._ranks.pop(each, None)
+
+    def displace(self, paths: Sequence[KeyPath], by: KeyPath) -> None:
+        """Drop those of `paths` that come from an earlier layer than the key `by`, and name the user's own."""
+        earlier = [path for path in paths if self.is_later(by, path)]
+        if not self.is_quiet(by):
+            self.report([path for path in earlier if self.is_own(path)], f"replaced by {key_text(by)}")
+        for path in earlier:
+            self.drop(path)
+
+    def report(self, paths: Sequence[KeyPath], reason: str) -> None:
+        if paths:
+            self.warnings.append(f"{', '.join(map(key_text, paths))} {'are' if paths[1:] else 'is'} not used: {reason}")
+
+    def written(self) -> frozenset[KeyPath]:
+        """Return the keys that the user has written and that have not been dropped, without their tables."""
+        keys = {path for path in self._ranks if isinstance(path[-1], str)}
+        tables = {path[:length] for path in keys for length in range(len(path))}
+        return frozenset(filter(self.is_own, keys - tables))
+
+    def _expand_names(self, lines: dict[KeyPath, int], settings: Sequence[Setting]) -> None:
+        tables = self.tables
+        is_shipped = bool(self.base)
+        chosen = {key: tables[key] for key in _EXPANSIONS if key in tables}
+        for setting in settings:
+            self._apply(chosen, setting)
+        # Expanding moves tables, and their line numbers with them. So every key of the file gets one.
+        own = {path: line_of(path, lines) or _NO_LINE for path, _ in walk(tables)}
+        if (chain := chosen.get("chain")) in chain_names():
+            if "chain" not in tables:
+                own = self._make_room_for(str(chain), own)
+            self.base = self.base if is_shipped and "chain" in tables else str(chain)
+        unchanged = keys_of_preset(tables)
+        for key, expand in _EXPANSIONS.items():
+            if key in chosen:
+                own = expand(tables, chosen[key], own)
+        self._ranks = dict.fromkeys([*own, *self.overrides], FILE)
+        paths = {*own, *(path for path, _ in walk(tables))} - self.overrides.keys()
+        self.inherited = {path for path in paths if is_shipped or path not in own or path in unchanged}
+        self.lines = {path: line for path, line in own.items() if line != _NO_LINE and not is_shipped}
+        lowest = Example(str(chain)).tables if chain in chain_names() else tables
+        self.consensus_by_rank = [deepcopy(table_at(each, "consensus")) for each in (lowest, tables)]
+
+    def _make_room_for(self, chain: str, own: Mapping[KeyPath, int]) -> dict[KeyPath, int]:
+        """Drop the keys of a file that an override's chain replaces, and return the rest of `own`."""
+        replaced = keys_replaced_by_chain(self.tables, chain)
+        if not (self.base or find_preset(self.tables)):
+            self.report([path for path in replaced if not isinstance(self.get(path[:1]), str)], "replaced by chain")
+        for path in replaced:
+            self.drop(path)
+        return {path: line for path, line in own.items() if self.get(path) is not None}
+
+    def _override(self, setting: Setting) -> None:
+        if (path := self._apply(self.tables, setting)) is None:
+            return
+        rank = len(self.consensus_by_rank)
+        self.consensus_by_rank.append(deepcopy(table_at(self.tables, "consensus")))
+        if setting.is_quiet:
+            self._quiet_ranks.add(rank)
+        self._ranks = {each: old for each, old in self._ranks.items() if each[: len(path)] != path}
+        outer = [path[:length] for length in range(1, len(path))]
+        for each in (*outer, *(inner for inner, _ in walk(self.get(path), path))):
+            self._ranks[each] = rank
+            self.inherited.discard(each)
+
+    def _apply(self, tables: dict[str, Any], setting: Setting) -> KeyPath | None:
+        try:
+            path = apply_override(tables, setting)
+        except ValueError as error:
+            self.problems.append(f"{setting.said}: {error}")
+            return None
+        self.overrides[path] = setting.said
+        return path
+
+
+def find_preset(tables: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the preset that a scenario's `[real_chain]` names, or an empty table."""
+    name = value_at(tables, ("real_chain", "name"))
+    presets = (Example(each).tables for each in chain_names() if name)
+    return next((each for each in presets if table_at(each, "real_chain")["name"] == name), {})
+
+
+def keys_of_preset(tables: Mapping[str, Any]) -> set[KeyPath]:
+    """Return the keys in which a copied or stored preset still has the preset's values."""
+    return {path for path, value in walk(find_preset(tables)) if path and value_at(tables, path) == value}
+
+
+def name_shells(tables: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Give unnamed shells the names s1, s2, … by position, and return all shell tables."""
+    shells = tables_at(tables, "shell")
+    for number, shell in enumerate(shells, start=1):
+        shell.setdefault("name", f"s{number}")
+    return shells
+
+
+def walk(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Any]]:
+    """Yield `value` and everything inside it, each with its path."""
+    if path:
+        yield path, value
+    items = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
+    for key, item in items:
+        yield from walk(item, (*path, key))
+
+
+def value_at(tables: object, path: KeyPath) -> Any:
+    """Return the value of a key, or None if there is none."""
+    value = tables
+    for part in path:
+        if isinstance(value, list) and isinstance(part, int) and part < len(value):
+            value = value[part]
+        elif isinstance(value, Mapping):
+            value = value.get(part)
+        else:
+            return None
+    return value
+
+
+def table_at(tables: Mapping[str, Any], *path: str | int) -> dict[str, Any]:
+    """Return a table, or an empty one if the key is missing or has another type."""
+    return found if isinstance(found := value_at(tables, path), dict) else {}
+
+
+def tables_at(tables: Mapping[str, Any], array: str) -> list[dict[str, Any]]:
+    """Return the entries of an array of tables, such as "shell". Entries of another type are skipped."""
+    written = tables.get(array, [])
+    return [table for table in written if isinstance(table, dict)] if isinstance(written, list) else []

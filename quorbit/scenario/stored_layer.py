@@ -1,0 +1,117 @@
+"""Takes out of a stored `scenario.toml` what loading had filled in, so that it can be changed like the original."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
+from typing import Any, Final
+
+from quorbit.consensus.replica import Replica
+from quorbit.scenario.base import Table
+from quorbit.scenario.checks.protocol import try_read_pace
+from quorbit.scenario.compute import Compute, GroupCompute
+from quorbit.scenario.host_sites import expand_sites
+from quorbit.scenario.layers import find_preset, table_at, tables_at
+from quorbit.scenario.network_keys import GroundStationTable, Network
+from quorbit.scenario.overrides import Setting
+from quorbit.scenario.workload import Workload
+
+_ALWAYS_STORED: Final = frozenset(
+    {"seed", "shell", "ground_station", "network", "workload", "compute", "fault", "expect", "mqtt"}
+)
+_STATED: Final = ("round_trips", "store_and_forward")
+"""Keys that stay: writing the first silences a warning, and a contact plan changes the default of the second."""
+Tables = dict[str, Any]
+
+
+def is_stored(tables: Mapping[str, Any]) -> bool:
+    """Return True for a file that `Scenario.toml` wrote. No person writes all its tables, and all keys of [mqtt]."""
+    return tables.keys() >= _ALWAYS_STORED and table_at(tables, "mqtt").keys() >= {"time_scale", "lateness_budget_ms"}
+
+
+def remove_filled_in(
+    tables: Tables, protocol: type[Replica] | None, fill_in: Callable[[Tables], None], settings: Sequence[Setting]
+) -> None:
+    """Remove the keys that would get the same value again from their defaults, or from `fill_in`."""
+    # One table of each array is enough to decide the defaults of the other tables.
+    context = {key: value[:1] if isinstance(value, list) else value for key, value in tables.items()}
+    del context["fault"]
+    context.pop("committee", None)
+    verification = table_at(tables, "compute").get("verification")
+    for key, model in (("compute", Compute), ("workload", Workload), ("network", Network)):
+        _remove_defaults(context, (key,), model, fill_in)
+    if protocol is None and verification is not None:  # its default depends on the protocol
+        tables["compute"]["verification"] = verification
+    for table in tables_at(tables, "committee"):
+        _remove_defaults(context | {"committee": [table]}, ("committee", 0, "compute"), GroupCompute, fill_in)
+    for station in tables_at(tables, "ground_station"):
+        _remove_defaults({"ground_station": [station]}, ("ground_station", 0), GroundStationTable, fill_in)
+    keys = [each.key for each in settings]
+    # An override of one stored station or endpoint needs them as they are.
+    if not any(key.startswith(("ground_station.", "ground_station[")) or ".select." in key for key in keys):
+        _restore_cities(tables, resized=any(key.startswith("committee") and key.endswith(".count") for key in keys))
+    _restore_blocks(tables, protocol)
+
+
+def _remove_defaults(
+    tables: Tables, path: tuple[str | int, ...], model: type[Table], fill_in: Callable[[Tables], None]
+) -> None:
+    defaults = {name: key.default for name, key in model.model_fields.items()}
+
+    def loaded(without: str) -> Tables:
+        copy = deepcopy(tables)
+        table_at(copy, *path).pop(without, None)
+        fill_in(copy)
+        return defaults | table_at(copy, *path)
+
+    table = table_at(tables, *path)
+    whole = loaded(without="")
+    for key in list(table):
+        if key not in _STATED and loaded(without=key) == whole:
+            del table[key]
+
+
+def _restore_cities(tables: Tables, *, resized: bool) -> None:
+    """Replace the stations that `committee.cities` has added by that key, if it gives the same stations again.
+
+    Only a preset's shares are known. Others are estimated from the stations, which is good enough for a new size.
+    """
+    presets = {table["name"]: table["cities"] for table in tables_at(find_preset(tables), "committee")}
+    before = {key: tables.get(key) for key in ("committee", "ground_station")}
+    for known in (presets, {}):
+        folded = _fold_sites(deepcopy(before), known)
+        again = deepcopy(folded)
+        if list(expand_sites(again)):
+            continue
+        has_same_sites = _by_name(again) == _by_name(before)
+        if again == before or (resized and not known and has_same_sites):
+            tables |= folded
+            return
+
+
+def _fold_sites(tables: Tables, known_shares: Mapping[str, Mapping[str, float]]) -> Tables:
+    sites: set[str] = set()
+    for table in tables_at(tables, "committee"):
+        select = table.get("select")
+        names = [str(endpoint).partition("/")[2] for endpoint in select] if isinstance(select, list) else []
+        if names and all(name.rpartition(" ")[2].isdecimal() for name in names):
+            counted = dict(Counter(name.rpartition(" ")[0] for name in names))
+            table["cities"] = dict(known_shares.get(str(table.get("name")), counted))
+            del table["select"]
+            sites.update(names)
+    tables["ground_station"] = [each for name, each in _by_name(tables).items() if name not in sites]
+    return tables
+
+
+def _by_name(tables: Tables) -> dict[str, Tables]:
+    return {str(station.get("name")): station for station in tables_at(tables, "ground_station")}
+
+
+def _restore_blocks(tables: Tables, protocol: type[Replica] | None) -> None:
+    """Give the duration in blocks again, if it is that of the preset."""
+    blocks = find_preset(tables).get("duration_blocks")
+    pace = None if protocol is None else try_read_pace(tables.get("consensus"), protocol)
+    if blocks and pace and tables.get("duration_s") == blocks * pace.interval_s:
+        del tables["duration_s"]
+        tables.setdefault("duration_blocks", blocks)

@@ -1,0 +1,125 @@
+"""What gives way when a later layer changes a scenario, and what a preset keeps under another protocol."""
+
+import re
+
+import pytest
+
+from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit.example_menu import Example, chain_names, example_names
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.scenario.load import load_warnings
+from quorbit.study.paces import note_paces
+from quorbit.world.run_settings import scenario_pace
+from tests.cases import quickly
+
+LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
+PACES_S = {"bitcoin": 600, "cardano": 19.5, "cosmos_hub": 5, "ethereum": 12}
+
+
+def stored(scenario, folder):
+    (folder / "scenario.toml").write_text(scenario.toml())
+    return folder / "scenario.toml"
+
+
+@pytest.mark.validate
+def test_every_stored_example_loads_as_it_was(tmp_path):
+    scenarios = [load_scenario(name, to_run=False) for name in example_names() if not Example(name).missing_keys()]
+    assert len(scenarios) > 50
+    for scenario in scenarios:
+        assert load_scenario(stored(scenario, tmp_path), to_run=False) == scenario
+
+
+def test_a_later_processor_replaces_the_times_of_a_file_and_names_them():
+    scenario = make_scenario(LABORATORY | {"compute": {"sign_us": 7}}, ["compute.verify_us=9", "compute.preset=server"])
+    assert (scenario.compute.sign_us, scenario.compute.verify_us) == (24, 9)
+    assert "compute.sign_us is not used: replaced by compute.preset" in load_warnings(scenario)
+
+
+def test_a_chain_names_the_keys_of_the_file_that_it_replaces():
+    scenario = make_scenario(LABORATORY | {"title": "Mine", "duration_s": 3}, ["chain=cosmos_hub"])
+    keys = "committee, duration_s, network.model, network.delay_ms"
+    assert load_warnings(scenario) == (f"{keys} are not used: replaced by chain",)
+
+
+def test_stations_that_join_those_of_a_stored_scenario_are_reported(tmp_path):
+    file = stored(load_scenario("cosmos_hub", ["ground_stations=['Lima']"]), tmp_path)
+    assert "adds to the stored stations" in load_warnings(load_scenario(file, ["ground_stations=['Perth']"]))[0]
+
+
+def test_inherited_weights_follow_the_count_and_the_users_own_do_not():
+    assert load_scenario("bitcoin", ["committee.0.count=5"]).committee[0].weight == (51, 24, 9, 8, 8)
+    assert load_scenario("bitcoin", ["committee.0.count=20"]).committee[0].weight[:3] == (15, 15, 10.5)
+    with pytest.raises(ScenarioError, match="has 2 entries for 5 replicas"):
+        load_scenario("bitcoin", ["committee.0.weight=[1,2]", "committee.0.count=5"])
+
+
+def test_selecting_all_stations_drops_the_count_and_the_weights_of_the_preset():
+    (table,) = load_scenario("cosmos_hub", ["ground_stations=['Lima','Perth']", "committee.select=all"]).committee
+    assert (table.count, table.weight) == (None, 1)
+
+
+def test_an_error_in_an_inherited_key_names_the_change():
+    with pytest.raises(ScenarioError, match=r"^--set consensus.protocol=pbft: .*weight = 0, inherited from bitcoin"):
+        load_scenario("bitcoin", ["consensus.protocol=pbft"])
+
+
+@pytest.mark.parametrize(
+    ("chain", "protocol", "parameters"),
+    [
+        ("ethereum", "longest_chain", {"block_interval_s": 12}),
+        ("cardano", "gasper", {"slot_ms": 19500}),
+        ("cosmos_hub", "mysticeti", {"round_interval_ms": 5000}),
+    ],
+)
+def test_only_the_pace_passes_to_another_protocol(chain, protocol, parameters):
+    scenario = load_scenario(chain, [f"consensus.protocol={protocol}"])
+    assert scenario.consensus.parameters == parameters
+    assert scenario.title.startswith("Variant of")
+    assert (scenario.real_chain.validation, load_warnings(scenario)) == ("", ())
+
+
+def test_the_users_own_times_stay_under_another_protocol():
+    own = {"chain": "cosmos_hub", "duration_s": 40, "consensus": {"timeout_ms": 70}}
+    scenario = make_scenario(own, ["consensus.parameters.timeout_commit_ms=9000", "consensus.protocol=hotstuff"])
+    assert (scenario.duration_s, scenario.consensus.timeout_ms) == (40, 70)
+    assert scenario.consensus.parameters == {"block_interval_ms": 9000}
+
+
+def test_the_wait_of_a_proposer_follows_the_slot_unless_the_user_sets_it(tmp_path):
+    usual_ms = load_scenario("ethereum").consensus.parameters["publish_ms"]
+    shorter = {"consensus.parameters.slot_ms": 3000}
+    assert load_scenario("ethereum", set=shorter).consensus.parameters["publish_ms"] == usual_ms / 4
+    own = load_scenario("ethereum", set={"consensus.parameters.publish_ms": usual_ms} | shorter)
+    assert load_scenario(stored(own, tmp_path)).consensus.parameters["publish_ms"] == usual_ms
+
+
+@pytest.mark.parametrize(
+    ("chain", "protocol"),
+    quickly([(chain, name) for chain in chain_names() for name in BUILT_IN], lambda case: case == ("bitcoin", "pbft")),
+)
+def test_every_preset_runs_with_every_protocol_at_its_pace(chain, protocol):
+    tables = range(len(Example(chain).tables["committee"]))
+    settings = [*(f"committee.{index}.count={1 if index else 6}" for index in tables), f"consensus.protocol={protocol}"]
+    try:
+        scenario = load_scenario(chain, settings)
+    except ScenarioError as error:
+        (message,) = error.problems
+        scenario = load_scenario(chain, [*settings, *re.findall(r"add --set (\S+)", message)])
+    assert scenario_pace(scenario, load_protocol(protocol)).interval_s == PACES_S[chain]
+    result = simulate(scenario)
+    assert result.ok
+    assert result.consensus.committed_blocks >= 3
+    assert not result.consensus.view_changes
+
+
+def test_a_study_says_whether_its_protocols_have_the_same_pace():
+    def notes(*settings):
+        names = ("tendermint", "hotstuff")
+        scenarios = [load_scenario("cosmos_hub", [*settings, f"consensus.protocol={name}"]) for name in names]
+        return [note.text for note in note_paces(scenarios)]
+
+    (same,) = notes()
+    assert same.startswith("All keep the chain's pace of 5 s")
+    assert notes(*same.removesuffix(".").partition("--set ")[2].split()) == []
+    differ = "The paces differ (between blocks, 5 s for Tendermint; no wait for HotStuff)."
+    assert notes("consensus.parameters.block_interval_ms=0") == [differ]
