@@ -29,7 +29,7 @@ from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.effects import Committed, Held, Persist, Reason, Send, SetTimer
 from quorbit.consensus.fetcher import Fetcher, block_bytes
 from quorbit.consensus.fetching import AnswerQuota
-from quorbit.consensus.messages import Ancestors, Block, Fetch, Message
+from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, Tip
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId
 
@@ -338,6 +338,15 @@ class ChainReplica(Replica):
         for each in pending:
             if each is not None:
                 pending.extend(self._orphans.pop(child.id, None) for child in each.children)
+
+    def _on_tip(self, sender: ReplicaId, tip: Tip) -> None:
+        """Fetch a peer's head without waiting for Δ, since the block is not in transit."""
+        if tip.height <= self.tree.final.height or self.tree.get(tip.block, tip.height) is not None:
+            return
+        fetcher = self.want(tip.block, tip.height, sender).fetcher
+        if not fetcher.has_asked:
+            fetcher.due_ns = fetcher.begun_ns = min(fetcher.begun_ns, self.now_ns)
+            self._set_fetch_timer(self.now_ns)
 
     def _on_fetch(self, sender: ReplicaId, fetch: Fetch) -> None:
         block = self.tree.get(fetch.block, fetch.height)

@@ -394,6 +394,13 @@ MIN_ANSWER_BYTES = 32_000
 """The size of the first answer that a replica asks a peer for: 26 ms on a link of 10 Mbit/s."""
 
 
+class Tip(Message, frozen=True, array_like=True, tag=True):
+    """The head that a replica has last `Adopted`. Its host tells a gossip peer when the two connect."""
+
+    block: BlockId
+    height: Height
+
+
 class Fetch(Message, frozen=True, array_like=True, tag=True):
     """A request for a missing `block` and its ancestors above the height `above`.
 
