@@ -9,6 +9,7 @@ from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.base import Table, key_fields, with_fields, with_needs
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Flag, Name, NonNegativeInteger, Share, Shares
+from quorbit.scenario.unused import needs
 
 FULL_BLOCKS_ONLY: Final = "whole"
 """The value of `committee.receiver` for replicas that send and receive only full blocks."""
@@ -68,7 +69,7 @@ class Receiver(Table):
 class CompactTable(Table):
     """Blocks carry references in place of transactions, and receivers request the transactions that they lack."""
 
-    enabled: Annotated[Flag, Label("Compact blocks")] = False
+    enabled: Annotated[Flag, Label("Compact blocks"), needs.TRANSACTIONS] = False
     """If true, blocks are sent as compact blocks. This needs dissemination = "unicast" or "gossip"."""
     reference_bytes: Annotated[NonNegativeInteger, Label("Reference size"), _COMPACT] = 6
     """Size in bytes of the reference to one transaction."""

@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import Field, Strict
 
-from quorbit.consensus.key_roles import Refines, Varied
+from quorbit.consensus.key_roles import Needs, Refines, Varied
 from quorbit.network.transport.rules import Control, TransportRules
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
@@ -26,6 +26,10 @@ _LANES: Final = {"one": "one connection", "by_type": "connections by message typ
 _CONNECTIONS: Final = needs.choice("network.transport.kind", "tcp", "quic")
 _TCP: Final = needs.choice("network.transport.kind", "tcp")
 _LOSS_BASED: Final = needs.choice("network.transport.control", "cubic", "reno")
+_NEW_CONNECTIONS: Final = Needs(
+    lambda transport, used: not transport.warm or used.scenario.active_faults,
+    "while all connections start open; set network.transport.warm = false",
+)
 
 
 class TransportTable(Table):
@@ -54,7 +58,9 @@ class TransportTable(Table):
     nagle: Annotated[Flag, Label("Nagle's algorithm"), Refines("Transport"), _TCP] = False
     """If true, a partly filled segment waits until the previous one is acknowledged, as on a socket without
     TCP_NODELAY. Only TCP does this."""
-    handshake_trips: Annotated[_Trips, Label("Handshake", counts="round trips"), Refines("Transport"), _CONNECTIONS] = 1
+    handshake_trips: Annotated[
+        _Trips, Label("Handshake", counts="round trips"), Refines("Transport"), _CONNECTIONS, _NEW_CONNECTIONS
+    ] = 1
     """Round trips before the first message of a connection, and again after a crash of either end: 1 for TCP or QUIC, 2
     for TCP with TLS 1.3, and 0 for connections that were opened beforehand."""
     warm: Annotated[Flag, Label("Warm connections"), Varied("Transport"), _CONNECTIONS] = False

@@ -1,0 +1,143 @@
+"""What the user wrote acts, or is named.
+
+A key that is reported as unused never changes the result. One that is not reported changes it at some extreme value,
+or has a reason in `MAY_IDLE`.
+"""
+
+from fnmatch import fnmatchcase
+
+import pytest
+
+from quorbit import ScenarioError, simulate
+from quorbit.scenario.unused.keys import unused_keys
+from tests.cases import quickly, sample
+from tests.laws.harness import BASES, Case, Tally, draw_fault, draw_protocol, keys_of, other_values, rng_for, value_of
+
+CARDANO = next(case for case in BASES if case.name == "cardano")
+CITIES = ["London", "Tokyo", "Chicago", "Sydney"]
+STATIONS = [{"name": name, "elevation_mask_deg": 5} for name in CITIES]
+SMALL = Case("smoke", {"duration_s": 1, "constellation": "iridium", "network": {}})
+IN_ORBIT = SMALL.changed({"committee": [{"on": "orbit", "count": 5}]})
+LABORATORY = Case("smoke", {"duration_s": 0.5, "shell": [], "committee": [{"on": "laboratory", "count": 5}]})
+CASES = {case.name: case for case in BASES} | {
+    "ground links": SMALL.changed({"ground_station": STATIONS, "committee": [{"on": "ground"}]}),
+    "idle stations": IN_ORBIT.changed({"ground_station": STATIONS}),
+    "idle satellites": CARDANO.changed({"constellation": "iridium"}),
+    "flood": IN_ORBIT.changed({"network": {"model": "links", "dissemination": "flood"}}),
+    "shreds": IN_ORBIT.changed({"network.dissemination": "shreds"}),
+    "quic": LABORATORY.changed({"network": {"model": "fixed", "delay_ms": 10, "transport": {"kind": "quic"}}}),
+    "random delays": LABORATORY.changed({"network": {"model": "uniform", "delay_low_ms": 5, "delay_high_ms": 20}}),
+}
+
+MAY_IDLE = {
+    "it judges or describes a run": "expect.* real_chain.*",
+    "it is for real processes": "mqtt.* times_from",
+    "it stands for other keys, which are tried": "chain constellation",
+    "a timeout need not expire": "consensus.delta_ms consensus.timeout_ms *.timeout_pre*_ms *.timeout_growth_ms",
+    "a limit need not be reached": "workload.block_max_bytes *buffer_mb *.initial_window network.gsl_terminals"
+    " *.gossip.lazy *.shreds.fanout *.block_interval_ms",
+    "only the slowest link of a route counts": "*.isl_rate_gbps *.gsl_rate_mbps.down",
+    "messages need not meet on a connection": "*.transport.lanes *.transport.nagle",
+    "links need not change": "network.isl_acquisition_s network.vanished_links",
+    "no shortest route need take these links": "*.seam *.ground_links *.fibre network.ground_relay network.hybrid"
+    " network.terrestrial",
+    "turning a lone shell changes no distance within it": "*.first_raan_deg *.first_longitude_deg",
+    "it is relative to other tables or endpoints": "committee.0.weight committee.0.offset",
+    "it decides only between rival blocks": "*.tie_break *.boost_percent *.overrule_late_blocks",
+    "blocks may be empty": "*.execute_us",
+}
+"""The reasons why a key that applies may still change nothing in a short run, each with patterns of such keys."""
+
+
+def may_idle(key):
+    return any(fnmatchcase(key, pattern) for patterns in MAY_IDLE.values() for pattern in patterns.split())
+
+
+def outcome(scenario):
+    """Return the digest, and the numbers that it does not cover."""
+    found = simulate(scenario).to_dict()
+    found["consensus"].pop("view_timeout_ms", None)  # it repeats a setting
+    return [found.get(part) for part in ("digest", "consensus", "propagation", "workload", "network", "compute")]
+
+
+def reports(scenario, keys):
+    """Return True if each of the dotted `keys`, or a table around it, is reported as unused."""
+    unused = tuple(".".join(map(str, path)) + "." for path in unused_keys(scenario))
+    return all(f"{key}.".startswith(unused) for key in keys)
+
+
+def extremes(case, key, node, present):
+    """Yield the accepted values of a key with their scenarios. Small numbers come first, since most run faster."""
+    for factor in (2, 30):
+        for value in reversed(other_values(node, present, factor)):
+            if (scenario := case.changed({key: value}).try_load()) is not None:
+                yield value, scenario
+        if node.get("type") not in ("integer", "number"):
+            return
+
+
+def sort_keys(case):
+    """Return the reported keys with a value for each, and the keys that must act with their scenarios."""
+    base, reported, silent = case.load(), {}, {}
+    for key, node in keys_of(base).items():
+        tried = dict(extremes(case, key, node, value_of(base, key)))
+        # One of the values may be the default, which is never reported.
+        named = [value for value, scenario in tried.items() if reports(scenario, [key])]
+        if named:
+            reported[key] = named[-1]
+        elif tried and not may_idle(key):
+            silent[key] = tried
+    return reported, silent
+
+
+def check_reported_keys(case, reported):
+    """Run the reported keys together, as far as none of them switches another on."""
+    assert len(reported) >= 10
+    before = outcome(case.load())
+    while reported:
+        batch = {}
+        for key, value in reported.items():
+            scenario = case.changed(batch | {key: value}).try_load()
+            if scenario is not None and reports(scenario, [*batch, key]):
+                batch[key] = value
+        if outcome(case.changed(batch).load()) != before:
+            singles = (case.changed({key: value}) for key, value in batch.items())
+            culprit = next((each for each in singles if outcome(each.load()) != before), case.changed(batch))
+            pytest.fail(f"a key that is reported as unused changes the result:\n{case}\n{culprit}")
+        reported = {key: value for key, value in reported.items() if key not in batch}
+
+
+def acts(scenario, before):
+    try:
+        return outcome(scenario) != before
+    except ScenarioError:  # the refusal is a word too
+        return True
+
+
+@pytest.mark.parametrize("name", quickly(CASES, lambda name: name == "random delays"))
+def test_a_key_is_reported_if_and_only_if_it_cannot_act(name):
+    case = CASES[name]
+    reported, silent = sort_keys(case)
+    check_reported_keys(case, reported)
+    before = outcome(case.load())
+    for key in rng_for(name).sample(sorted(silent), sample(5, len(silent))):
+        changed = case.changed({key: list(silent[key])[-1]})
+        assert any(acts(each, before) for each in silent[key].values()), f"no effect, and no word:\n{case}\n{changed}"
+
+
+@pytest.mark.validate
+def test_reported_keys_change_nothing_under_other_protocols_and_faults():
+    tally = Tally()
+    for number in range(sample(6, 30)):
+        rng = rng_for("reported keys", number)
+        case = rng.choice(list(CASES.values()))
+        # A preset's run is too long for a protocol without its pace.
+        if case.load().real_chain is None:
+            case = case.changed(draw_protocol(rng, case.load()))
+        case = case.try_load() and case.changed(draw_fault(rng, case.load()))
+        if case is None or case.try_load() is None:
+            tally["refused"] += 1
+            continue
+        check_reported_keys(case, sort_keys(case)[0])
+        tally["compared"] += 1
+    tally.check()
