@@ -5,6 +5,7 @@ import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeGuard
@@ -51,6 +52,7 @@ from quorbit.scenario.protocol_swap import adapt_to_protocol
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
 from quorbit.scenario.stored_layer import is_stored, remove_filled_in
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
+from quorbit.scenario.unused.keys import SHORTHANDS
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
 """Matches the first line of a two-line element set (TLE)."""
@@ -131,6 +133,19 @@ def make_scenario(
     )
 
 
+def changed_scenario(scenario: Scenario, overrides: Sequence[str | Setting]) -> Scenario:
+    """Apply `overrides` to a loaded scenario, as to its stored file. Raises ScenarioError."""
+    tables = parse_toml(scenario.toml())
+    changed = make_scenario(tables, overrides)
+    # The text has every key, so it no longer tells which of them the user wrote.
+    own = {*scenario._sources.written, *changed._sources.overrides}
+    own |= {(array,) for array, shorthand in SHORTHANDS.items() if shorthand in scenario._sources.written}
+    written = (path for path in changed._sources.written if any(path[: end + 1] in own for end in range(len(path))))
+    warnings = tuple(dict.fromkeys((*load_warnings(scenario), *load_warnings(changed))))
+    changed._sources = replace(changed._sources, written=frozenset(written), warnings=warnings)
+    return changed
+
+
 def _build(
     tables: dict[str, object],
     folder: Path,
@@ -186,7 +201,8 @@ def _build(
     mistakes += cross_check(draft)
     if mistakes or layers.problems:
         raise sources.error(mistakes, layers.problems)
-    draft._sources, draft._duration_blocks = sources, duration_blocks
+    draft._sources = replace(sources, warnings=(*sources.warnings, *reader.warnings))
+    draft._duration_blocks = duration_blocks
     return draft
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -37,6 +38,7 @@ from quorbit.study.variants import design_of
 from quorbit.virtual.repeatability import find_nondeterminism
 
 _NO_OBJECTS: Final[Mapping[str, ResultFunction]] = MappingProxyType({})
+_LONGEST_NAME = 60
 _MOST_REPEATED: Final = 4
 """Maximum number of variants in which one replica program is checked for determinism."""
 
@@ -152,17 +154,24 @@ class Plan:
         return Plan(self.name, study, sweep, design, self.warnings, knees, self.notes, functions=self.functions)
 
 
-def plan_study(path: Path, given: Mapping[str, Any], objects: Mapping[str, ResultFunction] = _NO_OBJECTS) -> Plan:
-    """Prepare a study for running. `path` is a study file or a scenario file.
+def plan_study(
+    source: Path | Scenario, given: Mapping[str, Any], objects: Mapping[str, ResultFunction] = _NO_OBJECTS
+) -> Plan:
+    """Prepare a study for running. `source` is a study file, a scenario file or a loaded scenario.
 
     `given` holds `Study` fields from the command line, which override the values in the file. `objects` has the metrics
     that were passed as functions. Raises ValueError or ScenarioError for a user's mistake.
     """
-    return _plan(path, given).with_functions(path.absolute().parent, objects)
+    if isinstance(source, Scenario):
+        # There is no file, so the title names the study and its folder.
+        path = Path("_".join(re.findall(r"[a-z0-9]+", source.title.lower()))[:_LONGEST_NAME] or "scenario")
+        merged = MergedStudy.of(Study(scenario=str(path)), given, str(path), source)
+    else:
+        path, merged = source, MergedStudy.of(read_study(source), given, str(source))
+    return _plan(path, merged, given).with_functions(path.absolute().parent, objects)
 
 
-def _plan(path: Path, given: Mapping[str, Any]) -> Plan:
-    merged = MergedStudy.of(read_study(path), given, str(path))
+def _plan(path: Path, merged: MergedStudy, given: Mapping[str, Any]) -> Plan:
     study, chosen = merged.study, merged.variants()
     variants = {one.name: merged.scenario_of(one) for one in chosen}
     refuse_programs(variants.values())

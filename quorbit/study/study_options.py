@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from msgspec.structs import replace
 
 from quorbit.network.tables.json_and_toml import parse_toml
 from quorbit.scenario import Scenario, ScenarioError, load_scenario
+from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.overrides import Setting
 from quorbit.study.study_file import Study
 from quorbit.study.variants import Variant, Varied, drop_repeated_steps, variants_of
 
 Key = tuple[str, ...]
+_Load = Callable[[Sequence[Setting]], Scenario]
 _LOAD_KEYS = ("workload.transactions_per_s", "workload.block_max_bytes")
 
 
@@ -28,17 +30,20 @@ class MergedStudy:
     settings: Sequence[Setting]
     """The file's settings, then the command line's, each labelled with its origin."""
     _tables: Mapping[str, Any]
+    _load: _Load
 
     @classmethod
-    def of(cls, study: Study, given: Mapping[str, Any], file: str) -> MergedStudy:
+    def of(cls, study: Study, given: Mapping[str, Any], file: str, loaded: Scenario | None = None) -> MergedStudy:
         """Merge the command-line options `given` into the `study` that was read from `file`.
 
         `--set` and `--vary` override the file only for the scenario keys that they name. Any other option replaces the
-        file's value entirely. Raises ValueError if a key is varied twice.
+        file's value entirely. `loaded` takes the place of the study's scenario file. Raises ValueError if a key is
+        varied twice.
         """
         sets, varies = given.get("settings", ()), given.get("vary", ())
         own = [Setting.read(each, f"{file}: set") for each in study.settings]
-        tables = _tables(study.scenario, own) if study.vary or study.variants or varies else {}
+        load = partial(load_scenario, study.scenario) if loaded is None else partial(changed_scenario, loaded)
+        tables = _tables(load, own) if study.vary or study.variants or varies else {}
         named = [
             each
             for variants in study.named_variants.values()
@@ -68,7 +73,7 @@ class MergedStudy:
             for heading, each in study.named_variants.items()
         }
         merged = {"vary": (*vary, *new.values()), "variants": variants, "settings": (*study.settings, *sets)}
-        return cls(replace(study, **{**given, **merged}), [*own, *map(Setting.read, sets)], tables)
+        return cls(replace(study, **{**given, **merged}), [*own, *map(Setting.read, sets)], tables, load)
 
     def variants(self) -> list[Variant]:
         """Return all variants of the study. Raises ValueError that lists every mistake."""
@@ -87,7 +92,7 @@ class MergedStudy:
             before += self._protocols
         settings = [*before, *variant.settings, *after]
         settings += [Setting.read(each, "with")._replace(is_quiet=True) for each in changes]
-        return load_scenario(self.study.scenario, settings)
+        return self._load(settings)
 
     @cached_property
     def _protocols(self) -> list[Setting]:
@@ -177,10 +182,10 @@ def _drawn_as(key: Key, *, varied: bool) -> str | None:
     return None
 
 
-def _tables(scenario: str, settings: Sequence[Setting]) -> Mapping[str, Any]:
+def _tables(load: _Load, settings: Sequence[Setting]) -> Mapping[str, Any]:
     """Load a scenario with `settings` applied, and return it as nested dictionaries. Returns {} if it is invalid."""
     with suppress(ScenarioError):
-        return load_scenario(scenario, settings).resolved()
+        return load(settings).resolved()
     return {}
 
 

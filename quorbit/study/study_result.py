@@ -12,6 +12,7 @@ import pyarrow as pa
 import tomli_w
 from pyarrow import parquet
 
+from quorbit.scenario import Scenario
 from quorbit.scenario.overrides import settings_of
 from quorbit.study.analysis import reanalyse
 from quorbit.study.findings import AxisScale, Findings
@@ -125,7 +126,7 @@ def load_study(folder: str | Path) -> StudyResult:
 
 
 def run_study(
-    source: str | Path,
+    source: str | Path | Scenario,
     *,
     vary: Mapping[str, Sequence[object]] | None = None,
     set: Mapping[str, object] | None = None,  # noqa: A002 - as in `load_scenario`
@@ -137,8 +138,9 @@ def run_study(
 ) -> StudyResult:
     """Run a study as `quorbit sweep` does, store it in the folder `out`, and return its results.
 
-    `source` is a study file, or a scenario whose keys take the values in `vary`. Runs already stored in the folder are
-    reused. Each variant runs `repeat` times; a study file's precision target, `until`, is ignored.
+    `source` is a study file, or a scenario whose keys take the values in `vary`: a file, a name or a `Scenario`.
+    Runs already stored in the folder are reused.
+    Each variant runs `repeat` times; a study file's precision target, `until`, is ignored.
     `sensitivity` changes one assumption at a time, as `--sensitivity` does. `metrics` are keys, formulas over keys, or
     functions of a `Result`; runs are reused only if a function is named as "module:function".
 
@@ -158,7 +160,8 @@ def run_study(
     if twice := [key for key in objects if keys.count(key) > 1]:
         raise ValueError(f"two metrics are called {twice[0]}; give each function its own name")
     shown = {"metric": "", "metrics": keys, "columns": {}, "aliases": {}} if metrics else {}
-    plan = plan_study(Path(source), {key: value for key, value in given.items() if value} | shown, objects)
+    source = source if isinstance(source, Scenario) else Path(source)
+    plan = plan_study(source, {key: value for key, value in given.items() if value} | shown, objects)
     if workers != 1 and (held := [each.name for each in plan.functions if each.held]):
         raise ValueError(f'metric {held[0]!r} needs workers=1; or name it as "module:function", and do not import it')
     folder = Path(out) if out is not None else Path("studies", plan.name)

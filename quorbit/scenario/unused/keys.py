@@ -16,7 +16,7 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.unused.used_parts import UsedParts
 
 _SHELL, _STATION = "shell", "ground_station"
-_SHORTHANDS: Final[Mapping[object, KeyPath]] = {_SHELL: ("constellation",), _STATION: ("ground_stations",)}
+SHORTHANDS: Final[Mapping[str | int, KeyPath]] = {_SHELL: ("constellation",), _STATION: ("ground_stations",)}
 """The arrays of tables that a single key can stand for."""
 _OF_THE_NETWORK: Final = (_SHELL, _STATION, "network")
 _MOST_STATIONS_NAMED: Final = 3
@@ -82,27 +82,17 @@ def _reason(key: _Key, used: UsedParts) -> str:
 def _written_keys(used: UsedParts) -> Iterator[_Key]:
     """Yield the keys that the user wrote and that have conditions. An entry of an array comes before its keys."""
     scenario = used.scenario
-    written = {path[:length] for path in _written_paths(scenario) for length in range(1, len(path) + 1)}
+    written = {path[:length] for path in scenario._sources.written for length in range(1, len(path) + 1)}
     if not written:
         return
     for key in _keys_in(scenario, _Key((), is_default=False, conditions=())):
-        # The columns of a station file are the user's, but the keys of a known constellation are not.
-        in_shorthand = _SHORTHANDS.get(key.path[0]) in written and (key.path[0] == _STATION or len(key.path) == 2)
+        # A shorthand makes its entries the user's. Of their keys, only the columns of a station file are.
+        is_entry_or_column = len(key.path) == 2 or key.path[:2] in scenario._sources.tables
+        in_shorthand = is_entry_or_column and SHORTHANDS.get(key.path[0]) in written
         if (key.path in written or in_shorthand) and (used.to_run or key.path[0] in _OF_THE_NETWORK):
             yield key
     if used.to_run and used.facts is not None:
         yield from (key for key in _parameters_in(scenario) if key.path in written)
-
-
-def _written_paths(scenario: Scenario) -> Collection[KeyPath]:
-    from quorbit.example_menu import FOLDER
-
-    sources = scenario._sources
-    if hasattr(sources, "written"):
-        return frozenset(sources.written)
-    if not sources.lines and scenario.real_chain is None:
-        return [key.path for key in _keys_in(scenario, _Key((), is_default=False, conditions=()))]
-    return [*(() if sources.name.startswith(str(FOLDER)) else sources.lines), *sources.overrides]
 
 
 def _keys_in(table: Table, outer: _Key) -> Iterator[_Key]:
