@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 from pydantic import Field
 
-from quorbit.consensus.key_roles import Refines, Small, Varied
+from quorbit.consensus.key_roles import Needs, Refines, Small, Varied
 from quorbit.consensus.replica import ProtocolFacts
 from quorbit.scenario.base import Table, with_fields
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Choice, MicrosecondsOrZero
+from quorbit.scenario.unused import needs
 
 
 class Compute(Table):
@@ -54,7 +55,9 @@ class Compute(Table):
     """Time in µs to hash 10⁶ bytes. A message and its transactions are hashed once by its signer and once by each
     replica that verifies it. Transactions that clients send and replicas pass on are hashed by each replica that
     receives them, before they enter its mempool."""
-    execute_us: Annotated[MicrosecondsOrZero, Label("Execution time per transaction"), Refines("Processors")] = 0.0
+    execute_us: Annotated[
+        MicrosecondsOrZero, Label("Execution time per transaction"), Refines("Processors"), needs.TRANSACTIONS
+    ] = 0.0
     """Time in µs to execute one transaction, once its block is committed. The commit itself does not wait for it."""
 
     def for_group(self, own: "GroupCompute | None") -> "Compute":
@@ -74,7 +77,9 @@ else:
         _GroupPreset,
         {
             key: (
-                Annotated[MicrosecondsOrZero | None, next(each for each in field.metadata if isinstance(each, Label))],
+                Annotated[
+                    MicrosecondsOrZero | None, *(each for each in field.metadata if isinstance(each, Label | Needs))
+                ],
                 Field(default=None, description=f"As `compute.{key}`, for the replicas of this group."),
             )
             for key, field in Compute.model_fields.items()

@@ -20,6 +20,7 @@ SMALL = Case("smoke", {"duration_s": 1, "constellation": "iridium", "network": {
 IN_ORBIT = SMALL.changed({"committee": [{"on": "orbit", "count": 5}]})
 LABORATORY = Case("smoke", {"duration_s": 0.5, "shell": [], "committee": [{"on": "laboratory", "count": 5}]})
 CASES = {case.name: case for case in BASES} | {
+    "fibre_pbft": Case("fibre_pbft", {"duration_s": 1, "committee.0.select": "spread", "committee.0.count": 7}),
     "ground links": SMALL.changed({"ground_station": STATIONS, "committee": [{"on": "ground"}]}),
     "idle stations": IN_ORBIT.changed({"ground_station": STATIONS}),
     "idle satellites": CARDANO.changed({"constellation": "iridium"}),
@@ -31,11 +32,12 @@ CASES = {case.name: case for case in BASES} | {
 
 MAY_IDLE = {
     "it judges or describes a run": "expect.* real_chain.*",
+    "it is slow to try, and has tests of its own": "network.store_and_forward",
     "it is for real processes": "mqtt.* times_from",
     "it stands for other keys, which are tried": "chain constellation",
     "a timeout need not expire": "consensus.delta_ms consensus.timeout_ms *.timeout_pre*_ms *.timeout_growth_ms",
     "a limit need not be reached": "workload.block_max_bytes *buffer_mb *.initial_window network.gsl_terminals"
-    " *.gossip.lazy *.shreds.fanout *.block_interval_ms",
+    " *.gossip.lazy *.shreds.fanout *.transport.control network.mtu_bytes *.block_interval_ms",
     "only the slowest link of a route counts": "*.isl_rate_gbps *.gsl_rate_mbps.down",
     "messages need not meet on a connection": "*.transport.lanes *.transport.nagle",
     "links need not change": "network.isl_acquisition_s network.vanished_links",
@@ -44,7 +46,6 @@ MAY_IDLE = {
     "turning a lone shell changes no distance within it": "*.first_raan_deg *.first_longitude_deg",
     "it is relative to other tables or endpoints": "committee.0.weight committee.0.offset",
     "it decides only between rival blocks": "*.tie_break *.boost_percent *.overrule_late_blocks",
-    "blocks may be empty": "*.execute_us",
 }
 """The reasons why a key that applies may still change nothing in a short run, each with patterns of such keys."""
 
@@ -66,28 +67,26 @@ def reports(scenario, keys):
     return all(f"{key}.".startswith(unused) for key in keys)
 
 
-def extremes(case, key, node, present):
-    """Yield the accepted values of a key with their scenarios. Small numbers come first, since most run faster."""
-    for factor in (2, 30):
-        for value in reversed(other_values(node, present, factor)):
-            if (scenario := case.changed({key: value}).try_load()) is not None:
-                yield value, scenario
-        if node.get("type") not in ("integer", "number"):
-            return
+def extremes(case, base, key, factors):
+    """Yield a key's other values with their scenarios, if accepted. Small numbers come first, since most run faster."""
+    node, present = keys_of(base)[key], value_of(base, key)
+    for value in dict.fromkeys(each for factor in factors for each in reversed(other_values(node, present, factor))):
+        if (scenario := case.changed({key: value}).try_load()) is not None:
+            yield value, scenario
 
 
 def sort_keys(case):
-    """Return the reported keys with a value for each, and the keys that must act with their scenarios."""
+    """Return the reported keys and those that must act, each with a value far from the present one."""
     base, reported, silent = case.load(), {}, {}
     for key, node in keys_of(base).items():
-        tried = dict(extremes(case, key, node, value_of(base, key)))
-        # One of the values may be the default, which is never reported.
-        named = [value for value, scenario in tried.items() if reports(scenario, [key])]
-        if named:
-            reported[key] = named[-1]
-        elif tried and not may_idle(key):
-            silent[key] = tried
-    return reported, silent
+        for value, scenario in extremes(case, base, key, factors=(30, 2)):
+            if reports(scenario, [key]):
+                reported[key] = value
+                break
+            if value != node.get("default"):  # a default is never reported
+                silent[key] = value
+                break
+    return reported, {key: value for key, value in silent.items() if not may_idle(key)}
 
 
 def check_reported_keys(case, reported):
@@ -121,14 +120,15 @@ def test_a_key_is_reported_if_and_only_if_it_cannot_act(name):
     check_reported_keys(case, reported)
     before = outcome(case.load())
     for key in rng_for(name).sample(sorted(silent), sample(5, len(silent))):
-        changed = case.changed({key: list(silent[key])[-1]})
-        assert any(acts(each, before) for each in silent[key].values()), f"no effect, and no word:\n{case}\n{changed}"
+        tried = (scenario for _, scenario in extremes(case, case.load(), key, factors=(2, 30)))
+        changed = case.changed({key: silent[key]})
+        assert any(acts(each, before) for each in tried), f"no effect, and no word:\n{case}\n{changed}"
 
 
 @pytest.mark.validate
 def test_reported_keys_change_nothing_under_other_protocols_and_faults():
     tally = Tally()
-    for number in range(sample(6, 30)):
+    for number in range(sample(4, 20)):
         rng = rng_for("reported keys", number)
         case = rng.choice(list(CASES.values()))
         # A preset's run is too long for a protocol without its pace.

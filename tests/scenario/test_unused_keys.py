@@ -4,10 +4,10 @@ import tomllib
 
 import pytest
 
-from quorbit import ScenarioError, build_world, load_scenario, make_scenario, run_study
+from quorbit import ScenarioError, load_scenario, make_scenario, run_study
 from quorbit.example_menu import Example, example_names
 from quorbit.scenario.unused.keys import unused_key_warnings, unused_keys
-from quorbit.world.build import world_for
+from quorbit.world.build import build_world, world_for
 
 PEERS = 'network.gossip.peers has no effect without network.dissemination = "gossip"'
 VALIDATORS = "name,lat,lon,weight,access_delay_ms\n" + "".join(f"v{at},{at},{at},{at + 5},30\n" for at in range(4))
