@@ -28,7 +28,7 @@ from quorbit.network.delivery.store_and_forward import StoreAndForward, StoreAnd
 from quorbit.network.transport.channel import TransportChannel
 from quorbit.network.transport.connections import Connections, TransportConfig
 from quorbit.network.transport.paths import Paths
-from quorbit.network.transport.uplinks import Rates, RegionRates, RouteRates
+from quorbit.network.transport.uplinks import HostLimits, HostRates, Rates, RegionRates, RouteRates
 
 
 @dataclass(frozen=True)
@@ -46,6 +46,8 @@ class ChannelConfig:
     """The store-and-forward settings; None if a message without a route is dropped."""
     transport: TransportConfig | None = None
     """The connections that carry messages; None on an ideal network."""
+    host_limits: HostLimits | None = None
+    """The senders' own rates, which only a transport applies."""
 
     def undisturbed(self) -> ChannelConfig:
         """Return this configuration without faults, link queues or store-and-forward."""
@@ -110,5 +112,7 @@ def _with_transport(
     if internet is not None:
         rates = RegionRates(internet)
         internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)  # the latency alone
+    if conditions.host_limits is not None:
+        rates = HostRates(rates, conditions.host_limits)
     latency = _build_delay_channel(replace(conditions, internet=internet, transmission=False), plan, make_rng)
     return ChannelStack(TransportChannel(latency, rates, connections, rng), faults, connections)

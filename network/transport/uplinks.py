@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 import numpy as np
 
 from quorbit.network.arrays import FloatArray
@@ -58,6 +60,50 @@ class RegionRates(Rates):
 
     def of(self, source: int, now_ns: int) -> tuple[float, FloatArray]:
         return self._rates[source]
+
+
+@dataclass(frozen=True)
+class HostLimits:
+    """The limits that senders take with them to any place, in ns per byte; 0 is no limit."""
+
+    uplink_ns_per_byte: tuple[float, ...]
+    """For each sender, the limit that all its connections share."""
+    hosts: int
+    """The number of senders that are hosts. Clients follow them."""
+    connection_ns_per_byte: float | None = None
+    """The limit on each connection. With it, a sender's connections share its uplink, but not its fastest route."""
+    mesh_factor: float = 1.0
+    """The factor by which a host's link is slowed, because it stands for a node that serves more peers."""
+
+    def slowest_ns_per_byte(self, source: int) -> float:
+        """Return the time per byte of a single connection of the host `source`, if its route is no slower."""
+        return max(self.mesh_factor * self.uplink_ns_per_byte[source], self.connection_ns_per_byte or 0.0)
+
+
+class HostRates(Rates):
+    """Applies the senders' own limits to the rates of their routes."""
+
+    def __init__(self, routes: Rates, limits: HostLimits) -> None:
+        self._routes = routes
+        self._limits = limits
+        self._latest: dict[int, tuple[FloatArray, tuple[float, FloatArray]]] = {}
+        """For each sender, the rates of its routes and the result for them."""
+
+    def of(self, source: int, now_ns: int) -> tuple[float, FloatArray]:
+        fastest, routes = self._routes.of(source, now_ns)
+        latest = self._latest.get(source)
+        if latest is None or latest[0] is not routes:
+            latest = self._latest[source] = routes, self._limit(source, fastest, routes)
+        return latest[1]
+
+    def _limit(self, source: int, fastest: float, routes: FloatArray) -> tuple[float, FloatArray]:
+        limits = self._limits
+        shared = limits.uplink_ns_per_byte[source]
+        if limits.connection_ns_per_byte is None:
+            shared = max(shared, fastest)
+        if source < limits.hosts:
+            shared *= limits.mesh_factor
+        return shared, np.maximum(routes, max(shared, limits.connection_ns_per_byte or 0.0))
 
 
 class Uplinks:

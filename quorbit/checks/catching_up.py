@@ -239,13 +239,15 @@ def _routes_since(setup: Setup, host: int, sources: Mapping[ReplicaId, int], beg
     outages_ns = [each.window.begin_ns for episodes in setup.world.episodes for each in episodes]
     times_ns = {*np.linspace(begin_ns, end_ns - 1, ROUTE_SAMPLES).astype(np.int64).tolist(), *outages_ns}
     found, peers = None, list(sources.values())
+    limits = setup.config.conditions.host_limits
+    sources_ns_per_byte = 0.0 if limits is None else max(map(limits.slowest_ns_per_byte, peers))
     for at_ns in sorted(each for each in times_ns if begin_ns <= each < end_ns):
         snapshot = setup.world.whole_plan.at(at_ns)
         delays_ns = np.concatenate((snapshot.delay_ns[host][peers], snapshot.delay_ns[peers, host]))
         if UNREACHABLE in delays_ns or delays_ns.max() > setup.config.delta_ns:
             found = None
             continue
-        worst = found or _Routes(at_ns, 0, 0.0)
+        worst = found or _Routes(at_ns, 0, sources_ns_per_byte)
         found = _Routes(
             worst.since_ns,
             max(worst.round_trip_ns, 2 * int(delays_ns.max())),

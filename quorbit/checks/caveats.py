@@ -26,6 +26,7 @@ from quorbit.scenario.features import Feature
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, shells_of
 from quorbit.time_units import format_duration
+from quorbit.world.host_rates import mesh_factor, uplinks_gbps
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
@@ -125,11 +126,16 @@ def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     real, compact = scenario.real_chain, network.compact
     if real is None or setup.hosts >= real.nodes or Feature.GOSSIP not in setup.features or not blocks:
         return
+    if mesh_factor(scenario) > 1 or network.rules(GossipRules).peers >= (real.mesh_peers or real.nodes):
+        return  # the hosts have the load of real nodes
     size_bytes = float(np.mean([block.payload.size_bytes for block in blocks]))
     if compact.enabled:
         references = compact.reference_bytes / scenario.workload.transaction_bytes
         size_bytes *= references + compact.misses * float(np.mean(compact.missing))
-    upload_ms = network.rules(GossipRules).peers * size_bytes * 8e-6 / network.terrestrial_rate_gbps
+    uplink_gbps = float(np.median(uplinks_gbps(setup.world))) if network.limits_hosts else network.terrestrial_rate_gbps
+    if network.terrestrial_rate_of == "link":
+        uplink_gbps = min(uplink_gbps, network.terrestrial_rate_gbps)
+    upload_ms = network.rules(GossipRules).peers * size_bytes * 8e-6 / uplink_gbps
     reach_ms = metrics.propagation().pooled_ms
     if reach_ms is not None and upload_ms > FULL_UPLINK * reach_ms.p50:
         yield RunCaveat(

@@ -7,11 +7,13 @@ from collections.abc import Mapping
 from copy import deepcopy
 from typing import Annotated, Any, Final
 
+from quorbit.consensus.key_roles import Refines
 from quorbit.example_menu import Example, chain_names
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import Count, Sentences, Text
 from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.scenario.unused import needs
 
 _DESCRIPTION: Final = ("question", "expectation")
 """Keys that hold only for the preset as it is."""
@@ -42,6 +44,15 @@ class RealChain(Table):
     """Name of the chain in sentences."""
     nodes: Annotated[Count, Label("Nodes of the real chain", counts="nodes")]
     """Number of nodes that the scenario's replicas stand for."""
+    mesh_peers: Annotated[
+        Count | None,
+        Label("Peers of a real node", counts="peers"),
+        Refines("Link rates"),
+        needs.RANDOM_PEERS,
+        needs.HOST_RATES,
+    ] = None
+    """Number of peers to which a real node pushes each message. If `network.gossip.peers` is smaller, each host's
+    uplink, dish or line is slowed in proportion, so that it takes as long to serve its peers. Write the real rates."""
     validation: Annotated[Sentences, Label("Validation")] = ""
     """Sentences on how far the unchanged scenario is from the chain's measurements, and on what was fitted."""
 

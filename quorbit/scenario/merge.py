@@ -12,6 +12,7 @@ import numpy as np
 from pydantic import TypeAdapter, ValidationError
 
 from quorbit.example_menu import Example
+from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.node.protocol_registry import BUILT_IN, protocol_names
 from quorbit.scenario.access_presets import STARLINK_ACCESS
 from quorbit.scenario.compute import GroupCompute
@@ -34,6 +35,7 @@ def settle_conflicts(layers: Layers) -> None:
     _settle_duration(layers)
     _settle_program(layers)
     _settle_load(layers)
+    _settle_transport(layers)
     _settle_bundle(layers, ("compute", "preset"), _TIMES)
     _settle_bundle(layers, ("network", "access_preset"), STARLINK_ACCESS)
     for index in range(len(tables_at(layers.tables, "committee"))):
@@ -77,6 +79,16 @@ def _settle_load(layers: Layers) -> None:
     if not overrides_agree:
         layers.displace([_LIMIT], by=_SIZE)
         layers.displace([_SIZE], by=_LIMIT)
+
+
+def _settle_transport(layers: Layers) -> None:
+    """Drop a preset's transport if the user chooses a way of sending that has no connections."""
+    kind, network = ("network", "transport", "kind"), table_at(layers.tables, "network")
+    method = DISSEMINATIONS.get(str(network.get("dissemination")))
+    is_stored = network.get("store_and_forward", network.get("model") == "contacts") is True
+    if "real_chain" in layers.tables and kind in layers.inherited and (is_stored or (method and method.over_links)):
+        layers.report([kind], "these messages travel without connections")
+        layers.drop(kind)
 
 
 def _settle_bundle(layers: Layers, preset: KeyPath, keys: Iterable[str]) -> None:

@@ -61,6 +61,7 @@ from quorbit.scenario.quantities import (
     Text,
     TimeoutMs,
     TimeScale,
+    UplinkRates,
     Weights,
 )
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -69,6 +70,8 @@ from quorbit.scenario.workload import Client, Workload
 
 DEFAULT_START: Final = datetime(2026, 1, 1, tzinfo=UTC)
 """The default of `start` for a scenario without element sets."""
+HOST_KEYS: Final = ("weight", "uplink_mbps")
+"""The keys that a `[[committee]]` table gives to all its replicas or to each, and a station to the replica at it."""
 
 
 Stations = Annotated[
@@ -183,6 +186,12 @@ class CommitteeTable(Table):
     """Stake of each replica of the group, in any unit: its number of votes, and its share of the views to lead. Under
     longest_chain it is hash power, relative to that of the others, and 0 is a node that only relays. A list has one
     weight for each replica."""
+    uplink_mbps: Annotated[
+        UplinkRates | None, Label("Host's uplink", "Mbit/s"), Varied("Link rates"), needs.HOST_RATES
+    ] = None
+    """Bit rate in Mbit/s that all connections of a replica share, wherever it is. A list has one rate for each replica.
+    It needs a transport, and a network model other than "links". When left out, `network.terrestrial_rate_of`
+    decides."""
     region: Annotated[Text | None, Label("Region"), QUESTION] = None
     """model = "internet": Region of the replicas, one of those in `network.regions_file`."""
     receiver: Annotated[Text | None, Label("Receiver type"), Refines("Broadcasts")] = None
@@ -483,6 +492,12 @@ class Scenario(Table):
     def group_computes(self) -> list[Compute]:
         """The processing times that apply to each `[[committee]]` table."""
         return [self.compute.for_group(table.compute) for table in self.committee]
+
+    @property
+    def own_uplinks_mbps(self) -> list[float]:
+        """All rates that tables and stations give as `uplink_mbps`."""
+        given = [table.uplink_mbps for table in self.committee] + [each.uplink_mbps for each in self.ground_station]
+        return [mbps for each in given if each for mbps in (each if isinstance(each, tuple) else (each,))]
 
     @property
     def active_faults(self) -> list[Fault]:

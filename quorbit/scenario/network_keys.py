@@ -326,6 +326,14 @@ class GroundStationTable(Table):
     """Bit rates of this station's links to satellites, up and down, such as { up = 20, down = 200 }."""
     weight: Annotated[Positive | None, Label("Stake"), QUESTION, needs.STATION_WITH_REPLICA] = None
     """Weight of the replica at this station, in place of `committee.weight`."""
+    uplink_mbps: Annotated[
+        Megabits | None,
+        Label("Host's uplink", "Mbit/s"),
+        Refines("Link rates"),
+        needs.STATION_WITH_REPLICA,
+        needs.HOST_RATES,
+    ] = None
+    """Uplink in Mbit/s of the replica at this station, in place of `committee.uplink_mbps`."""
     operator: Annotated[PlaceName | None, Label("Operator"), DESCRIPTION] = None
     """Name of the station's operator, as in `shell.operator`."""
     customer: Annotated[Flag, Label("Customer"), QUESTION] = False
@@ -577,9 +585,19 @@ class Network(_WithDeclared):
     """Terrestrial links between stations. none: no links. fibre: modelled optical fibre. Or a CSV of round-trip times.
     Replicas and clients at net/NAME use these links. Stations at gs/NAME use them only with `hybrid = true`."""
     terrestrial_rate_gbps: Annotated[
-        Gigabits, Label("Terrestrial link rate"), Varied("Link rates"), needs.GEOMETRY, needs.FIBRE
+        Gigabits, Label("Terrestrial link rate"), Varied("Link rates"), needs.FIBRE_OR_HOST_RATE
     ] = 100.0
     """Bit rate in Gbit/s of every terrestrial link, each way; inf means no limit."""
+    terrestrial_rate_of: Annotated[
+        Literal["link", "host", "connection"],
+        Choice(),
+        Label("Terrestrial rate limits each"),
+        Refines("Link rates"),
+        needs.HOST_RATES,
+    ] = "link"
+    """What `terrestrial_rate_gbps` limits. link: only terrestrial links. host: the uplink of each host that has no
+    `uplink_mbps`, also in orbit. connection: each connection, also in orbit; only `uplink_mbps` or a dish limits their
+    sum. The last two need a transport, and a model other than "links"."""
     file: Annotated[DataFile | None, Label("Delay table"), QUESTION] = None
     """model = "matrix": CSV of delays in ms, either with the columns source, target (or from, to) and one_way_ms, or as
     a matrix with a label on each row and column. In place of one_way_ms there can be one_way_p50_ms, a median, or for
@@ -620,6 +638,11 @@ class Network(_WithDeclared):
 
     def implied_values(self) -> Mapping[str, object]:
         return access_times(self.access_preset)
+
+    @property
+    def limits_hosts(self) -> bool:
+        """True if hosts can have rates of their own. Otherwise only links have rates."""
+        return self.transport.kind != "none" and self.model != "links"
 
     @property
     def stations_relay(self) -> bool:

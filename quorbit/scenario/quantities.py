@@ -399,6 +399,11 @@ Gigabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Gbit/s (
 Megabytes = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 MB (inf: no limit)")]
 Burst = Annotated[float, Strict(), Field(gt=0, le=1e6), Allowed("more than 0 MB, and at most 1,000,000 MB")]
 Megabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Mbit/s (inf: no limit)", least=_MBPS)]
+_Uplink = Annotated[float, Strict(), Field(gt=0)]
+UplinkRates = Annotated[
+    _Uplink | Annotated[tuple[_Uplink, ...], Field(min_length=1)],
+    Allowed("more than 0 Mbit/s (inf: no limit)", kind="a number or a list of them", least=_MBPS),
+]
 
 _ALTITUDE_SCHEMA = {"type": "number", "minimum": 120, "maximum": 50_000}
 

@@ -42,6 +42,7 @@ from quorbit.world.fault_targets import Directory, Target, victims_of
 from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of, unnoticed_warnings
 from quorbit.world.file_warnings import file_warnings
 from quorbit.world.gossip_peers import peer_mistakes
+from quorbit.world.host_rates import lost_rate_warning
 from quorbit.world.missing_routes import isl_limit_warning, missing_routes
 from quorbit.world.network_objects import build_delay_map, network_model_of, rules_of, shell_of, stations_of
 from quorbit.world.replica_placement import weights_of
@@ -302,7 +303,7 @@ def build_world(
     mistakes += [*_drawn_fault_mistakes(written, scenario, directory), *peer_mistakes(scenario, len(members))]
     if mistakes:
         raise scenario.error(mistakes)
-    warnings = list(draw_warnings(written, scenario, directory, isls))
+    warnings = [*draw_warnings(written, scenario, directory, isls), *lost_rate_warning(scenario, members)]
     episodes = episodes_of(scenario, directory, constellation, to_run=to_run)
     outages = outages_of(scenario, episodes)
     begin("linking satellites")

@@ -35,6 +35,7 @@ from quorbit.scenario.files.time_windows import unix_ns
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, milliseconds, seconds
 from quorbit.world.bookings import bookings_of
+from quorbit.world.host_rates import fibre_gbps
 from quorbit.world.replica_placement import region_indices
 
 LAZY_ROUTES_FROM: Final = 200
@@ -145,7 +146,7 @@ def rates_of(scenario: Scenario, constellation: Constellation, stations: Sequenc
         isl_gbps=np.array(gbps)[constellation.shell_of],
         gsl_up_mbps=up_mbps,
         gsl_down_mbps=down_mbps,
-        terrestrial_gbps=network.terrestrial_rate_gbps,
+        terrestrial_gbps=fibre_gbps(scenario),
     )
 
 
@@ -336,7 +337,7 @@ def _fibre_delay_map(
     return MatrixDelays(
         members,
         _add_processing_ns(scenario, delay_ns[np.ix_(places, places[:receivers])]),
-        ns_per_byte=NS_PER_BYTE_AT_1_GBPS / scenario.network.terrestrial_rate_gbps,
+        ns_per_byte=NS_PER_BYTE_AT_1_GBPS / fibre_gbps(scenario),
         outages=outages,
         accounted=True,
         receivers=receivers,

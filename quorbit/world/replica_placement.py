@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from typing import Any
 
 import numpy as np
 
@@ -71,29 +72,31 @@ def choose_followers(
 
 
 def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[CommitteeTable]) -> tuple[float, ...]:
-    """Return each replica's stake or hash power.
+    """Return each replica's stake or hash power."""
+    return tuple(own_values(scenario, members, blocks, "weight"))
 
-    `members` has each replica's endpoint, and `blocks` has each replica's `[[committee]]` table. A ground station's
-    `weight` takes precedence over the table's.
+
+def own_values(scenario: Scenario, members: Sequence[str], blocks: Sequence[CommitteeTable], key: str) -> list[Any]:
+    """Return each replica's value of `key`, which is one of `HOST_KEYS`. That of its station wins over its table's.
+
+    `members` has each replica's endpoint, and `blocks` has each replica's `[[committee]]` table.
     """
     own = {
-        f"{prefix}/{station.name}": station.weight
+        f"{prefix}/{station.name}": getattr(station, key)
         for station in scenario.ground_station
-        if station.weight is not None
+        if getattr(station, key) is not None
         for prefix in ("gs", "net")
     }
-    seated, weights = Counter[int](), []
+    seated, values = Counter[int](), []
     for member, block in zip(members, blocks, strict=True):
-        weights.append(own.get(member, _weight_in(block, member, seated[id(block)])))
+        value = own.get(member, getattr(block, key))
+        if isinstance(value, tuple):
+            # Replicas are sorted, but values follow a listed `select`. Voters of later epochs repeat the values.
+            is_listed = not isinstance(block.select, str) and member in block.select
+            value = value[block.select.index(member) if is_listed else seated[id(block)] % len(value)]
+        values.append(value)
         seated[id(block)] += 1
-    return tuple(weights)
-
-
-def _weight_in(block: CommitteeTable, member: str, number: int) -> float:
-    """Return the weight of a table's replica `number`. Replicas are sorted, but weights follow a listed `select`."""
-    if not isinstance(block.weight, tuple):
-        return block.weight
-    return block.weight[number if isinstance(block.select, str) else block.select.index(member)]
+    return values
 
 
 def region_indices(scenario: Scenario, regions: Regions, endpoints: Sequence[str]) -> tuple[int, ...]:

@@ -32,6 +32,7 @@ from quorbit.world.client_settings import SubmissionRules, application_config_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
 from quorbit.world.forecasts import Forecaster, endpoint_of
+from quorbit.world.host_rates import host_limits_of
 from quorbit.world.messaging_rules import MessagingRules, messaging_rules_of
 from quorbit.world.stakes import committee_with, format_stake
 
@@ -163,7 +164,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         signatures=scenario.compute.signatures,
         cpu=cpu_of(scenario),
         cpus=_cpus_of(world),
-        conditions=replace(conditions_of(world), transport=_transport_of(world)),
+        conditions=replace(conditions_of(world), transport=_transport_of(world), host_limits=host_limits_of(world)),
         adversaries=adversaries_of(world, protocol),
         membership=world.membership,
         sync=None if world.membership is None else _sync_rules_of(world, protocol),
@@ -178,6 +179,7 @@ def slowest_bits_per_s(scenario: Scenario) -> float:
     gbps = [network.terrestrial_rate_gbps, *map(network.isl_rate_of, scenario.shell)]
     gsl = [rates for each in scenario.ground_station for rates in (each.gsl_rate_mbps, network.gsl_rate_mbps)]
     mbps = [rate for rates in gsl if rates is not None for rate in (rates.up, rates.down) if rate is not None]
+    mbps += scenario.own_uplinks_mbps
     return min([1e9 * rate for rate in gbps] + [1e6 * rate for rate in mbps], default=math.inf)
 
 

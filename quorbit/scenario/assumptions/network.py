@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from quorbit.network.delivery.delay_models import MODELS
@@ -29,6 +29,8 @@ from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.network_keys import Elements, Walker, WalkerDelta
 
+_FIBRE_RATE: Final = "network.terrestrial_rate_gbps"
+_UPLINK: Final = "committee.uplink_mbps"
 _TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
 
 
@@ -85,12 +87,58 @@ def link_rates(scenario: Scenario) -> Assumption | None:
         if slower and uses_ground_links(scenario):
             others.append(Alternative("ground links of a user terminal", slower, _USER_TERMINAL))
     over_fibre = any(block.on == TERRESTRIAL for block in scenario.committee)
-    if stations and (network.hybrid or over_fibre or not scenario.shell):
+    own_rates, own_others = _host_rates(scenario)
+    is_of_hosts = network.terrestrial_rate_of != "link" and network.limits_hosts
+    if stations and not is_of_hosts and (network.hybrid or over_fibre or not scenario.shell):
         rates.append(f"fibre {_format_range('network.terrestrial_rate_gbps', [network.terrestrial_rate_gbps])}")
         if network.terrestrial_rate_gbps > 1:
             others.append(Alternative("fibre of 1 Gbit/s", ["network.terrestrial_rate_gbps=1"], "Gigabit Ethernet."))
+        else:
+            others += _scale_rates("the fibre's rate", {_FIBRE_RATE: network.terrestrial_rate_gbps})
+    if network.laboratory:
+        rates, others = [], []
+    rates += own_rates
+    others += own_others
     text = "; ".join(rates)
-    return Assumption(f"{text[0].upper()}{text[1:]}.", "network", others) if rates and not network.laboratory else None
+    return Assumption(f"{text[0].upper()}{text[1:]}.", "network", others) if rates else None
+
+
+def _host_rates(scenario: Scenario) -> tuple[list[str], list[Alternative]]:
+    """Return the phrases and the alternatives for the rates that hosts have in any place."""
+    network = scenario.network
+    if not network.limits_hosts:
+        return [], []
+    given = {f"committee.{at}": each.uplink_mbps for at, each in enumerate(scenario.committee)}
+    given |= {f"ground_station.{at}": each.uplink_mbps for at, each in enumerate(scenario.ground_station)}
+    uplinks = {f"{table}.uplink_mbps": mbps for table, mbps in given.items() if mbps}
+    mbps, usual_mbps = scenario.own_uplinks_mbps, 1e3 * network.terrestrial_rate_gbps
+    phrases, others = [], []
+    if network.terrestrial_rate_of == "connection":
+        phrases.append(f"each connection {_format_range(_UPLINK, [usual_mbps])}")
+        others += _scale_rates("the rate per connection", {_FIBRE_RATE: network.terrestrial_rate_gbps})
+        if not uplinks:
+            settings = [f"committee.{at}.uplink_mbps=100" for at in range(len(scenario.committee))]
+            others.append(Alternative("uplinks of 100 Mbit/s", settings, "The rate that the preset cardano assumes."))
+    elif network.terrestrial_rate_of == "host" and not all(table.uplink_mbps for table in scenario.committee):
+        uplinks = {_FIBRE_RATE: network.terrestrial_rate_gbps, **uplinks}
+        mbps.append(usual_mbps)
+    if uplinks:
+        phrases.append(f"each host's uplink {_format_range(_UPLINK, mbps)}")
+        others += _scale_rates("the hosts' uplink", uplinks)
+    return phrases, others
+
+
+def _scale_rates(what: str, rates: Mapping[str, float | tuple[float, ...]]) -> list[Alternative]:
+    def scaled(rate: float | tuple[float, ...], factor: float) -> str:
+        if isinstance(rate, tuple):
+            return f"[{','.join(scaled(each, factor) for each in rate)}]"
+        return f"{factor * rate:.10g}"
+
+    source = "Lines range from those of homes to those of data centres."
+    return [
+        Alternative(f"{name} {what}", [f"{key}={scaled(rate, factor)}" for key, rate in rates.items()], source)
+        for name, factor in (("half", 0.5), ("ten times", 10))
+    ]
 
 
 def forwarding(scenario: Scenario) -> Assumption | None:

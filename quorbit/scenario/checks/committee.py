@@ -11,7 +11,7 @@ from quorbit.scenario.cities import suggest_city
 from quorbit.scenario.constellations import ALL_SHELLS
 from quorbit.scenario.files.data_files import DelayMatrix, read_rtts
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
-from quorbit.scenario.models import CommitteeTable
+from quorbit.scenario.models import HOST_KEYS, CommitteeTable
 from quorbit.scenario.name_lookup import (
     GROUND,
     LABORATORY,
@@ -43,6 +43,7 @@ def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) 
         _check_count,
         _check_region,
         _check_receiver,
+        _check_lengths,
         _check_weight,
         check_own_parameters,
     ):
@@ -114,11 +115,16 @@ def _check_receiver(places: Places, block: CommitteeTable, path: KeyPath) -> Ite
         yield Mistake((*path, "receiver"), unknown_name_message(receiver, "receiver", known), receiver)
 
 
+def _check_lengths(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
+    for key in HOST_KEYS:
+        values = getattr(block, key)
+        if isinstance(values, tuple) and len(values) != (count := places.members(block)):
+            text = f"has {len(values):,} entries for {count:,} replicas; give one for each, or one number for all"
+            yield Mistake((*path, key), text)
+
+
 def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     path, protocol = (*path, "weight"), places.draft.consensus.protocol
-    if isinstance(block.weight, tuple) and len(block.weight) != (count := places.members(block)):
-        text = f"has {len(block.weight):,} entries for {count:,} replicas; give one for each, or one number for all"
-        yield Mistake(path, text)
     if 0 in block.weights and facts_of(protocol) is not None and not is_lottery(protocol):
         text = f"must be more than 0 under {protocol}: only a miner can just relay; others are a [[follower]]"
         if isinstance(block.weight, float) and (total := sum(sum(each.weights) for each in places.draft.committee)):

@@ -39,6 +39,21 @@ FIBRE: Final = Needs(
     lambda network, used: used.fibre or network.terrestrial == "none",
     'while no message crosses fibre; use committee.on = "terrestrial", or network.hybrid = true',
 )
+HOST_RATES: Final = Needs(
+    lambda _, used: used.scenario.network.limits_hosts,
+    'in a model in which only links have rates; use network.transport.kind = "tcp" or "quic", and a network.model other'
+    ' than "links"',
+)
+FIBRE_OR_HOST_RATE: Final = Needs(
+    lambda network, used: (
+        FIBRE.holds(network, used) or (network.terrestrial_rate_of != "link" and network.limits_hosts)
+    ),
+    FIBRE.otherwise,
+)
+RANDOM_PEERS: Final = Needs(
+    lambda _, used: used.scenario.network.dissemination == "gossip" and not used.scenario.network.gossip.peers_file,
+    'without random peers; use network.dissemination = "gossip", and no network.gossip.peers_file',
+)
 SHARED_ISL_RATE: Final = Needs(
     lambda _, used: any(shell.isl_rate_gbps is None for shell in used.scenario.shell),
     "while every shell has its own; set shell.isl_rate_gbps",

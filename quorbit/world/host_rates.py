@@ -1,0 +1,80 @@
+"""The bit rates that belong to hosts and not to their places: uplinks, and limits on each connection."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from math import inf
+from typing import TYPE_CHECKING
+
+from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.network.transport.uplinks import HostLimits
+from quorbit.scenario.models import Scenario
+from quorbit.world.replica_placement import own_values
+
+if TYPE_CHECKING:
+    from quorbit.world.build import World
+
+
+def host_limits_of(world: World) -> HostLimits | None:
+    """Return the limits on what each host and client sends; None if only the links limit that."""
+    scenario, network = world.scenario, world.scenario.network
+    factor = mesh_factor(scenario)
+    has_limits = network.terrestrial_rate_of != "link" or scenario.own_uplinks_mbps or factor > 1
+    if not (has_limits and network.limits_hosts):
+        return None
+    connection_gbps = network.terrestrial_rate_gbps if network.terrestrial_rate_of == "connection" else None
+    return HostLimits(
+        uplink_ns_per_byte=tuple(NS_PER_BYTE_AT_1_GBPS / gbps for gbps in uplinks_gbps(world)),
+        hosts=len(world.hosts),
+        connection_ns_per_byte=None if connection_gbps is None else NS_PER_BYTE_AT_1_GBPS / connection_gbps,
+        mesh_factor=factor,
+    )
+
+
+def uplinks_gbps(world: World) -> list[float]:
+    """Return the real rate of the uplink of each host, and then of each client. It is inf if there is no limit."""
+    scenario, network = world.scenario, world.scenario.network
+    tables = [scenario.committee[group] for group in world.groups]
+    own_mbps = dict(enumerate(own_values(scenario, world.hosts[: len(tables)], tables, "uplink_mbps")))
+    usual_gbps = network.terrestrial_rate_gbps if network.terrestrial_rate_of == "host" else inf
+    dish_mbps = {
+        f"gs/{station.name}": getattr(station.gsl_rate_mbps, "up", None) or network.gsl_rate_mbps.up
+        for station in scenario.ground_station
+        if not (station.fibre and network.hybrid)
+    }
+    found = []
+    for member, endpoint in enumerate(world.whole_plan.endpoints):
+        mbps = own_mbps.get(member)
+        gbps = usual_gbps if mbps is None else mbps / 1e3
+        found.append(min(gbps, dish_mbps.get(endpoint, inf) / 1e3))
+    return found
+
+
+def mesh_factor(scenario: Scenario) -> float:
+    """Return how many copies of a message a real node sends for each one that its host sends."""
+    network, real = scenario.network, scenario.real_chain
+    if real is None or real.mesh_peers is None or network.dissemination != "gossip" or not network.limits_hosts:
+        return 1.0
+    gossip = network.rules(GossipRules)
+    return 1.0 if gossip.peers_file else max(1.0, real.mesh_peers / gossip.peers)
+
+
+def fibre_gbps(scenario: Scenario) -> float:
+    """Return the rate of the terrestrial links. If the key for it is the usual uplink, they slow no faster host."""
+    network = scenario.network
+    if network.terrestrial_rate_of != "host" or not network.limits_hosts:
+        return network.terrestrial_rate_gbps
+    return max([network.terrestrial_rate_gbps, *(mbps / 1e3 for mbps in scenario.own_uplinks_mbps)])
+
+
+def lost_rate_warning(scenario: Scenario, hosts: Sequence[str]) -> Iterator[str]:
+    """Warn if hosts were to keep their rate off the fibre, but the network model has only the rates of links."""
+    network = scenario.network
+    has_moved = any(host.startswith(("sat/", "gs/")) for host in hosts)
+    if has_moved and network.terrestrial_rate_of != "link" and not network.limits_hosts:
+        yield (
+            f"hosts that are not on fibre send as fast as their links, not at the chain's"
+            f" {1e3 * network.terrestrial_rate_gbps:g} Mbit/s: a host keeps its rate only with network.transport.kind ="
+            ' "tcp" or "quic", and without network.model = "links"'
+        )
