@@ -27,7 +27,7 @@ from quorbit.report.number_format import (
 )
 from quorbit.result.outcome import OF_LIVENESS, STOPPED, UNEVEN, UNSAFE
 from quorbit.scenario.assumptions.replicas import describe_relaying
-from quorbit.scenario.protocol_swap import advise_no_pace
+from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.time_units import format_duration, format_timestamps, three_digits
 
 if TYPE_CHECKING:

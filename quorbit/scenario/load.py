@@ -39,8 +39,10 @@ from quorbit.scenario.files.data_files import read_stations
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
-from quorbit.scenario.layers import Layers, name_shells, tables_at, value_at
-from quorbit.scenario.merge import PROTOCOL, settle_conflicts
+from quorbit.scenario.merge.conflicts import PROTOCOL, settle_conflicts
+from quorbit.scenario.merge.layers import Layers, name_shells, tables_at, value_at
+from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
+from quorbit.scenario.merge.stored_layer import is_stored, remove_filled_in
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
@@ -48,9 +50,7 @@ from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
 from quorbit.scenario.overrides import Setting, settings_of
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.scenario.programs import expand_scenario_folder
-from quorbit.scenario.protocol_swap import adapt_to_protocol
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
-from quorbit.scenario.stored_layer import is_stored, remove_filled_in
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS
 

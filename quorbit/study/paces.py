@@ -7,8 +7,8 @@ from typing import Final
 
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.models import label_of
-from quorbit.scenario.protocol_swap import advise_no_pace
 from quorbit.study.design import join_words
 from quorbit.study.findings import Caveat
 from quorbit.time_units import format_duration

@@ -13,6 +13,7 @@ import pytest
 import quorbit
 from quorbit import ScenarioError, load_scenario
 from quorbit.cli import main
+from quorbit.consensus.pace import pace_of
 from quorbit.world.build import build_world, world_for
 from tests.study.in_process import in_this_process
 
@@ -171,7 +172,7 @@ def test_the_first_examples_take_another_protocol_at_the_same_interval(command, 
 @pytest.mark.parametrize("value", [None, "auto", float("inf")])
 def test_a_block_interval_that_is_no_finite_number_gives_no_advice(value, monkeypatch):
     parameters = SimpleNamespace(block_interval_ms=value, confirmations=value)
-    monkeypatch.setattr("quorbit.checks.stall_warnings.protocol_parameters", lambda *_: parameters)
+    monkeypatch.setattr("quorbit.world.run_settings.pace_of", lambda protocol, _, ms: pace_of(protocol, parameters, ms))
     result = quorbit.simulate(load_scenario("lab.toml", ["duration_s=0.001"]))
     assert result.consensus.committed_blocks == 0
     assert not any("too short for a block" in each for each in result.warnings)

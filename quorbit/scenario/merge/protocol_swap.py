@@ -11,8 +11,8 @@ from quorbit.consensus.pace import USUAL_NAMES, Pace, pace_keys, units_per_s
 from quorbit.consensus.replica import Replica
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, PARAMETERS, try_read_pace
-from quorbit.scenario.layers import FILE, Layers, table_at, tables_at
-from quorbit.scenario.merge import COMMAND, PROTOCOL
+from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
+from quorbit.scenario.merge.layers import FILE, Layers, table_at, tables_at
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.toml_line_numbers import KeyPath

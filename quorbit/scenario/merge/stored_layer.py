@@ -12,7 +12,7 @@ from quorbit.scenario.base import Table
 from quorbit.scenario.checks.protocol import try_read_pace
 from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.host_sites import expand_sites
-from quorbit.scenario.layers import find_preset, table_at, tables_at
+from quorbit.scenario.merge.layers import find_preset, table_at, tables_at
 from quorbit.scenario.network_keys import GroundStationTable, Network
 from quorbit.scenario.overrides import Setting
 from quorbit.scenario.workload import Workload

@@ -17,7 +17,7 @@ from quorbit.node.protocol_registry import BUILT_IN, protocol_names
 from quorbit.scenario.access_presets import STARLINK_ACCESS
 from quorbit.scenario.compute import GroupCompute
 from quorbit.scenario.host_sites import MOST_SITES, read_cities
-from quorbit.scenario.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
+from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
 from quorbit.scenario.quantities import Count

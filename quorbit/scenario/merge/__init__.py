@@ -1,0 +1,1 @@
+"""Merges the layers of a scenario: a preset, a file and overrides. `docs/commands.md` states the rules."""
