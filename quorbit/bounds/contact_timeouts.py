@@ -22,6 +22,7 @@ from quorbit.measure.statistics import reached_at
 from quorbit.network.arrays import SECOND_NS, BoolArray, IntArray
 from quorbit.network.model import DAY_NS
 from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.world.bookings import epoch_advice
 from quorbit.world.build import World
 from quorbit.world.contact_waits import (
@@ -65,7 +66,7 @@ def derive_timing(world: World, protocol: type[Replica]) -> Mapping[str, float]:
     interval_s = scenario_pace(world.scenario, protocol).interval_s
     key = next(iter(pace_keys(protocol)), None)
     # Slots follow from Δ. Miners need the longest wait between blocks to avoid forks, and leaders make one per pass.
-    if key is not None and key not in consensus.parameters and not isinstance(facts.shape, Checkpoints):
+    if key is not None and key not in shared_parameters(world.scenario) and not isinstance(facts.shape, Checkpoints):
         derived_s = longest_s if facts.reverts else median_pass_s(world)
         if derived_s is not None:
             interval_s = derived_s

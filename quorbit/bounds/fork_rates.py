@@ -18,6 +18,7 @@ from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.network.delivery.faults import Duplicate
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.shared_parameters import has_own_parameters
 from quorbit.world.contact_waits import longest_wait_s
 from quorbit.world.run_settings import protocol_parameters
 
@@ -72,7 +73,7 @@ def why_no_theory(setup: Setup) -> str:
         return why
     parameters = protocol_parameters(setup.scenario, setup.protocol)
     timed = any(getattr(parameters, key, 0) for key in ("build_ms", "slot_ms"))
-    if timed or any(table.parameters for table in setup.scenario.committee):
+    if timed or has_own_parameters(setup.scenario):
         return "the formula leaves out build_ms, slots and a table's own parameters; quorbit run predicts with them"
     if any(fault.of_dish for fault in setup.scenario.fault):
         return "the formula leaves out the pauses of dishes"

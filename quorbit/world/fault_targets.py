@@ -1,7 +1,7 @@
 """Resolves a fault's target names to the replicas, clients, endpoints and links of a network."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import reduce
 from itertools import product
 from operator import or_
@@ -50,6 +50,15 @@ def _parts(target: str) -> tuple[str, str]:
     return kind, rest
 
 
+def _with_fibre_names(target: Target) -> Target:
+    """Add net/NAME for each gs/NAME, so that a fault also acts in a delay map that has only the fibre."""
+    ends = {*target.endpoints, *(end for link in target.links for end in link)}
+    alias = {end: f"net/{end.removeprefix('gs/')}" for end in ends if end.startswith("gs/")}
+    endpoints = {alias[end] for end in alias.keys() & target.endpoints}
+    links = {(alias[one], alias[other]) for one, other in target.links if one in alias and other in alias}
+    return replace(target, endpoints=target.endpoints | endpoints, links=target.links | links)
+
+
 class Directory:
     """Looks up which replicas, clients, endpoints and links a fault's target name, such as plane/s1/4, refers to."""
 
@@ -92,7 +101,8 @@ class Directory:
         parts = []
         for target in targets:
             if target not in self._resolved:
-                self._resolved[target] = self._resolve(target)
+                found = self._resolve(target)
+                self._resolved[target] = _with_fibre_names(found) if self._hybrid else found
             parts.append(self._resolved[target])
         return parts[0] if len(parts) == 1 else reduce(or_, parts, Target())
 

@@ -203,17 +203,19 @@ def build_delay_map(
         return _listed_delay_map(scenario, scenario.network.contact_file, members, outages, receivers)
     if scenario.network.laboratory:
         return _laboratory_delay_map(scenario, members, outages, receivers)
-    if topology is None or _use_fibre_alone(scenario, members):
+    if topology is None or _use_fibre_alone(scenario, members, outages):
         return _fibre_delay_map(scenario, members, outages, receivers)
     return _orbit_delay_map(scenario, members, topology, outages, receivers)
 
 
-def _use_fibre_alone(scenario: Scenario, members: Sequence[str]) -> bool:
-    """Return True if there are `members`, and no route between them can cross a satellite."""
-    if scenario.network.hybrid:
-        hosts = {f"net/{station.name}" for station in scenario.ground_station if station.fibre_only}
-        return bool(members) and hosts.issuperset(members)
-    return bool(members) and all(member.startswith("net/") for member in members)
+def _use_fibre_alone(scenario: Scenario, members: Sequence[str], outages: Sequence[Outage]) -> bool:
+    """Return True if there are `members`, and the direct fibre is the only route that they can take."""
+    if not scenario.network.hybrid:
+        return bool(members) and all(member.startswith("net/") for member in members)
+    hosts = {f"net/{station.name}" for station in scenario.ground_station if station.fibre_only}
+    has_relays = any(station.fibre and not station.fibre_only for station in scenario.ground_station)
+    detours = has_relays and any(hosts.issuperset(link) for outage in outages for link in outage.links)
+    return bool(members) and hosts.issuperset(members) and not detours
 
 
 def _listed_delay_map(

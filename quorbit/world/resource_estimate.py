@@ -34,6 +34,7 @@ from quorbit.scenario.checks.protocol import PARAMETERS, load_scenario_protocol
 from quorbit.scenario.mistakes import ABSENT, Mistake, ScenarioError
 from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
+from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.scenario.toml_line_numbers import KeyPath
 
 LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"
@@ -203,7 +204,7 @@ def needs_of(scenario: Scenario, on_nodes: bool = False, membership: Membership 
         what = f"{scenario.duration_s:g} emulated seconds"
         yield Need(("mqtt", "time_scale"), scale, what, cpu_s=scenario.duration_s * scale)
     protocol = load_scenario_protocol(scenario)
-    parameters = msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
+    parameters = msgspec.convert(shared_parameters(scenario), protocol.Parameters)
     yield from _message_needs(scenario, parameters, places.replicas, hosts.following)
     yield from _connection_needs(scenario, protocol.facts, places.replicas)
     if scenario.consensus.protocol in BUILT_IN:  # the costs of other protocols are unknown

@@ -28,6 +28,7 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.quantities import milliseconds, seconds
+from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
@@ -292,8 +293,8 @@ def planes_of(world: World, size: int | None = None) -> Planes:
 
 
 def protocol_parameters(scenario: Scenario, protocol: type[Replica]) -> Any:
-    """Convert `consensus.parameters` to the protocol's `Parameters` struct, with defaults filled in."""
-    return msgspec.convert(scenario.consensus.parameters, protocol.Parameters)
+    """Convert the parameters of all replicas to the protocol's `Parameters` struct, with defaults filled in."""
+    return msgspec.convert(shared_parameters(scenario), protocol.Parameters)
 
 
 def scenario_pace(scenario: Scenario, protocol: type[Replica]) -> Pace:

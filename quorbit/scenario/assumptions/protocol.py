@@ -11,6 +11,7 @@ from quorbit.consensus.pace import USUAL_NAMES, units_per_s
 from quorbit.consensus.replica import Checkpoints, Lockstep, Lottery, Replica, TwoPaths
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
 from quorbit.scenario.models import Scenario
+from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
 from quorbit.time_units import format_duration
 
 DELTA_MARGIN: Final = 1.5
@@ -42,10 +43,12 @@ def pacing(scenario: Scenario) -> Assumption | None:
             other = Alternative("a pace of half the timeout", [f"{key}={most_ms * per_ms:.6g}"], source)
     elif isinstance(shape, Lottery | TwoPaths | Checkpoints):  # none can do without an interval
         text = f"Blocks are made at {'random, with a mean of' if isinstance(shape, Lottery) else 'a pace of'} {told}."
-        other = Alternative("half the block interval", _scale(paced, 0.5), "A chain chooses its own interval.")
+        other = Alternative(
+            "half the block interval", _scale(scenario, paced, 0.5), "A chain chooses its own interval."
+        )
     else:
         text = f"Blocks are paced by {told}."
-        other = Alternative("no pacing", _scale(paced, 0), "Blocks then come as soon as the protocol allows.")
+        other = Alternative("no pacing", _scale(scenario, paced, 0), "Blocks then come as soon as the protocol allows.")
     return Assumption(text, key, [other] if has_connections(scenario) else ())
 
 
@@ -62,7 +65,7 @@ def building(scenario: Scenario) -> Assumption | None:
         return Assumption("A miner builds on a new block at once.", key, [other] if has_connections(scenario) else ())
     source = "The value of the example bitcoin is fitted, and good to a factor of 1.5."
     others = [
-        Alternative(f"{name} the time to build a block", [f"{key}={factor * build_ms:.6g}"], source)
+        Alternative(f"{name} the time to build a block", _scale(scenario, {"build_ms": build_ms}, factor), source)
         for name, factor in (("1.5 times", 1.5), ("two thirds of", 1 / 1.5))
     ]
     return Assumption(f"A block is published {build_ms:,.10g} ms after its parent was chosen.", key, others)
@@ -74,7 +77,7 @@ def _publishing(scenario: Scenario, publish_ms: float) -> Assumption:
         later = Alternative("publishing after Δ/2", [f"{key}={scenario.consensus.delta_ms / 2:.6g}"], _TIMING_GAMES)
         return Assumption("A proposer publishes as its slot begins.", key, [later] if has_connections(scenario) else ())
     others = [
-        Alternative(f"publishing 25 % {name}", [f"{key}={factor * publish_ms:.6g}"], _TIMING_GAMES)
+        Alternative(f"publishing 25 % {name}", _scale(scenario, {"publish_ms": publish_ms}, factor), _TIMING_GAMES)
         for name, factor in (("later", 1.25), ("sooner", 0.75))
     ]
     return Assumption(f"A proposer publishes {publish_ms:,.10g} ms into its slot, on average.", key, others)
@@ -118,7 +121,7 @@ def _fit_timeouts(
         name, source = "twice Δ", "Chains set their timeouts with a wide margin."
         delta_ms, factor = 2 * consensus.delta_ms, 2
     view = [] if timeout_ms is None else [f"consensus.timeout_ms={factor * timeout_ms:.6g}"]
-    return Alternative(name, [f"consensus.delta_ms={delta_ms:.10g}", *view, *_scale(own, factor)], source)
+    return Alternative(name, [f"consensus.delta_ms={delta_ms:.10g}", *view, *_scale(scenario, own, factor)], source)
 
 
 def _first_timeout_ms(scenario: Scenario, protocol: type[Replica] | None) -> float:
@@ -131,13 +134,15 @@ def _describe(parameters: Mapping[str, float]) -> str:
     return ", ".join(f"{name} = {value:.10g}" for name, value in parameters.items())
 
 
-def _scale(parameters: Mapping[str, float], factor: float) -> list[str]:
-    return [f"{_PARAMETERS}.{name}={factor * value:.6g}" for name, value in parameters.items()]
+def _scale(scenario: Scenario, parameters: Mapping[str, float], factor: float) -> list[str]:
+    return [
+        f"{key}={factor * value:.6g}" for name, value in parameters.items() for key in keys_of_parameter(scenario, name)
+    ]
 
 
 def _find_times(scenario: Scenario, protocol: type[Replica] | None, topic: str) -> dict[str, float]:
     """Return the parameters that `topic` varies, with their values. Those without a role are known by their names."""
-    written, usual = scenario.consensus.parameters, USUAL_NAMES if topic == "Pacing" else ()
+    written, usual = shared_parameters(scenario), USUAL_NAMES if topic == "Pacing" else ()
     found = {name: value for name, value in written.items() if name in usual}
     if protocol is not None:
         found = {

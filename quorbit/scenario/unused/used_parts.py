@@ -18,6 +18,7 @@ from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.place_names import PlaceNames
+from quorbit.scenario.shared_parameters import shared_parameters
 
 _STATION_KINDS: Final[dict[object, str]] = {GROUND: "gs", TERRESTRIAL: "net"}
 
@@ -151,4 +152,4 @@ class UsedParts:
         if self.facts is None:
             return ()
         names: tuple[str, ...] = getattr(load_protocol(consensus.protocol).Parameters, "replace_timeout", ())
-        return names if all(consensus.parameters.get(name) is not None for name in names) else ()
+        return names if all(shared_parameters(self.scenario).get(name) is not None for name in names) else ()

@@ -1,0 +1,28 @@
+"""The protocol parameters that hold for all replicas, in whichever table they were written."""
+
+from typing import Any
+
+from quorbit.scenario.models import Scenario
+
+
+def shared_parameters(scenario: Scenario) -> dict[str, Any]:
+    """Return `consensus.parameters`, overridden by the values that every `[[committee]]` table sets alike."""
+    return scenario.consensus.parameters | _in_every_table(scenario)
+
+
+def has_own_parameters(scenario: Scenario) -> bool:
+    """Return True if a `[[committee]]` table departs from the shared parameters."""
+    shared = shared_parameters(scenario)
+    return any(shared | (table.parameters or {}) != shared for table in scenario.committee)
+
+
+def keys_of_parameter(scenario: Scenario, name: str) -> list[str]:
+    """Return the keys that must be set to change a shared parameter."""
+    if name in _in_every_table(scenario):
+        return [f"committee.{number}.parameters.{name}" for number in range(len(scenario.committee))]
+    return [f"consensus.parameters.{name}"]
+
+
+def _in_every_table(scenario: Scenario) -> dict[str, Any]:
+    first, *others = [table.parameters or {} for table in scenario.committee] or [{}]
+    return {name: value for name, value in first.items() if all((name, value) in own.items() for own in others)}
