@@ -47,7 +47,7 @@ from quorbit.consensus.effects import (
     Settled,
     Speculated,
 )
-from quorbit.consensus.messages import Message, UnsentProposal
+from quorbit.consensus.messages import Block, Message, UnsentProposal
 from quorbit.consensus.replica import NOTHING, StateMachine
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
@@ -138,6 +138,8 @@ class Host:
         """The times in ns at which the replica has crashed."""
         self.recovered_values = 0
         """Number of persisted values that the replica was given at its last start."""
+        self.on_adopted: Callable[[Block, Event], None] | None = None
+        """Called with each new head of the replica, and the event that caused it."""
         self._event: Event = "__init__"
         """The event whose effects are being carried out."""
         self._spawn = spawn
@@ -248,6 +250,12 @@ class Host:
                 return self._now_ns
         self.receiver_down += 1
         return None
+
+    def tell(self, peers: Sequence[int], message: Message, due_ns: int) -> None:
+        """Send `message` to `peers` in the replica's name, if it is up. Call this only between events."""
+        if self._replica is not None:
+            self._now_ns = self.processor.ready_ns(max(self._now_ns, due_ns))
+            self._carry_out(message, [Broadcast(message, tuple(map(ReplicaId, peers)))])
 
     def _carry_out(self, event: Event, effects: Sequence[Effect]) -> None:
         """Execute the `effects` of `event`, then deliver the messages that the replica has sent to itself."""
@@ -494,6 +502,8 @@ class Host:
 
     def _record_adopted(self, fact: Adopted) -> None:
         self._trace.adopted(self._now_ns, self.me, fact.block)
+        if self.on_adopted is not None:
+            self.on_adopted(fact.block, self._event)
 
     def _record_speculated(self, fact: Speculated) -> None:
         self._trace.speculated(self._now_ns, self.me, fact.block)

@@ -58,6 +58,9 @@ class GossipRules:
     flush_ns: Annotated[TimeNs, "Gossip flush interval"] = 0
     """Interval in ms at which a connection's write buffer is flushed, as CometBFT's flush_throttle_timeout (100). Each
     push and announcement waits a uniformly random part of it, in addition to sleep_ms."""
+    replace_ns: Annotated[TimeNs, "Peer replacement time"] = 0
+    """Time in ms after which a replica replaces a peer that is down or unreachable, until that peer is back; 0 never
+    does. Peers that connect tell each other their tips. The peers of a peers_file reconnect, but are not replaced."""
 
     def mistakes(self) -> dict[str, str]:
         """Check the gossip settings for conflicts, and return a mapping from setting name to error message."""
@@ -178,6 +181,8 @@ class Gossip(Dissemination):
         self._up = medium.up
         count = len(medium.receivers)
         self.peers: Peers = complete_graph(count) if medium.peers is None else medium.peers()
+        self.refresh_peers: Callable[[], None] | None = None
+        """Called before a replica passes a message on, if `peers` may be out of date."""
         self._take_body = [partial(self._on_body, member) for member in range(count)]
         self._take_announcement = [partial(self._on_announcement, member) for member in range(count)]
         self._take_request = [partial(self._on_request, member) for member in range(count)]
@@ -207,6 +212,8 @@ class Gossip(Dissemination):
     def _pass_on(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         """Send `copy`, a pair (message, peer that sent it), in full to some peers, and announce it to others."""
         rumour, sender = copy
+        if self.refresh_peers is not None:
+            self.refresh_peers()
         rules, peers = self._rules, self.peers[me]
         if rules.push:
             others = [*peers]

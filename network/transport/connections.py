@@ -111,6 +111,16 @@ class Connections:
                 self._reset_ns[connection] = min(self.next_crash_ns(source, now_ns), self.next_crash_ns(target, now_ns))
         return connection
 
+    def reopen(self, source: int, targets: Sequence[int]) -> None:
+        """Replace the connections from `source` to `targets` by cold ones, which wait for no retransmission timer."""
+        lanes = [by_target for (sender, _), by_target in self._open.items() if sender == source]
+        for by_target in lanes:
+            for target in by_target.keys() & targets:
+                old = by_target[target]
+                by_target[target] = Connection(self.rules.cold, self.rng)
+                if old in self._reset_ns:
+                    self._reset_ns[by_target[target]] = self._reset_ns.pop(old)
+
     def next_crash_ns(self, member: int, after_ns: float) -> float:
         """Return the time of the first crash of replica `member` after `after_ns`; infinity if there is none."""
         crashes_ns = self.crashes_ns.get(member, ())

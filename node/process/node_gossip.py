@@ -13,6 +13,7 @@ import msgspec
 from quorbit.network.cache import Cache
 from quorbit.network.spreading.dissemination import Medium
 from quorbit.network.spreading.gossip import Gossip, GossipRules, Rumour
+from quorbit.network.spreading.peer_mesh import PeerChange
 from quorbit.node.process.parcels import BatchParcel, GossipReceipt
 from quorbit.node.transactions.client_intake import Batch
 from quorbit.node.wire import Envelope, encode
@@ -28,6 +29,8 @@ class GossipConfig(msgspec.Struct, frozen=True):
     peers: list[list[int]]
     """Each replica's peers."""
     validation_ns: int
+    changes: tuple[PeerChange, ...] = ()
+    """The first change of any replica's peers, and all changes of this replica's, in order of time."""
 
 
 class NamedRumour(Rumour):

@@ -22,6 +22,7 @@ from quorbit.network.spreading.dissemination import Medium, Receiver
 from quorbit.network.transport.lanes import ByLane
 from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
+from quorbit.node.peer_keeper import PeerKeeper
 from quorbit.node.process.frame_types import ALL
 from quorbit.node.process.node_bus import NodeBus
 from quorbit.node.process.node_clients import NodeCommitteeIntake, NodeIntake, ReplicatedLanes
@@ -128,6 +129,10 @@ class ReplicaRunner:
         self._delays = RollingTimetable(config.timetable())
         stack = channels(config.run.conditions, self._delays if config.rpc else self._delays.current, self._rng)
         self._network_faults = stack.faults
+        self._connections = stack.connections
+        self._peer_keeper: PeerKeeper | None = None
+        self._peers_known_ns = -1
+        """The time of the last change of peers that has been scheduled."""
         self._trace_log = TraceLog(store.append)
         self._bus = NodeBus(n, stack.channel, self.stream, self.commit, self._trace_log.write, shared.unflushed.append)
         self._forwarding: Forwarding = self._bus
@@ -234,6 +239,8 @@ class ReplicaRunner:
             gossip.account = self._counters.gossip
             self._bus.gossip_handlers = gossip.handlers
             self._handlers += (handlers[self.me] for handlers in gossip.handlers)
+            self._peer_keeper = PeerKeeper({self.me: host}, shared.protocol, gossip, self._connections, clock)
+            self._schedule_peer_changes()
         bus = VirtualBus(self._forwarding, receivers, gossip)
         host.attach(bus, bus)
         if intake is not None:
@@ -248,6 +255,14 @@ class ReplicaRunner:
         timetable = config.timetable()
         if timetable.times_ns[0] > self._delays.current.times_ns[0]:
             self.config, self._delays.current = config, timetable
+            self._schedule_peer_changes()
+
+    def _schedule_peer_changes(self) -> None:
+        if self._peer_keeper is None or self._clock is None or self.config.gossip is None:
+            return
+        for change in [each for each in self.config.gossip.changes if each.at_ns > self._peers_known_ns]:
+            self._clock.at(change.at_ns, self._peer_keeper.apply, change)
+            self._peers_known_ns = change.at_ns
 
     def submit(self, transaction: bytes) -> Admission:
         """Submit an outside client's transaction, and return the answer. The run must have an application."""

@@ -13,6 +13,7 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.node_gossip import GossipConfig
+from quorbit.world.gossip_peers import peer_mesh_of
 from quorbit.world.run_settings import Setup
 
 
@@ -39,7 +40,13 @@ def node_configs(
     if isinstance(rules.spreading, GossipRules):
         peers = [list(some) for some in rules.peers()]
         gossip = GossipConfig(replace(rules.spreading, peers_file=None), peers, rules.validation_ns)
+    begin_ns, end_ns = period_ns or (0, setup.config.duration_ns)
+    mesh = peer_mesh_of(setup, end_ns)
+    changes = [] if mesh is None else list(mesh.changes(begin_ns, end_ns))
     for i, clients in enumerate(client_configs(setup)):
+        if gossip is not None:
+            own = tuple(change for change in changes if change.host == i or change is changes[0])
+            gossip = msgspec.structs.replace(gossip, changes=own)
         timetable = network.timetable(i, period_ns)
         if setup.config.conditions.transport is not None:
             timetable = timetable.with_returns(network.delays, i)

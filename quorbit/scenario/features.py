@@ -283,7 +283,7 @@ DETAILS: Final = (
     | _keys("", "network.nodes network.bookings network.bookings_start network.satellite_names ground_station.setup_s")
     | _keys("network", "mtu_bytes isl_buffer_mb gsl_buffer_mb vanished_links")
     | _keys("network", "regions_file uplink small_below_bytes small_message_ms")
-    | _keys("network.gossip", "peers peers_file lazy announcement_bytes request_bytes round_ms")
+    | _keys("network.gossip", "peers peers_file lazy announcement_bytes request_bytes round_ms replace_ms")
     | _keys("network.transport", "control restart_after_idle initial_window buffer_mb nagle handshake_trips warm")
     | _keys("network.shreds", "data parity fanout header_bytes whole_below_bytes")
     | _keys("network.compact", "reference_bytes misses missing request_bytes")

@@ -20,13 +20,18 @@ from quorbit.network.delivery.meter import Meter
 from quorbit.network.model import Delivery, DeliveryParts
 from quorbit.network.spreading.compact import Compact
 from quorbit.network.spreading.dissemination import Dissemination, Medium, Receiver
+from quorbit.network.spreading.gossip import Gossip
+from quorbit.network.spreading.peer_mesh import PeerMesh
 from quorbit.network.transport.connections import TransportAccount
 from quorbit.network.transport.lanes import ByLane
 from quorbit.node.connection_lanes import lane_of
 from quorbit.node.host import Host
+from quorbit.node.peer_keeper import PeerKeeper
 from quorbit.node.random_streams import python_random
 from quorbit.node.transactions.client_intake import Intake
 from quorbit.node.wire import Envelope
+from quorbit.virtual.peer_updates import PeerUpdates
+from quorbit.world.gossip_peers import peer_mesh_of
 from quorbit.world.messaging_rules import CompactBlocks
 from quorbit.world.run_settings import Setup
 
@@ -48,6 +53,8 @@ class Messaging:
     transport: TransportAccount | None
     receivers: list[Receiver]
     """The callback that gets each replica's broadcasts. Batched mining puts its own in their place."""
+    mesh: PeerMesh | None
+    """None if no host's gossip peers can change."""
 
 
 class ProposalMeter:
@@ -140,9 +147,13 @@ def build_messaging(
     method = rules.dissemination
     chosen = () if rules.spreading is None else (rules.spreading, python_random(seed, method.name))
     dissemination = method(medium, *chosen)
+    mesh = peer_mesh_of(setup, setup.config.duration_ns)
+    if isinstance(dissemination, Gossip) and mesh is not None:
+        keeper = PeerKeeper(dict(enumerate(hosts)), setup.protocol, dissemination, stack.connections, clock)
+        dissemination.refresh_peers = PeerUpdates(mesh, keeper, clock).refresh
     bus = ProposalMeter(VirtualBus(between, receivers, dissemination), dissemination, compact)
     transport = None if stack.connections is None else stack.connections.account
-    return Messaging(bus, delivery, dissemination, meter, stack.channel, compact, transport, receivers)
+    return Messaging(bus, delivery, dissemination, meter, stack.channel, compact, transport, receivers, mesh)
 
 
 def _build_compact(blocks: CompactBlocks, seed: int, transport: Forwarding, up: Callable[[int], bool]) -> Compact:

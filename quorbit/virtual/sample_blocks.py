@@ -29,6 +29,7 @@ from quorbit.world.fault_windows import episodes_of
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
+    from quorbit.network.spreading.reachability import Reachability
     from quorbit.result.model import Result
     from quorbit.world.build import World
     from quorbit.world.run_settings import Setup
@@ -192,7 +193,22 @@ def _send_samples(
     if missing[~intermittent[miner]][:, mines & ~intermittent].any():
         return None
     delay_s = np.where(missing, NEVER_S, (ledger.held_ns - ledger.proposed_ns[:, None]) / SECOND_NS)
+    if intermittent.any() and (mesh := machine.messaging.mesh) is not None:
+        # Sample blocks form no chain, so no tip announces them when their miner reconnects.
+        usual_s = np.median(delay_s[~intermittent[miner]], axis=0)
+        for sample in np.flatnonzero(intermittent[miner]):
+            sent = planned[sample]
+            if wait_s := _wait_for_contact_s(mesh.reachability, sent, mines & ~intermittent, end_ns):
+                delay_s[sample] = np.minimum(delay_s[sample], wait_s + usual_s)
     return Samples(miner, at_ns / SECOND_NS, delay_s, power)
+
+
+def _wait_for_contact_s(reachability: Reachability, sample: _Planned, steady: BoolArray, end_ns: int) -> float:
+    """Return the time from a sample until its miner can reach one of the `steady` miners."""
+    at_ns = sample.at_ns
+    while at_ns <= end_ns and reachability.separated(at_ns)[sample.miner, steady].all():
+        at_ns = reachability.next_edge_ns(at_ns)
+    return (at_ns - sample.at_ns) / SECOND_NS if at_ns <= end_ns else NEVER_S
 
 
 def _sender_of(times_ns: Mapping[int, Sequence[int]]) -> type[Replica]:

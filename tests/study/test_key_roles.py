@@ -70,7 +70,7 @@ INHERITING = {
     "network.compact": "enabled reference_bytes misses missing request_bytes",
     "network.compact.receiver": "name misses missing",
     "network.gossip": "peers peers_file push lazy announcement_bytes request_bytes heartbeat_ms retry_ms rounds"
-    " round_ms sleep_ms flush_ms",
+    " round_ms sleep_ms flush_ms replace_ms",
     "network.shreds": "data parity fanout header_bytes whole_below_bytes",
     "workload.batches": "max_bytes max_delay_ms acknowledged_by",
 }

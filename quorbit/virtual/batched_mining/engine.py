@@ -32,6 +32,7 @@ from quorbit.virtual.batched_mining.gossip import BatchedGossip
 from quorbit.virtual.batched_mining.in_order import mine_in_order
 from quorbit.virtual.batched_mining.mined_blocks import Timers
 from quorbit.virtual.cost_meter import Deferred
+from quorbit.world.gossip_peers import peer_mesh_of
 from quorbit.world.run_settings import Setup, protocol_parameters
 
 MIN_MINERS: Final = 2
@@ -67,6 +68,8 @@ def why_mining_needs_events(setup: Setup) -> str | None:
     supported = SUPPORTS_FLOODING if floods else SUPPORTS_GOSSIP if gossips else SUPPORTS_UNICAST
     if unsupported := features.outside(supported):
         return f"batched mining does not support {unsupported[0]}"
+    if peer_mesh_of(setup, setup.config.duration_ns) is not None:
+        return "batched mining does not support network.gossip.replace_ms where routes may be lost"
     parameters = protocol_parameters(setup.scenario, LongestChain)
     for field in msgspec.structs.fields(parameters):
         if field.name not in SUPPORTED_PARAMETERS and getattr(parameters, field.name) != field.default:

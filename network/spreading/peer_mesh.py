@@ -1,0 +1,125 @@
+"""The gossip graph of hosts that replace their lost peers.
+
+A peer is lost once it has been down or unreachable for `GossipRules.replace_ns`. It returns as soon as it is reachable,
+and its substitute is dropped: otherwise the two sides of a partition would never meet again. The graph depends only on
+which pairs are lost, so a simulation and real nodes have the same one.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
+from quorbit.network.spreading.dissemination import Peers
+from quorbit.network.spreading.reachability import Reachability
+
+
+class PeerChange(NamedTuple):
+    """What changes for one host at one time."""
+
+    at_ns: int
+    host: int
+    peers: list[int]
+    connected: list[int]
+    """Those of `peers` that are new, or back."""
+    reopened: list[int]
+    """All hosts that are back. Their old connections were given up."""
+
+
+class PeerMesh:
+    """Follows the graph through a run. Times must ascend."""
+
+    def __init__(self, peers: Peers, reachability: Reachability, replace_ns: int, seed: int | None) -> None:
+        """`seed` decides which substitutes a host prefers. With None, it takes none, and only reconnects."""
+        self.reachability = reachability
+        self._replace_ns = replace_ns
+        self._seed = seed
+        self._original = self._linked = adjacency(peers)
+        self._lost = self._closed = np.zeros_like(self._original)
+
+    def advance(self, now_ns: int) -> list[PeerChange]:
+        """Return the changes since the last call."""
+        lost = self.reachability.separated_throughout(now_ns - self._replace_ns, now_ns)
+        linked = self._linked if np.array_equal(lost, self._lost) else self._graph_without(lost)
+        closed = lost | self.reachability.crashed(now_ns)
+        reopened = self._closed & ~closed
+        connected = linked & ~closed & (reopened | ~self._linked)
+        changed = ((linked != self._linked) | reopened).any(axis=1)
+        self._lost, self._closed, self._linked = lost, closed, linked
+        return [
+            PeerChange(now_ns, host, _listed(linked[host]), _listed(connected[host]), _listed(reopened[host]))
+            for host in _listed(changed)
+        ]
+
+    def next_change_ns(self, now_ns: int) -> int:
+        """Return when a pair that is separated now may next be lost or back; `NEVER_NS` if there is none."""
+        reachability = self.reachability
+        if not reachability.separated(now_ns).any():
+            return NEVER_NS
+        back_ns = reachability.next_edge_ns(now_ns)
+        edges_ns = reachability.edges_ns(now_ns)
+        recent_ns = edges_ns[bisect_right(edges_ns, now_ns - self._replace_ns)]
+        return min(back_ns, recent_ns + self._replace_ns)
+
+    def changes(self, begin_ns: int, end_ns: int) -> Iterator[PeerChange]:
+        """Yield all changes of a period, for hosts that do not know the whole network."""
+        edges_ns = self.reachability.all_edges_ns
+        for at_ns in sorted({begin_ns, *edges_ns, *(edge_ns + self._replace_ns for edge_ns in edges_ns)}):
+            if begin_ns <= at_ns <= end_ns:
+                yield from self.advance(at_ns)
+
+    def _graph_without(self, lost: BoolArray) -> BoolArray:
+        linked = self._original & ~lost
+        if self._seed is None:
+            return linked
+        lacking = (self._original & lost).sum(axis=1)
+        seekers = _listed(lacking > 0)
+        usable = ~lost & ~np.eye(len(lost), dtype=np.bool_)
+        for host in seekers:
+            while lacking[host] > 0 and (free := usable[host] & ~linked[host]).any():
+                # Hosts with a free place go first, which keeps everyone's number of peers.
+                seeking = free & (lacking > 0)
+                peer = self._link(linked, host, seeking if seeking.any() else free)
+                lacking[[host, peer]] -= 1
+        # A few peers can form an island by accident. The many peers of real nodes do not.
+        island = components(linked)
+        for host in seekers:
+            if (outside := usable[host] & (island != island[host])).any():
+                peer = self._link(linked, host, outside)
+                island[island == island[peer]] = island[host]
+        return linked
+
+    def _link(self, linked: BoolArray, host: int, candidates: BoolArray) -> int:
+        """Link `host` to the candidate that it prefers, and return that one."""
+        assert self._seed is not None, "a fixed graph gets no links"
+        order = np.random.default_rng([self._seed, host]).permutation(len(candidates))
+        peer = int(order[candidates[order]][0])
+        linked[host, peer] = linked[peer, host] = True
+        return peer
+
+
+def adjacency(peers: Peers) -> BoolArray:
+    linked = np.zeros((len(peers), len(peers)), np.bool_)
+    for host, own in enumerate(peers):
+        linked[host, list(own)] = True
+    return linked
+
+
+def components(linked: BoolArray) -> IntArray:
+    """Label each host with the lowest host of its connected component."""
+    labels = np.full(len(linked), -1, np.int64)
+    for first in range(len(linked)):
+        reached = [first] if labels[first] < 0 else []
+        while reached:
+            labels[reached] = first
+            reached = _listed(linked[reached].any(axis=0) & (labels < 0))
+    return labels
+
+
+def _listed(mask: BoolArray) -> list[int]:
+    hosts: list[int] = np.flatnonzero(mask).tolist()
+    return hosts

@@ -1,0 +1,104 @@
+"""Which hosts can hold a connection at any time, given their crashes, the network's faults and its routes."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from functools import cached_property
+
+import numpy as np
+
+from quorbit.network.arrays import NEVER_NS, BoolArray
+from quorbit.network.cache import Cache
+from quorbit.network.delay_map import DelayMap
+from quorbit.network.delivery.faults import NetworkFault
+from quorbit.network.transport.connections import Windows
+
+_CACHED_PAIRS = 200_000_000
+"""Enough for the routes of a hundred hosts over a day."""
+
+
+class Reachability:
+    """Answers with symmetric matrices of pairs of hosts, since a connection needs both directions."""
+
+    def __init__(
+        self, plan: DelayMap | None, faults: Sequence[NetworkFault], down: Sequence[Windows], end_ns: int
+    ) -> None:
+        """`plan` is None if a missing route separates no hosts, because messages wait for the next contact."""
+        self._plan = plan
+        self._faults = [fault for fault in faults if fault.on_packets[0] >= 1]
+        self._count = len(down)
+        self._end_ns = end_ns
+        self._routes = Cache[int, BoolArray](limit=1 + _CACHED_PAIRS // max(100, self._count) ** 2)
+        self._last_unrouted: BoolArray = np.zeros((1, 1), np.bool_)
+        rows = [
+            (host, begin_ns, NEVER_NS if until_ns is None else until_ns)
+            for host, windows in enumerate(down)
+            for begin_ns, until_ns in windows
+        ]
+        self._downtimes = np.array(rows, np.int64).reshape(-1, 3).T
+        self.crashes_ns: list[int] = np.unique(self._downtimes[1]).tolist()
+        fault_edges_ns = (edge_ns for fault in self._faults for edge_ns in fault.edges_ns)
+        self.fault_edges_ns: list[int] = sorted({0, NEVER_NS, *self._downtimes[1:].ravel().tolist(), *fault_edges_ns})
+        """The times at which a crash, or a fault that drops everything, begins or ends."""
+        self.routes_change = plan is not None and not plan.constant
+
+    @property
+    def always_whole(self) -> bool:
+        """True if it is certain that no pair is ever separated."""
+        return not (self.routes_change or self._faults or self.crashes_ns or self._lacks_routes(0))
+
+    def _lacks_routes(self, at_ns: int) -> bool:
+        return bool(self._unrouted(at_ns).any())
+
+    def _unrouted(self, at_ns: int) -> BoolArray:
+        if self._plan is None:
+            return self._last_unrouted
+        if at_ns not in self._routes:
+            found = ~np.asarray(self._plan.at(at_ns).reachable)
+            if not np.array_equal(found, self._last_unrouted):  # a long gap keeps one matrix
+                self._last_unrouted = found
+            self._routes.put(at_ns, self._last_unrouted)
+        return self._routes[at_ns]
+
+    def crashed(self, at_ns: int) -> BoolArray:
+        """Mark the pairs of which a host is down."""
+        hosts, begins_ns, ends_ns = self._downtimes
+        down = np.zeros(self._count, np.bool_)
+        down[hosts[(begins_ns <= at_ns) & (at_ns < ends_ns)]] = True
+        return down[:, None] | down
+
+    def separated(self, at_ns: int) -> BoolArray:
+        """Mark the pairs that cannot exchange messages, for whatever reason."""
+        found = self.crashed(at_ns) | self._unrouted(at_ns)
+        for fault in self._faults:
+            for each in fault.impairments(at_ns):
+                found |= np.array([each.touched[host][: self._count] for host in range(self._count)])
+        np.fill_diagonal(found, val=False)
+        return found | found.T
+
+    def separated_throughout(self, since_ns: int, until_ns: int) -> BoolArray:
+        """Mark the pairs that were separated at all times of the run from `since_ns` to `until_ns`."""
+        found = self.separated(until_ns)
+        if found.any():
+            edges_ns = self.edges_ns(until_ns)
+            first, last = (bisect_right(edges_ns, max(0, at_ns)) - 1 for at_ns in (since_ns, until_ns))
+            for edge_ns in edges_ns[first:last]:
+                found &= self.separated(edge_ns)
+        return found
+
+    def next_edge_ns(self, at_ns: int) -> int:
+        """Return a time until which no fault begins, and the pairs that are separated at `at_ns` stay so."""
+        edges_ns = self.edges_ns(at_ns)
+        return edges_ns[bisect_right(edges_ns, at_ns)]
+
+    def edges_ns(self, at_ns: int) -> list[int]:
+        """Return the times at which the separations of `at_ns` may have begun, or may end."""
+        # The changes of a large constellation take long to compute, and rarely matter.
+        return self.all_edges_ns if self._lacks_routes(at_ns) else self.fault_edges_ns
+
+    @cached_property
+    def all_edges_ns(self) -> list[int]:
+        """`fault_edges_ns`, and the times at which links may come or go."""
+        links_ns = () if self._plan is None else self._plan.link_changes_ns(self._end_ns)
+        return sorted({*self.fault_edges_ns, *links_ns})
