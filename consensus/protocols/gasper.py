@@ -7,6 +7,8 @@ them. LMD-GHOST chooses the head (`gasper_fork_choice.py`), and Casper FFG final
 Deviations:
 - A host runs validators in proportion to its stake, and signs one vote for all of them that are on a slot's committee.
 - There is one committee per slot, with few aggregators. So each passes on all votes, not only those like its own.
+  They stand for a thousand, which never all fail: a voter that hears from none in its slot passes its vote on itself.
+- A host whose stake rounds to no validator runs one without weight. Its votes are measured, but decide nothing.
 - No subnets and no sync committees: votes cause less traffic, and arrive sooner.
 - No blobs: blocks arrive sooner. A larger block approximates them.
 - No rewards, no slashing and no inactivity leak: stakes never change, so finality stays lost while more than a third is
@@ -157,7 +159,12 @@ class Gasper(ChainReplica):
         self._duties = shared_duties(seat.committee, given.validators, given.slots_per_epoch)
         slot_ns = Checkpoints(given.slots_per_epoch, given.slot_ms).slot_ns(seat.delta_ns)
         rules = ChoiceRules(
-            slot_ns, given.slots_per_epoch, self._duties.validators, given.boost_percent, given.overrule_late_blocks
+            slot_ns,
+            given.slots_per_epoch,
+            self._duties.validators,
+            given.boost_percent,
+            given.overrule_late_blocks,
+            self._duties.weightless,
         )
         self.choice = ForkChoice(rules)
         self._head = GENESIS
@@ -171,6 +178,8 @@ class Gasper(ChainReplica):
         """For each of those slots, the validators that have a vote in the pool."""
         self._uncounted: list[CountedVote] = []
         """This slot's votes, which the fork choice counts from the next slot on."""
+        self._aggregated_slot = -1
+        """The last slot in which an aggregator was heard to pass on another host's vote."""
         self._early: dict[tuple[ReplicaId, type[Message]], Message] = {}
         """Messages for the next slot, from hosts whose clock is ahead."""
 
@@ -196,8 +205,7 @@ class Gasper(ChainReplica):
         elif timer == _ATTEST:
             self._attest()
         elif timer == _AGGREGATE:
-            if collected := tuple(_merge(self._pool.get(self.choice.slot, ()))):
-                self.emit(Broadcast(Aggregates(collected)))
+            self._aggregate(self.choice.slot)
         else:
             super().on_timer(timer)
 
@@ -210,6 +218,8 @@ class Gasper(ChainReplica):
             self._on_votes(sender, message, SignedVotes(vote, (sender,), (message.signature,)))
         elif type(message) is Aggregates:
             for votes in message.collected:
+                if votes.vote.view == self.choice.slot and votes.signers != (sender,):
+                    self._aggregated_slot = self.choice.slot
                 self._on_votes(sender, Aggregates((votes,)), votes)
         elif type(message) is SignedAncestors:
             self._on_signed_ancestors(sender, message)
@@ -252,7 +262,9 @@ class Gasper(ChainReplica):
         self._follow_head()
         if self.me in self._duties.of_slot(choice.slot).voters:
             self._set_timer_in_slot(_ATTEST, rules.deadline_ns)
-        if self.me in self._aggregators():
+        if self._lacked_aggregators(choice.slot - 1):
+            self._aggregate(choice.slot - 1)
+        if self.me in self._aggregators(choice.slot):
             self._set_timer_in_slot(_AGGREGATE, rules.slot_ns * AGGREGATE_DUE_BPS // 10_000)
         if choice.slot > self._signed.proposed_slot and self.leader(choice.slot) == self.me:
             self._publish()  # a block of the last slot that is still unpublished
@@ -262,8 +274,18 @@ class Gasper(ChainReplica):
     def _set_timer_in_slot(self, timer: str, into_slot_ns: int) -> None:
         self.emit(SetTimer(timer, max(0, into_slot_ns - self.choice.into_slot_ns)))
 
-    def _aggregators(self) -> list[ReplicaId]:
-        return [*islice(self._duties.of_slot(self.choice.slot).voters, self.parameters.aggregators)]
+    def _aggregators(self, slot: int) -> list[ReplicaId]:
+        return [*islice(self._duties.of_slot(slot).voters, self.parameters.aggregators)]
+
+    def _lacked_aggregators(self, slot: int) -> bool:
+        """Return True if this host sent a vote to the aggregators of `slot`, and has heard from none of them."""
+        if slot <= self._aggregated_slot or not self.parameters.aggregators:
+            return False
+        return self.me in self._duties.of_slot(slot).voters and self.me not in self._aggregators(slot)
+
+    def _aggregate(self, slot: int) -> None:
+        if collected := tuple(_merge(self._pool.get(slot, ()))):
+            self.emit(Broadcast(Aggregates(collected)))
 
     def _draw_publication_ns(self) -> int:
         mean_ns, spread_ns = round(1e6 * self.parameters.publish_ms), round(1e6 * self.parameters.publish_spread_ms)
@@ -301,7 +323,7 @@ class Gasper(ChainReplica):
             return
         self._signed = msgspec.structs.replace(self._signed, voted_slot=slot, source_epoch=link.source.epoch)
         vote = Attestation(ATTESTATION, View(slot), head.block.height, head.block.id, link.source, link.target)
-        to = tuple(sorted({self.me, *self._aggregators()})) if self.parameters.aggregators else None
+        to = tuple(sorted({self.me, *self._aggregators(slot)})) if self.parameters.aggregators else None
         self.emit(Persist(_SIGNED, self._signed), Broadcast(vote, to))
 
     # Blocks and votes of others

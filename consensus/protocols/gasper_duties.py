@@ -1,6 +1,7 @@
 """Which validators a host of Gasper runs, and in which slots they vote.
 
-All validators have the same stake. A set of them is an integer with one bit for each.
+A set of validators is an integer with one bit for each. All have the same stake, except that a host whose stake rounds
+to none gets one without weight. A whole one would give many small hosts more power than they have.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ KEPT_EPOCHS = 8
 
 class SlotDuties(NamedTuple):
     voters: dict[ReplicaId, int]
-    """The validators of each host that are on the slot's committee. The hosts are in random order."""
+    """The validators of each host that are on the slot's committee. Hosts with weight come first, in random order."""
 
     def validators_of(self, hosts: Sequence[ReplicaId]) -> int:
         """Return the validators that `hosts` have on the committee; none if one of them is not on it."""
@@ -42,6 +43,10 @@ class Duties:
             self.validators += -self.validators % committee.total
         ends = [2 * self.validators * end for end in accumulate(committee.stakes or [1] * committee.n)]
         self._hosts = [bisect_right(ends, (2 * each + 1) * committee.total) for each in range(self.validators)]
+        self._small_hosts = sorted(
+            {host for host, stake in enumerate(committee.stakes or ()) if stake} - {*self._hosts}
+        )
+        self.weightless = ((1 << len(self._small_hosts)) - 1) << self.validators
         self._epochs = BoundedDict[int, list[SlotDuties]](KEPT_EPOCHS)
 
     def of_slot(self, slot: int) -> SlotDuties:
@@ -56,6 +61,8 @@ class Duties:
         for place, validator in enumerate(sorted(range(self.validators), key=lambda _: rng.random())):
             voters, host = slots[place % len(slots)].voters, ReplicaId(self._hosts[validator])
             voters[host] = voters.get(host, 0) | 1 << validator
+        for validator, small in enumerate(self._small_hosts, start=self.validators):
+            slots[int(rng.random() * len(slots))].voters[ReplicaId(small)] = 1 << validator
         return slots
 
 

@@ -71,14 +71,14 @@ class ChainState:
         """Return the state in which `block`, of the epoch's first slot, is the checkpoint."""
         return replace(self, current=replace(self.current, target=Checkpoint(self.epoch, block)))
 
-    def next_epoch(self, last: BlockId, validators: int) -> ChainState:
+    def next_epoch(self, last: BlockId, validators: int, weightless: int) -> ChainState:
         """Return the state as the next epoch begins after the block `last` (`weigh_justification_and_finalization`)."""
         justified, final = self.justified, self.final
         epochs = {epoch for epoch in self.justified_epochs if epoch >= self.epoch - 3}
         # The specification counts nothing at the end of the first two epochs.
         records = (self.previous, self.current) if self.epoch > 1 else ()
         for record in records:
-            if 3 * record.on_target.bit_count() >= 2 * validators:
+            if 3 * (record.on_target & ~weightless).bit_count() >= 2 * validators:
                 justified = record.target
                 epochs.add(justified.epoch)
         for record in records:

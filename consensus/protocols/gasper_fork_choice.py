@@ -29,6 +29,8 @@ class ChoiceRules(NamedTuple):
     validators: int
     boost_percent: int
     overrule_late_blocks: bool
+    weightless: int = 0
+    """The set of further validators, whose votes do not count."""
 
     @property
     def deadline_ns(self) -> int:
@@ -43,7 +45,7 @@ class ChainTip:
     def __init__(self, block: Block, parent: ChainTip | None, state: ChainState, rules: ChoiceRules) -> None:
         self.block, self.slot, self.state, self._rules = block, block.view, state, rules
         self.parent = parent or self
-        self.pulled_up = state.next_epoch(block.id, rules.validators)
+        self.pulled_up = state.next_epoch(block.id, rules.validators, rules.weightless)
         """The state that the end of the block's epoch would give."""
         self.late = False
         first_slot = state.epoch * rules.slots_per_epoch
@@ -53,7 +55,7 @@ class ChainTip:
         """Return the chain's state in `epoch`, if no block follows this one until then."""
         state = self.state if epoch <= self.state.epoch else self.pulled_up
         while state.epoch < epoch:
-            state = state.next_epoch(self.block.id, self._rules.validators)
+            state = state.next_epoch(self.block.id, self._rules.validators, self._rules.weightless)
         return state
 
     def ancestor(self, slot: int) -> ChainTip:
@@ -123,6 +125,7 @@ class ForkChoice:
             return False
         if not (in_block or epoch >= self.epoch - 1) or not self._has_checkpoint(head, vote.target):
             return False
+        validators &= ~self.rules.weightless
         for later in range(epoch, self.epoch + 1):
             validators &= ~self._voted.get(later, 0)
         if validators:

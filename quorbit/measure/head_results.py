@@ -27,6 +27,9 @@ class HeadMetrics(ReportPart, frozen=True, kw_only=True):
     vote_arrival_ms: Annotated[Summary | None, Unit("ms"), LESS] = None
     """Time from the sending of an attestation until it first arrives at one of them, without aggregates. Real nodes do
     not record it."""
+    included_duty_share: Annotated[float | None, MORE, AtMost(1.0)] = None
+    """Share of their validators' duties to vote for which the main chain has a vote, right or wrong. A host that is
+    down misses its duties. Slots count once two blocks have followed; null if there is none, or no block has votes."""
 
 
 class MainChain(ReportPart, frozen=True, kw_only=True):

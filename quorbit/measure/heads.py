@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 
 from quorbit.consensus.checkpoints import Attestation
-from quorbit.consensus.messages import GENESIS, Block
+from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.head_results import HeadMetrics, MainChain
@@ -35,15 +35,21 @@ class HeadVotes(Observer):
     """Records the first attestation of each replica in each slot, and how long it took to reach the others."""
 
     def __init__(self, n: int, validators: VotingValidators) -> None:
-        self._validators = validators
+        self.validators = validators
+        self.included: dict[BlockId, set[tuple[ReplicaId, int]]] = {}
+        """The votes that each block carries, as (replica, slot)."""
         self.cast: dict[tuple[ReplicaId, int], _HeadVote] = {}
         self.took_ns: list[dict[tuple[ReplicaId, int], int]] = [{} for _ in range(n)]
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        carried = ((signer, vote.view) for signer, vote, _ in message.evidence() if isinstance(vote, Attestation))
+        self.included.setdefault(block.id, set()).update(carried)
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
         vote, sender = envelope.message, envelope.sender
         if isinstance(vote, Attestation) and (sender, vote.view) not in self.cast:
             self.cast[sender, vote.view] = _HeadVote(
-                vote.block, self._validators(sender, vote.view).bit_count(), taken_ns
+                vote.block, self.validators(sender, vote.view).bit_count(), taken_ns
             )
 
     def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
@@ -72,6 +78,9 @@ def head_metrics(metrics: BlockMetrics, votes: HeadVotes, weights: FloatArray, h
     ]
     took_ns = [each for host in np.flatnonzero(hosts) for each in votes.took_ns[host].values()]
     abandoned = [depth for replica, depth in ledger.reorganisations if hosts[replica]]
+    # The last blocks may be known only to their proposer, with its own votes in them.
+    holders = (ledger.held_ns[metrics.chain.main_rows] != NOT_YET).sum(axis=1)
+    published = int((holders >= min(2, ledger.n)).sum())
     return HeadMetrics(
         votes=cast,
         wrong_vote_share=wrong / cast if cast else None,
@@ -81,7 +90,23 @@ def head_metrics(metrics: BlockMetrics, votes: HeadVotes, weights: FloatArray, h
         off_chain_depth=int(depths.max()),
         commit_ms=summary(since_ns / MS),
         vote_arrival_ms=summary(np.array(took_ns) / MS),
+        included_duty_share=_included_share(main[: 1 + published], votes, hosts),
     )
+
+
+def _included_share(main: list[Block], votes: HeadVotes, hosts: BoolArray) -> float | None:
+    """Return the share of the duties of `hosts` that the blocks of `main` have a vote for."""
+    if len(main) < 2 or not any(votes.included.values()):
+        return None
+    included = {vote for block in main for vote in votes.included.get(block.id, ())}
+    replicas = np.flatnonzero(hosts).tolist()
+    duties = done = 0
+    for slot in range(main[-2].view):
+        for replica in replicas:
+            count = votes.validators(replica, slot).bit_count()
+            duties += count
+            done += count * ((replica, slot) in included)
+    return done / duties if duties else None
 
 
 def _judge_votes(main: list[Block], votes: HeadVotes, hosts: BoolArray) -> Iterator[tuple[int, bool]]:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 SPLIT_DEPTH: Final = 3
 """A rival branch of this many blocks at the end of a run is a split. Shorter ones come from a late block."""
 NOTABLY_WORSE: Final = 0.02
-"""A committee table is named if its share of wrong votes exceeds the overall one by this much."""
+"""A committee table is named if its share of wrong or of missing votes exceeds the overall one by this much."""
 
 
 def describe_heads(result: Result) -> Iterator[str]:
@@ -33,10 +33,19 @@ def describe_heads(result: Result) -> Iterator[str]:
             f" a rival branch of up to {heads.off_chain_depth:,} blocks."
         )
     tables = [(name, each, each.heads) for name, each in (consensus.by_committee or {}).items() if each.heads]
-    tables.sort(key=lambda table: table[2].wrong_vote_share or 0.0, reverse=True)
+    tables.sort(key=lambda table: _worse_by(table[2], heads), reverse=True)
     for name, share, own in tables[:MOST_TABLES]:
-        if (own.wrong_vote_share or 0.0) > (heads.wrong_vote_share or 0.0) + NOTABLY_WORSE:
+        if _worse_by(own, heads) > NOTABLY_WORSE:
             yield f'In committee table "{name}", {_losses(share.stale_rate, own)}.'
+
+
+def _worse_by(own: HeadMetrics, overall: HeadMetrics) -> float:
+    wrong = (own.wrong_vote_share or 0.0) - (overall.wrong_vote_share or 0.0)
+    return max(wrong, _missing_share(own) - _missing_share(overall))
+
+
+def _missing_share(heads: HeadMetrics) -> float:
+    return 0.0 if heads.included_duty_share is None else 1 - heads.included_duty_share
 
 
 def head_rows(consensus: ConsensusMetrics) -> Iterator[tuple[str, str]]:
@@ -52,10 +61,14 @@ def head_rows(consensus: ConsensusMetrics) -> Iterator[tuple[str, str]]:
 
 def _losses(stale: Rate, heads: HeadMetrics) -> str:
     orphans = f"{stale.count or 'none'} of {counted(stale.of, 'block')} {'was' if stale.count < 2 else 'were'} orphaned"
+    if not stale.of:
+        orphans = "no block was proposed"
+    missing = _missing_share(heads)
+    lost = f"; {format_percent(missing)} of the votes that were due did not reach the chain" if missing else ""
     if heads.wrong_vote_share is None:
-        return orphans
+        return f"{orphans}{lost}"
     wrong = format_percent(heads.wrong_vote_share) if heads.wrong_vote_share else "none"
-    return f"{orphans}, and {wrong} of the votes named a wrong head"
+    return f"{orphans}, and {wrong} of the votes named a wrong head{lost}"
 
 
 def _row(stale: Rate, heads: HeadMetrics) -> str:

@@ -59,6 +59,52 @@ def test_a_block_is_final_after_two_to_three_epochs(aggregators):
     assert (heads.wrong_vote_share, heads.reorganisations, result.consensus.stale_blocks) == (0, 0, 0)
     assert heads.votes == 6 * 1024 + 256
     assert heads.vote_arrival_ms.max == 20
+    assert heads.included_duty_share == 1
+
+
+def test_votes_reach_the_chain_although_their_aggregator_is_down():
+    result = run(
+        8, tables=(5, 2), parameters={"aggregators": 1}, fault=[{"kind": "crash", "target": ["replica/5", "replica/6"]}]
+    )
+    assert [each.heads.included_duty_share for each in result.consensus.by_committee.values()] == [1, 0]
+
+
+def test_votes_reach_the_chain_although_their_aggregator_is_cut_off():
+    result = run(8, tables=(5, 2), parameters={"aggregators": 1}, fault=cut((5, 6), 0))
+    assert [each.heads.included_duty_share for each in result.consensus.by_committee.values()] == [1, 0]
+
+
+def test_only_aggregators_pass_votes_on_while_they_are_heard():
+    assert run(2, parameters={"aggregators": 1}).network.by_kind["aggregates"].messages == 9 * 3
+
+
+def test_votes_that_never_arrive_are_reported():
+    text = answer(run(fault=[{"kind": "one_way_partition", "target": "replica/3"}])).text
+    assert "100 % of the votes that were due did not reach the chain" in text.partition('table "b"')[2]
+
+
+def with_small_hosts(count):
+    return [
+        {"name": "a", "on": "laboratory", "count": 4},
+        {"name": "b", "on": "laboratory", "count": count, "weight": 1e-6},
+    ]
+
+
+def test_a_host_with_a_tiny_stake_votes_once_per_epoch():
+    result = run(committee=with_small_hosts(1), fault=[{"kind": "slow", "target": "replica/4", "delay_ms": 90}])
+    small = result.consensus.by_committee["b"].heads
+    assert result.ok
+    assert small.votes in (6, 7)
+    assert small.wrong_vote_share > 0.8
+
+
+def test_many_tiny_stakes_do_not_make_up_for_a_missing_third():
+    mute = editing(
+        lambda _, effect: [] if isinstance(getattr(effect, "message", None), Attestation) else [effect], (0, 1)
+    )
+    result = run(protocol=mute, committee=with_small_hosts(4), parameters={"validators": 8})
+    assert result.consensus.by_committee["b"].heads.included_duty_share == 1
+    assert result.consensus.committed_blocks == 0
 
 
 @pytest.mark.validate
@@ -128,7 +174,9 @@ def test_the_quorum_cannot_be_changed():
         run(consensus={"protocol": "gasper", "quorum": 4})
 
 
-@pytest.mark.parametrize(("weights", "shares"), [((1, 1, 1), (342, 342, 342)), ((1, 2999, 1000), (0, 768, 256))])
+@pytest.mark.parametrize(
+    ("weights", "shares"), [((1, 1, 1), (342, 342, 342)), ((1, 2999, 1000), (1, 768, 256)), ((0, 3, 1), (0, 768, 256))]
+)
 def test_hosts_share_the_validators_by_stake_and_each_votes_once_per_epoch(weights, shares):
     duties = Duties(Committee.of(3, weights=weights, by_stake=True), 1024, 8)
     for host, share in enumerate(shares):

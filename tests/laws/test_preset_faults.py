@@ -1,0 +1,64 @@
+"""A preset survives what its chain tolerates, and says why it stops beyond that."""
+
+import numpy as np
+import pytest
+
+from quorbit import simulate
+from quorbit.report.figures.block_times import block_times
+from tests.cases import sample
+from tests.laws.harness import SEED, Case, rng_for
+
+pytestmark = [pytest.mark.validate, pytest.mark.parametrize("seed", range(SEED, SEED + sample(1, 3)))]
+
+
+def with_fault(name, seed, share, settings, *, by_stake=True, **fault):
+    """Return the preset with a fault of random hosts that have at most `share`, and the numbers of those hosts."""
+    tables = Case(name).load().committee
+    weights = np.concatenate([np.broadcast_to(table.weight if by_stake else 1, table.count) for table in tables])
+    struck = []
+    for host in rng_for(name, seed).sample(range(len(weights)), len(weights)):
+        if weights[[*struck, host]].sum() <= share * weights.sum():
+            struck.append(host)
+    fault["target"] = [f"replica/{host}" for host in sorted(struck)]
+    return Case(name, {"seed": seed, **settings, "fault.0": fault}), struck
+
+
+@pytest.mark.parametrize(("name", "duration_s"), [("ethereum", 1930), ("cosmos_hub", 60)])
+def test_finality_goes_on_with_30_per_cent_of_the_stake_down(name, duration_s, seed):
+    case, _ = with_fault(name, seed, 0.3, {"duration_s": duration_s}, kind="crash", window_s=[3])
+    result = simulate(case.load())
+    assert result.ok, case
+    assert result.consensus.committed_blocks > 2, case
+    assert result.outcome.kind != "stopped", case
+
+
+@pytest.mark.parametrize(("name", "duration_s"), [("ethereum", 1540), ("cosmos_hub", 20)])
+def test_finality_stops_with_40_per_cent_down_and_the_run_says_why(name, duration_s, seed):
+    case, _ = with_fault(name, seed, 0.4, {"duration_s": duration_s}, kind="crash")
+    result = simulate(case.load())
+    assert result.consensus.committed_blocks == 0, case
+    assert "votes are left, and it needs" in result.outcome.detail, case
+
+
+@pytest.mark.parametrize("name", ["bitcoin", "cardano"])
+def test_blocks_reach_every_live_host_with_half_of_the_hosts_down(name, seed):
+    case, down = with_fault(name, seed, 0.5, {"expect.progress": False}, by_stake=False, kind="crash", window_s=[1])
+    result = simulate(case.load())
+    at_s = result.blocks["proposed_ns"].to_numpy() / 1e9
+    settled = (at_s > 31) & (at_s < result.scenario.duration_s - 10)
+    assert np.delete(block_times(result).held_ms[settled], down, axis=1).max() < 10_000, case
+
+
+@pytest.mark.parametrize(
+    ("name", "interval_s"), [("bitcoin", 600), ("cardano", 20), ("ethereum", 12), ("cosmos_hub", 6)]
+)
+def test_all_hosts_have_the_longest_chain_within_three_blocks_after_a_partition(name, interval_s, seed):
+    healed_s = 15 * interval_s
+    settings = {"duration_s": healed_s + 3 * interval_s, "expect.progress": False}
+    case, _ = with_fault(name, seed, 0.3, settings, kind="partition", window_s=[interval_s, healed_s])
+    result = simulate(case.load())
+    heights = result.blocks["height"].to_numpy()
+    before = result.blocks["proposed_ns"].to_numpy() < healed_s * 1e9
+    everywhere = np.isfinite(block_times(result).held_ms).all(axis=1)
+    assert heights[everywhere].max(initial=0) >= heights[before].max() > 2, case
+    assert result.consensus.heads is None or result.consensus.heads.off_chain_depth <= 1, case
