@@ -14,8 +14,8 @@ import numpy as np
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
 MOST_STALE: Final = 0.1
-"""The highest stale rate of miners in contact that is predicted. The relative error can be as large as the rate itself,
-and twice that with two miners."""
+"""The highest stale rate of any miner in contact that is predicted. The relative error can be as large as the rate
+itself, and twice that with two miners."""
 HELD_UP: Final = 10
 """A block has waited for a contact if it took this many times the median delay, and more than a second."""
 NEVER_S: Final = 1e9
@@ -55,7 +55,7 @@ class Losses(NamedTuple):
 
 
 def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray) -> Losses | None:
-    """Evaluate each sample block, or return None if races are too frequent for the formula.
+    """Evaluate each sample block, or return None if some miner's races are too frequent for the formula.
 
     `intermittent` marks the miners that are at times out of contact with the others. Their blocks must be evenly spaced
     in time, and they must have so little power that they do not outgrow the others' chain.
@@ -79,7 +79,8 @@ def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray
                 stale[sample] = -ceiling * np.expm1(-winners / ceiling) if winners else 0.0
             else:
                 stale[sample] = _lose_by_draw(before_s, after_s, per_s, rules.slot_s)
-    if np.average(stale[~held_up], weights=samples.power[~held_up]) > MOST_STALE:
+    in_contact = samples.miner[~held_up]
+    if (np.bincount(in_contact, stale[~held_up]) > MOST_STALE * np.bincount(in_contact)).any():
         return None
     for miner in np.flatnonzero(intermittent):
         own = samples.miner == miner

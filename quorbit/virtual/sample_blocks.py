@@ -15,7 +15,7 @@ import msgspec
 import numpy as np
 
 from quorbit.bounds.fork_rates import why_no_races
-from quorbit.bounds.stale_races import NEVER_S, Losses, MiningRules, Samples, predict_losses
+from quorbit.bounds.stale_races import MOST_STALE, NEVER_S, Losses, MiningRules, Samples, predict_losses
 from quorbit.consensus.effects import Broadcast, Held, SetTimer
 from quorbit.consensus.messages import GENESIS, Message
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters, Mined, mined
@@ -81,7 +81,8 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
         return _without_prediction(result, "some blocks never reach a miner")
     losses = predict_losses(samples, rules, intermittent)
     if losses is None:
-        return _without_prediction(result, "forks are too frequent for the formula; count them in a longer run")
+        why = f"forks are too frequent for the formula, since a miner loses over {100 * MOST_STALE:g} % of its blocks"
+        return _without_prediction(result, f"{why}; count them in a longer run")
     steady = ~intermittent[samples.miner]
     if _rests_on_few_samples(losses.stale[steady], groups[samples.miner[steady]]):
         why = "it would rest on a few sample blocks, such as those that met an outage; count it in a longer run"

@@ -22,7 +22,7 @@ def miners(tmp_path, blocks, up_ms, down_ms, own=None, **parameters):
         "consensus": {
             "protocol": "longest_chain",
             "delta_ms": 5000,
-            "parameters": {"block_interval_s": 10, **parameters},
+            "parameters": {"block_interval_s": 15, **parameters},
         },
         "committee": [
             {"name": "pools", "on": "laboratory", "count": 4, "weight": [35, 25, 15, 10]},
@@ -48,10 +48,10 @@ def test_a_miner_that_found_no_block_has_the_rate_of_the_closed_form(tmp_path):
     """It loses to rivals up to 1.1 s before and 0.5 s after its block, but not where it finds the next one itself."""
     result = miners(tmp_path, 9, up_ms=400, down_ms=1000, build_ms=100)
     window_s = 0.85 * (1.1 + 0.5 - 0.15) + (0.35**2 + 0.25**2 + 0.15**2 + 0.1**2) / 0.85 * 0.15
-    expected = -math.expm1(-0.85 * window_s / 10)
+    expected = -math.expm1(-0.85 * window_s / 15)
     assert result.consensus.by_committee["mine"].stale_rate.predicted == pytest.approx(expected, rel=0.01)
     assert answer(result).headline.startswith(
-        'Committee table "mine" loses a predicted 10 % of its blocks, and the oth'
+        'Committee table "mine" loses a predicted 6.9 % of its blocks, and the oth'
     )
 
 
@@ -60,7 +60,7 @@ def test_a_delay_within_the_slot_costs_nothing(tmp_path):
         miners(tmp_path, 9, delay_ms, delay_ms, slot_ms=1000).consensus.by_committee["mine"].stale_rate.predicted
         for delay_ms in (10, 900, 1100)
     )
-    assert near == far == pytest.approx(0.085 / 2, rel=0.02)
+    assert near == far == pytest.approx(0.85 / 15 / 2, rel=0.02)
     assert late == pytest.approx(3 * near, rel=0.03), "the slots before and after its own"
 
 
@@ -68,6 +68,13 @@ def test_frequent_forks_are_not_predicted(tmp_path):
     result = miners(tmp_path, 60, 50, 50, build_ms=8000)
     assert result.consensus.stale_rate.predicted is None
     assert any("forks are too frequent" in warning for warning in result.warnings)
+
+
+def test_one_miner_outside_the_range_is_enough_to_withhold_the_prediction(tmp_path):
+    """The mean of all miners is about 5 %."""
+    result = miners(tmp_path, 12, 50, 50, own={"build_ms": 5000})
+    assert result.consensus.by_committee["mine"].stale_rate.predicted is None
+    assert any("a miner loses over 10 %" in warning for warning in result.warnings)
 
 
 @pytest.mark.parametrize("count", [2, 4, 30])
@@ -118,7 +125,7 @@ def test_a_long_run_of_a_preset_with_a_dish_counts_what_is_predicted():
         "duration_blocks": sample(300, 1500),
         "constellation": "starlink_shell1",
         "ground_stations": ["London"],
-        "consensus": {"parameters": {"block_interval_s": 8}},
+        "consensus": {"parameters": {"block_interval_s": 16}},
         "committee": [
             {"name": "relays", "count": 5},
             {"name": "mine", "on": "ground", "cities": {"Perth": 1}, "weight": 20},
@@ -154,7 +161,6 @@ def test_the_gaps_of_a_poor_dish_are_predicted_and_counted():
 
 
 @pytest.mark.validate
-@pytest.mark.falls_behind  # after TCP has given up, only the next block tells the satellite what it has missed
 def test_a_long_run_counts_what_is_predicted_for_a_satellite_that_is_often_out_of_contact():
     tables = {
         "chain": "bitcoin",
