@@ -52,10 +52,12 @@ class Losses(NamedTuple):
 
     stale: FloatArray
     held_up: BoolArray
+    in_range: bool
+    """False if some miner's races are too frequent for the formula."""
 
 
-def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray) -> Losses | None:
-    """Evaluate each sample block, or return None if some miner's races are too frequent for the formula.
+def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray) -> Losses:
+    """Evaluate each sample block.
 
     `intermittent` marks the miners that are at times out of contact with the others. Their blocks must be evenly spaced
     in time, and they must have so little power that they do not outgrow the others' chain.
@@ -80,13 +82,12 @@ def predict_losses(samples: Samples, rules: MiningRules, intermittent: BoolArray
             else:
                 stale[sample] = _lose_by_draw(before_s, after_s, per_s, rules.slot_s)
     in_contact = samples.miner[~held_up]
-    if (np.bincount(in_contact, stale[~held_up]) > MOST_STALE * np.bincount(in_contact)).any():
-        return None
+    in_range = (np.bincount(in_contact, stale[~held_up]) <= MOST_STALE * np.bincount(in_contact)).all()
     for miner in np.flatnonzero(intermittent):
         own = samples.miner == miner
         lost = np.median(delay_s[own][:, ~intermittent], axis=1) >= NEVER_S
         stale[own] += (1 - stale[own]) * _still_behind(samples.sent_s[own], lost, rules)
-    return Losses(stale, held_up)
+    return Losses(stale, held_up, bool(in_range))
 
 
 def _still_behind(sent_s: FloatArray, lost: BoolArray, rules: MiningRules) -> FloatArray:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from quorbit.checks.gossip_splits import find_gossip_split
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
@@ -59,7 +60,7 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
 
     kind: str
     """One of overloaded_link, no_transport, cold_connections, clustered, no_access_delay, unlimited_antennas,
-    unreachable, undelivered and full_uplinks."""
+    unreachable, undelivered, split_gossip and full_uplinks."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -96,6 +97,7 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         *clustered_placement(setup.world),
         *_ideal_ground_links(setup.world),
         *_unreached_replicas(setup, metrics, unrouted="no_route" in carried.drops),
+        *_split_gossip(setup, metrics),
         *_full_uplinks(setup, metrics),
     ]
 
@@ -115,6 +117,20 @@ def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
             detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}{when}",
             remedy=f"messages do not queue at links in this model, so set {key}",
         )
+
+
+def _split_gossip(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    if (split := find_gossip_split(setup, metrics.duration_ns)) is None:
+        return
+    is_listed = setup.scenario.network.rules(GossipRules).peers_file is not None
+    remedy = "add pairs to network.gossip.peers_file" if is_listed else "set network.gossip.replace_ms = 30000"
+    yield RunCaveat(
+        kind="split_gossip",
+        summary="faults have split the gossip graph",
+        detail=f"at {_format_time(split.at_ns)}, replicas {split.one} and {split.other} have a route, but no chain of"
+        " peers",
+        remedy=f"real nodes would find other peers, so {remedy}",
+    )
 
 
 def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:

@@ -80,13 +80,13 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     if samples is None:
         return _without_prediction(result, "some blocks never reach a miner")
     losses = predict_losses(samples, rules, intermittent)
-    if losses is None:
-        why = f"forks are too frequent for the formula, since a miner loses over {100 * MOST_STALE:g} % of its blocks"
-        return _without_prediction(result, f"{why}; count them in a longer run")
     steady = ~intermittent[samples.miner]
     if _rests_on_few_samples(losses.stale[steady], groups[samples.miner[steady]]):
         why = "it would rest on a few sample blocks, such as those that met an outage; count it in a longer run"
         return _without_prediction(result, why)
+    if not losses.in_range:
+        why = f"forks are too frequent for the formula, since a miner loses over {100 * MOST_STALE:g} % of its blocks"
+        return _without_prediction(result, f"{why}; count them in a longer run")
     return msgspec.structs.replace(result, consensus=_with_losses(result.consensus, samples, losses, groups))
 
 
@@ -250,7 +250,9 @@ def _with_losses(found: ConsensusMetrics, samples: Samples, losses: Losses, grou
     shares = dict(found.by_committee or {})
     for table, (name, share) in enumerate(shares.items()):
         if (own := groups[samples.miner] == table).any():
-            stale, held_up = (float(np.average(each[own], weights=samples.power[own])) for each in losses)
+            stale, held_up = (
+                float(np.average(each[own], weights=samples.power[own])) for each in (losses.stale, losses.held_up)
+            )
             rate = change(share.stale_rate, predicted=stale)
             shares[name] = change(share, stale_rate=rate, out_of_contact=held_up or None)
     stale = float(np.average(losses.stale, weights=samples.power))

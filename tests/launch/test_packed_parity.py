@@ -93,6 +93,17 @@ async def test_cardano_gives_the_results_of_virtual_time():
 
 
 @pytest.mark.validate
+@pytest.mark.parametrize("kind", ["crash", "partition"])
+async def test_replaced_peers_and_their_tips_give_the_results_of_virtual_time(kind):
+    fault = {"kind": kind, "target": ["replica/1", "replica/2"], "window_s": [20.5, 150.5]}
+    tables = {"chain": "cardano", "duration_blocks": 20, "fault": [fault]}
+    made = make_scenario(tables, ["committee.count=6", "network.gossip.peers=3"])
+    real, ideal = InstantNodes(made, GROUPS).run(), simulate(made)
+    assert real.network.by_kind["tip"].messages == ideal.network.by_kind["tip"].messages > 0
+    assert (real.consensus, real.propagation) == (ideal.consensus, ideal.propagation)
+
+
+@pytest.mark.validate
 async def test_gasper_gives_the_results_of_virtual_time_over_gossip_and_after_a_crash():
     crash = CRASH | {"window_s": [0.5003, 0.9507]}
     consensus = {"protocol": "gasper", "delta_ms": 50, "parameters": {"slots_per_epoch": 4}}

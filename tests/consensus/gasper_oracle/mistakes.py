@@ -30,7 +30,10 @@ MISTAKES = {
     "blocks need not extend the final checkpoint": ("if not self._has_checkpoint(parent, self.final):", "if False:"),
     "blocks may have votes of their own slot": ("vote.view >= block.view", "vote.view > block.view"),
     "an epoch's first block is no checkpoint": ("before = before.with_target(block.id)", "pass"),
-    "half of the stake justifies": ("3 * record.on_target.bit_count() >= 2 *", "2 * record.on_target.bit_count() >="),
+    "half of the stake justifies": (
+        "3 * (record.on_target & ~weightless).bit_count() >= 2 *",
+        "2 * (record.on_target & ~weightless).bit_count() >=",
+    ),
     "wrong targets count": (" if vote.target == self.target else self.on_target", ""),
     "wrong sources count": (" if vote.source == record.source else None", ""),
     "the second epoch justifies": ("if self.epoch > 1 else", "if self.epoch > 0 else"),

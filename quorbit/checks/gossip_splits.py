@@ -1,0 +1,56 @@
+"""Finds out whether faults have split a gossip graph whose peers are never replaced."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import chain, pairwise
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.network.spreading.peer_mesh import adjacency, components
+from quorbit.world.gossip_peers import reachability_of
+
+if TYPE_CHECKING:
+    from quorbit.world.run_settings import Setup
+
+MOST_PHASES: Final = 20
+"""Number of periods between changes of the faults that are examined, the longest first."""
+
+
+class GossipSplit(NamedTuple):
+    """Two running hosts that have a route at some time, but no chain of peers."""
+
+    at_ns: int
+    one: int
+    other: int
+
+
+def find_gossip_split(setup: Setup, end_ns: int) -> GossipSplit | None:
+    rules = setup.messaging.spreading
+    if not isinstance(rules, GossipRules) or not setup.scenario.active_faults:
+        return None
+    if rules.replace_ns and rules.peers_file is None:
+        return None
+    reachability, linked = reachability_of(setup, end_ns), adjacency(setup.messaging.peers())
+    for at_ns in _longest_faulty_phases_ns(setup, end_ns):
+        routed = ~reachability.separated(at_ns)
+        island = components(linked & routed)
+        ones, others = (routed & (island[:, None] != island)).nonzero()
+        if len(ones):
+            return GossipSplit(at_ns, int(ones[0]), int(others[0]))
+    return None
+
+
+def _longest_faulty_phases_ns(setup: Setup, end_ns: int) -> list[int]:
+    """Return the beginnings of the longest periods in which the same faults, and at least one, are active."""
+    steps = Counter[int]({end_ns: 0})
+    for episode in chain.from_iterable(setup.world.episodes):
+        window = episode.window
+        steps[min(window.begin_ns, end_ns)] += 1
+        steps[end_ns if window.end_ns is None else min(window.end_ns, end_ns)] -= 1
+    active, lengths_ns = 0, Counter[int]()
+    for begin_ns, until_ns in pairwise(sorted(steps)):
+        active += steps[begin_ns]
+        if active:
+            lengths_ns[begin_ns] = until_ns - begin_ns
+    return [begin_ns for begin_ns, _ in lengths_ns.most_common(MOST_PHASES)]

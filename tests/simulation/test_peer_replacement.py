@@ -1,0 +1,105 @@
+"""Gossiping hosts that replace lost peers and tell their tips, and the warning for those that do not."""
+
+import numpy as np
+import pytest
+
+from quorbit import make_scenario, simulate
+from quorbit.consensus.protocols.longest_chain import LongestChain
+from quorbit.network.delivery.faults import FaultSpec, Strike
+from quorbit.network.spreading.gossip import regular_peers
+from quorbit.network.spreading.peer_mesh import PeerMesh, adjacency, components
+from quorbit.network.spreading.reachability import Reachability
+from quorbit.report.figures.block_times import block_times
+from tests.laboratory import ZERO_LOAD
+
+TCP = {"kind": "tcp", "warm": True}
+
+
+def graphs_by_time(peers, side, windows):
+    strikes = tuple(Strike(*window, tuple(side)) for window in windows)
+    fault = FaultSpec(0, "partition", strikes).fault(len(peers), None)
+    mesh = PeerMesh(peers, Reachability(None, [fault], [()] * len(peers), 1000), replace_ns=30, seed=1)
+    now, found = list(peers), {}
+    for change in mesh.changes(0, 1000):
+        now[change.host] = change.peers
+        found[change.at_ns] = list(now)
+    return found
+
+
+@pytest.mark.parametrize("degree", [2, 3])
+@pytest.mark.parametrize("seed", range(4))
+def test_each_side_of_a_partition_is_connected_until_the_original_peers_return(degree, seed):
+    ring = [sorted([(host - 1) % 40, (host + 1) % 40]) for host in range(40)]
+    peers = ring if degree == 2 else regular_peers(40, degree, seed)
+    graphs = graphs_by_time(peers, np.random.default_rng(seed).permutation(40)[:14].tolist(), [(100, 200)])
+    assert list(graphs) == [130, 200]
+    assert len(set(components(adjacency(graphs[130])))) == 2
+    assert min(map(len, graphs[130])) == degree > np.mean([*map(len, graphs[130])]) - 0.5
+    assert graphs[200] == peers
+
+
+def test_short_gaps_do_not_add_up_to_a_lost_peer():
+    assert graphs_by_time(regular_peers(8, 3, 1), [0], [(at, at + 14) for at in range(15, 300, 15)]) == {}
+
+
+def mining_at(times_s):
+    class Scripted(LongestChain):
+        def draw_instant(self):
+            self._instant_ns = 10**9 * [*times_s.get(self.me, ()), 10**6][self._instants]
+            self._instants += 1
+            return self._instant_ns
+
+    return Scripted
+
+
+def run(faults, times_s, network=None, **gossip):
+    gossip = {"peers": 3, "push": 3, "lazy": 0, "replace_ms": 30_000} | gossip
+    tables = {
+        "duration_s": 2000,
+        "consensus": {"protocol": "longest_chain", "delta_ms": 60_000, "parameters": {"block_interval_s": 600}},
+        "committee": [{"on": "laboratory", "count": 16}],
+        "network": {"model": "fixed", "delay_ms": 100, "dissemination": "gossip", "gossip": gossip, **(network or {})},
+        "fault": faults,
+        "expect": {"progress": False},
+        **ZERO_LOAD,
+    }
+    return simulate(make_scenario(tables), protocol=mining_at(times_s))
+
+
+@pytest.mark.parametrize("network", [{}, {"transport": TCP}])
+@pytest.mark.parametrize("kind", ["partition", "outage", "crash"])
+@pytest.mark.parametrize("end_s", [440, 1440])
+def test_a_miner_has_the_tip_within_seconds_after_a_long_gap(kind, network, end_s):
+    result = run([{"kind": kind, "target": "replica/1", "window_s": [40, end_s]}], {0: [10, 60, 310]}, network)
+    assert end_s < 310 + block_times(result).held_ms[-1, 1] / 1e3 < end_s + 2
+
+
+def test_a_block_that_was_mined_in_a_gap_reaches_all_hosts_after_it():
+    result = run([{"kind": "partition", "target": "replica/1", "window_s": [40, 1440]}], {0: [10], 1: [60]})
+    assert 1440 < 60 + block_times(result).held_ms[-1].max() / 1e3 < 1443
+
+
+def test_nothing_changes_while_no_peer_is_lost():
+    faults = [{"kind": "partition", "target": "replica/1", "window_s": [50, 70]}]
+    assert len({run(faults, {0: [10, 60, 310]}, replace_ms=each).digest for each in (0, 30_000)}) == 1
+
+
+MOST_DOWN = [{"kind": "crash", "target": [f"replica/{each}" for each in range(5, 16)], "window_s": [5]}]
+
+
+@pytest.mark.parametrize("replace_ms", [0, 30_000])
+def test_a_split_graph_is_mended_or_reported(replace_ms):
+    result = run(MOST_DOWN, {0: [60]}, replace_ms=replace_ms)
+    assert np.isfinite(block_times(result).held_ms[0, :5]).all() == bool(replace_ms)
+    assert ("split_gossip" in {each.kind for each in result.caveats}) != bool(replace_ms)
+
+
+def test_a_partition_that_leaves_both_sides_connected_is_no_split_of_the_graph():
+    assert not run([{"kind": "partition", "target": "replica/1"}], {0: [60]}, replace_ms=0).caveats
+
+
+def test_listed_peers_are_not_replaced(tmp_path):
+    (tmp_path / "star.csv").write_text("".join(f"15,{each}\n" for each in range(15)))
+    result = run(MOST_DOWN, {0: [60]}, peers_file=str(tmp_path / "star.csv"))
+    assert np.isfinite(block_times(result).held_ms[0]).sum() == 1
+    assert any("add pairs to network.gossip.peers_file" in each for each in result.warnings)
