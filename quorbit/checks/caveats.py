@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.checks.gossip_splits import find_gossip_split
+from quorbit.checks.scaled_peers import FEWEST_PEERS, find_unscaled_preset
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
@@ -60,7 +61,7 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
 
     kind: str
     """One of overloaded_link, no_transport, cold_connections, clustered, no_access_delay, unlimited_antennas,
-    unreachable, undelivered, split_gossip and full_uplinks."""
+    unreachable, undelivered, split_gossip, unscaled_peers and full_uplinks."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -98,6 +99,7 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         *_ideal_ground_links(setup.world),
         *_unreached_replicas(setup, metrics, unrouted="no_route" in carried.drops),
         *_split_gossip(setup, metrics),
+        *unscaled_peers(setup.world),
         *_full_uplinks(setup, metrics),
     ]
 
@@ -130,6 +132,22 @@ def _split_gossip(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
         detail=f"at {_format_time(split.at_ns)}, replicas {split.one} and {split.other} have a route, but no chain of"
         " peers",
         remedy=f"real nodes would find other peers, so {remedy}",
+    )
+
+
+def unscaled_peers(world: World) -> Iterator[RunCaveat]:
+    hosts = len(world.hosts)
+    if (preset := find_unscaled_preset(world.scenario, hosts)) is None:
+        return
+    remedy = f"set network.gossip.peers = {preset.peers_for(hosts)}"
+    if preset.peers_for(hosts) < FEWEST_PEERS:
+        remedy = "no number of peers fits so few hosts, so use more hosts if propagation times matter"
+    yield RunCaveat(
+        kind="unscaled_peers",
+        summary="the preset's number of gossip peers does not fit the number of hosts",
+        detail=f"with {hosts:,} hosts instead of {preset.hosts}, blocks take"
+        f" {'fewer' if hosts < preset.hosts else 'more'} hops than in the real chain",
+        remedy=remedy,
     )
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.spreading.peer_mesh import adjacency, components
-from quorbit.world.gossip_peers import reachability_of
+from quorbit.world.changing_peers import reachability_of
 
 if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup

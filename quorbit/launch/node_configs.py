@@ -13,7 +13,7 @@ from quorbit.network.arrays import AFTER_ANY_RUN_NS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.node.process.node_config import NodeConfig, node_config_for
 from quorbit.node.process.node_gossip import GossipConfig
-from quorbit.world.gossip_peers import peer_mesh_of
+from quorbit.world.changing_peers import peer_mesh_of
 from quorbit.world.run_settings import Setup
 
 

@@ -31,7 +31,7 @@ from quorbit.node.random_streams import python_random
 from quorbit.node.transactions.client_intake import Intake
 from quorbit.node.wire import Envelope
 from quorbit.virtual.peer_updates import PeerUpdates
-from quorbit.world.gossip_peers import peer_mesh_of
+from quorbit.world.changing_peers import peer_mesh_of
 from quorbit.world.messaging_rules import CompactBlocks
 from quorbit.world.run_settings import Setup
 

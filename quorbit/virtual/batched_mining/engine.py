@@ -32,7 +32,7 @@ from quorbit.virtual.batched_mining.gossip import BatchedGossip
 from quorbit.virtual.batched_mining.in_order import mine_in_order
 from quorbit.virtual.batched_mining.mined_blocks import Timers
 from quorbit.virtual.cost_meter import Deferred
-from quorbit.world.gossip_peers import peer_mesh_of
+from quorbit.world.changing_peers import peer_mesh_of
 from quorbit.world.run_settings import Setup, protocol_parameters
 
 MIN_MINERS: Final = 2

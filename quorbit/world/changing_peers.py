@@ -1,0 +1,32 @@
+"""Builds a run's changing gossip graph from its faults and routes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.network.spreading.peer_mesh import PeerMesh
+from quorbit.network.spreading.reachability import Reachability
+from quorbit.node.random_streams import python_random
+
+if TYPE_CHECKING:
+    from quorbit.world.run_settings import Setup
+
+
+def reachability_of(setup: Setup, end_ns: int) -> Reachability:
+    config, world = setup.config, setup.world
+    faults = [spec.fault(len(world.whole_plan.endpoints), config.rng) for spec in config.conditions.faults]
+    plan = world.plan if config.conditions.storage is None else None
+    return Reachability(plan, faults, setup.down, end_ns)
+
+
+def peer_mesh_of(setup: Setup, end_ns: int) -> PeerMesh | None:
+    """Return the changing gossip graph of a run until `end_ns`, or None if it cannot change."""
+    rules = setup.messaging.spreading
+    if not isinstance(rules, GossipRules) or not rules.replace_ns:
+        return None
+    reachability = reachability_of(setup, end_ns)
+    if reachability.always_whole:
+        return None
+    seed = None if rules.peers_file else python_random(setup.config.seed, "substitutes").getrandbits(32)
+    return PeerMesh(setup.messaging.peers(), reachability, rules.replace_ns, seed)

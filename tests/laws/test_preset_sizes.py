@@ -1,0 +1,43 @@
+"""The number of hosts does not decide a preset's median propagation."""
+
+import numpy as np
+import pytest
+
+from quorbit import simulate
+from quorbit.checks.scaled_peers import preset_scales
+from quorbit.example_menu import chain_names
+from quorbit.report.figures.block_times import block_times
+from tests.cases import sample
+from tests.laws.harness import SEED, Case
+
+pytestmark = pytest.mark.validate
+
+FEW_BLOCKS = {
+    "bitcoin": {"duration_blocks": 10, "consensus.parameters.confirmations": 99},
+    "cardano": {"duration_blocks": 24, "consensus.parameters.confirmations": 99},
+    "cosmos_hub": {"duration_s": 5.25},
+    "ethereum": {"duration_s": 125},
+}
+"""Mined runs commit nothing, so they send no sample blocks. The Hub's runs end before their costly votes."""
+
+
+def median_ms(case):
+    runs = sample(1, 3) * (4 if case.name == "cosmos_hub" else 1)
+    results = [simulate(case.changed({"seed": SEED + run}).load()) for run in range(runs)]
+    return float(np.median(np.concatenate([block_times(result).held_ms for result in results])))
+
+
+def small_and_large(name):
+    small = Case(name, {"expect.progress": False, **FEW_BLOCKS[name]})
+    scenario = small.load()
+    scale = preset_scales()[scenario.real_chain.name]
+    hosts = min(10 * scale.hosts, scale.nodes)
+    last = scenario.committee[-1]
+    grown = {f"committee.{last.name}.count": last.count + hosts - scale.hosts}
+    return small, small.changed(grown | {"network.gossip.peers": scale.peers_for(hosts)})
+
+
+@pytest.mark.parametrize("name", chain_names())
+def test_ten_times_the_hosts_give_the_same_median_within_a_fifth(name):
+    small, large = small_and_large(name)
+    assert 0.8 < median_ms(small) / median_ms(large) < 1.2, f"{small}\n{large}"
