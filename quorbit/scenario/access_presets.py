@@ -35,11 +35,6 @@ STARLINK_CROSSING_MS: Final = sum(STARLINK_ACCESS.values())
 """The mean access delay of one crossing of a ground link."""
 
 
-def access_times(preset: str | None) -> Mapping[str, float]:
-    """Return the values that a preset gives to keys of `[network]`; none if there is no such preset."""
-    return _PRESETS.get(preset or "", {})
-
-
 def fill_in_access(tables: dict[str, object]) -> None:
     """Apply the preset of ground-link delays that `network.access_preset` names to the parsed scenario `tables`.
 
@@ -47,5 +42,5 @@ def fill_in_access(tables: dict[str, object]) -> None:
     """
     network = tables.get("network")
     if isinstance(network, dict) and isinstance(preset := network.get("access_preset"), str):
-        for key, time_ms in access_times(preset).items():
+        for key, time_ms in _PRESETS.get(preset, {}).items():
             network.setdefault(key, time_ms)

@@ -39,10 +39,6 @@ class Table(BaseModel):
                 entries[name]["description"] = field_docstring(cls, name)
         return found
 
-    def implied_values(self) -> Mapping[str, object]:
-        """Return the values that loading gives to keys of this table because of another key, such as a preset."""
-        return {}
-
     if not TYPE_CHECKING:  # checkers must still see a misspelt attribute as an error
 
         def __getattr__(self, name: str) -> object:

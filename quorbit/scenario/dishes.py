@@ -18,8 +18,7 @@ from quorbit.scenario.access_presets import STARLINK_ACCESS
 GOOD, POOR = "starlink", "starlink_poor"
 SLOT_S: Final = 15.0
 OTHER_LOSS: Final = 0.001
-DISH_KEYS: Final = {"antennas": 1, "fibre": False, **STARLINK_ACCESS}
-DISH_RATES_MBPS: Final = {"up": 45, "down": 300}
+_RATES_MBPS: Final = {"up": 45, "down": 300}
 """About the medians that Starlink published for November 2026 (github.com/clarkzjw/starlink-geoip-data)."""
 
 
@@ -48,10 +47,10 @@ def expand_dishes(tables: dict[str, object], stations: Sequence[dict[str, object
     for name, boundary in DISHES.items():
         own = [station for station in stations if station.get("dish") == name]
         for station in own:
-            for key, value in DISH_KEYS.items():
+            for key, value in {"antennas": 1, "fibre": False, **STARLINK_ACCESS}.items():
                 station.setdefault(key, value)
             if isinstance(rates := station.setdefault("gsl_rate_mbps", {}), dict):
-                station["gsl_rate_mbps"] = DISH_RATES_MBPS | rates
+                station["gsl_rate_mbps"] = _RATES_MBPS | rates
         if own and isinstance(offset_s, int | float) and isfinite(offset_s):  # any other is reported by itself
             shared = {"target": [f"gs/{station.get('name')}" for station in own], "every_s": SLOT_S, "of_dish": True}
             faults += (fault | shared for fault in _faults_at(boundary, offset_s))

@@ -18,10 +18,10 @@ from quorbit.network.space.isl import ISL_RULES
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
 from quorbit.network.spreading.dissemination import Flood
 from quorbit.network.spreading.gossip import Gossip, GossipRules
-from quorbit.scenario.access_presets import ACCESS_PRESETS, access_times
+from quorbit.scenario.access_presets import ACCESS_PRESETS
 from quorbit.scenario.base import Table, key_fields, with_fields
 from quorbit.scenario.broadcast_keys import RULES_TABLES, CompactTable
-from quorbit.scenario.dishes import DISH_KEYS, DISH_RATES_MBPS, DISHES
+from quorbit.scenario.dishes import DISHES
 from quorbit.scenario.files.data_files import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.labels import Label
 from quorbit.scenario.quantities import (
@@ -352,9 +352,6 @@ class GroundStationTable(Table):
     everything is lost, and then a pause of 170 ms. The station's own keys win. The pauses and gaps are faults, which
     follow the scenario's own and begin at `network.reconfiguration_offset_s`."""
 
-    def implied_values(self) -> Mapping[str, object]:
-        return {**DISH_KEYS, "gsl_rate_mbps": StationGslRate(**DISH_RATES_MBPS)} if self.dish else {}
-
     @property
     def has_antenna(self) -> bool:
         return not (self.customer or self.fibre_only)
@@ -635,9 +632,6 @@ class Network(_WithDeclared):
         MillisecondsOrZero, Label("Small message delay"), Refines("Transport"), _INTERNET, _NO_TRANSPORT
     ] = 0.0
     """model = "internet": Extra delay in ms of messages smaller than `small_below_bytes`."""
-
-    def implied_values(self) -> Mapping[str, object]:
-        return access_times(self.access_preset)
 
     @property
     def limits_hosts(self) -> bool:

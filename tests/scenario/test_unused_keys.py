@@ -5,8 +5,9 @@ import tomllib
 import pytest
 
 from quorbit import ScenarioError, load_scenario, make_scenario, run_study
-from quorbit.example_menu import Example, example_names
+from quorbit.example_menu import FOLDER, Example, example_names
 from quorbit.scenario.unused.keys import unused_key_warnings, unused_keys
+from quorbit.study.plan import plan_study
 from quorbit.world.build import build_world, world_for
 
 PEERS = 'network.gossip.peers has no effect without network.dissemination = "gossip"'
@@ -75,6 +76,14 @@ def test_no_example_warns_and_a_copy_only_of_keys_for_other_commands(name):
     copy = make_scenario(tomllib.loads(file.read_text("utf-8")), folder=file.parent)
     spare = [path for start, path in FOR_OTHER_COMMANDS.items() if name.startswith(start)]
     assert not [path for path in unused_keys(copy) if path[:1] not in spare and path[:2] not in spare]
+
+
+@pytest.mark.validate
+def test_no_shipped_study_warns():
+    studies = [file for file in FOLDER.rglob("*.toml") if "study" in tomllib.loads(file.read_text("utf-8"))]
+    jobs = [(file.name, job) for file in studies for job in plan_study(file, {}).jobs(1)]
+    assert jobs
+    assert not {(name, warning) for name, job in jobs for warning in unused_key_warnings(job.scenario)}
 
 
 def test_a_shared_world_has_the_warnings_of_its_own_scenario():

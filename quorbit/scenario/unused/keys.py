@@ -1,6 +1,6 @@
 """Finds the keys that the user wrote and that cannot act, by the `Needs` in their declarations, and warns of them."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -83,36 +83,35 @@ def _written_keys(used: UsedParts) -> Iterator[_Key]:
     """Yield the keys that the user wrote and that have conditions. An entry of an array comes before its keys."""
     scenario = used.scenario
     written = {path[:length] for path in scenario._sources.written for length in range(1, len(path) + 1)}
-    if not written:
-        return
-    for key in _keys_in(scenario, _Key((), is_default=False, conditions=())):
+
+    def is_examined(path: KeyPath) -> bool:
         # A shorthand makes its entries the user's. Of their keys, only the columns of a station file are.
-        is_entry_or_column = len(key.path) == 2 or key.path[:2] in scenario._sources.tables
-        in_shorthand = is_entry_or_column and SHORTHANDS.get(key.path[0]) in written
-        if (key.path in written or in_shorthand) and (used.to_run or key.path[0] in _OF_THE_NETWORK):
-            yield key
+        is_entry_or_column = len(path) <= 2 or path[:2] in scenario._sources.tables
+        is_written = path in written or (is_entry_or_column and SHORTHANDS.get(path[0]) in written)
+        return is_written and (used.to_run or path[0] in _OF_THE_NETWORK)
+
+    yield from _keys_in(scenario, _Key((), is_default=False, conditions=()), is_examined)
     if used.to_run and used.facts is not None:
         yield from (key for key in _parameters_in(scenario) if key.path in written)
 
 
-def _keys_in(table: Table, outer: _Key) -> Iterator[_Key]:
-    implied = table.implied_values()
+def _keys_in(table: Table, outer: _Key, is_examined: Callable[[KeyPath], bool]) -> Iterator[_Key]:
     for name, default, needs in _declarations(type(table)):
         value = getattr(table, name)
-        if value is None:
+        if value is None or not is_examined((*outer.path, name)):
             continue
-        is_default = outer.is_default or value == implied.get(name, default)
+        is_default = value == default
         if isinstance(value, tuple) and value and isinstance(value[0], Table):
             for index, entry in enumerate(value):
                 own = ((need, [entry]) for need in needs)
                 key = _Key((*outer.path, name, index), is_default, (*outer.conditions, *own))
-                if key.conditions:
+                if key.conditions and is_examined(key.path):
                     yield key
-                yield from _keys_in(entry, key)
+                yield from _keys_in(entry, key, is_examined)
             continue
         key = _Key((*outer.path, name), is_default, (*outer.conditions, *((need, [table]) for need in needs)))
         if isinstance(value, Table):
-            yield from _keys_in(value, key)
+            yield from _keys_in(value, key, is_examined)
         elif key.conditions:
             yield key
 

@@ -73,7 +73,8 @@ STATION_WITH_REPLICA: Final = Needs(
     "at a station without a replica; name it in committee.select",
 )
 LINKED_STATION: Final = Needs(
-    lambda station, used: station.name in used.linked_stations,
+    # A station that nothing uses is either named as a whole, or a spare entry of a catalogue.
+    lambda station, used: station.name in used.linked_stations or station.name not in used.stations,
     'at a station that uses no link to a satellite; that takes a constellation, and committee.on = "ground"',
 )
 MASKS: Final = Needs(
