@@ -25,6 +25,7 @@ from quorbit.report.run_tables import (
     is_overloaded,
     times_table,
 )
+from quorbit.report.stake_rows import stake_rows
 from quorbit.result.outcome import STOPPED
 from quorbit.time_units import format_duration
 
@@ -53,6 +54,8 @@ def summary_table(result: Result) -> Table:
         for name, text in _measurements(result):
             table.add_row(name, text)
         add_transport(table, result.network)
+    for name, text in stake_rows(result):
+        table.add_row(name, text)
     add_faults(table, result)
     add_nodes(table, result.engine)
     return table

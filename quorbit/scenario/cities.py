@@ -14,6 +14,8 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 
 ALL_CITIES: Final = "cities"
 """The value of `ground_stations` that stands for the whole table."""
+_MISSPELT: Final = 0.8
+"""The likeness from which a name counts as misspelt, as Tokio does. Names of different cities often reach 0.7."""
 _NAMED_ONLY: Final = {
     "amsterdam": {"latitude_deg": 52.37, "longitude_deg": 4.90},
     "berlin": {"latitude_deg": 52.52, "longitude_deg": 13.405, "altitude_m": 35.0},
@@ -38,12 +40,12 @@ def find_city(name: str) -> Mapping[str, float] | None:
     return cities().get(city_key(name)) or _NAMED_ONLY.get(city_key(name))
 
 
-def suggest_city(name: str) -> str:
-    """Return the hint `, did you mean …?` for an unknown city name, or "" if no city is similar."""
-    # List all cities that the name is a part of, or else the most similar city.
-    key = city_key(name)
-    partial = [f'"{city}"' for city in cities() if len(key) > 1 and (city.startswith(key) or key in city.split("-"))]
-    return f", did you mean {' or '.join(partial)}?" if partial else did_you_mean(key, tuple(cities()))
+def suggest_city(name: str, own: Iterable[str] = ()) -> str:
+    """Return the hint `, did you mean …?` if `name` is a part or a misspelling of a known or `own` name; else ""."""
+    key, known = city_key(name), (*cities(), *_NAMED_ONLY, *map(city_key, own))
+    partial = {f'"{city}"': None for city in known if key[1:] and (city.startswith(key) or key in city.split("-"))}
+    partial |= {f'"{city}"': None for city in known if key.startswith(f"{city}-")}
+    return f", did you mean {' or '.join(partial)}?" if partial else did_you_mean(key, known, _MISSPELT)
 
 
 def expand_cities(tables: dict[str, object], folder: Path) -> Iterator[Mistake]:

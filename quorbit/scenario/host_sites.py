@@ -9,6 +9,7 @@ from pydantic import TypeAdapter, ValidationError
 from quorbit.scenario.cities import find_city, suggest_city
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
+from quorbit.scenario.place_names import city_key
 from quorbit.scenario.quantities import CityShares, Count
 from quorbit.scenario.toml_line_numbers import KeyPath
 
@@ -53,9 +54,12 @@ def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], number
         shares, count = read_cities(table)
     except ValidationError:
         return
+    own = {city_key(str(each.get("name"))): each for each in stations if isinstance(each, dict)}
+    positions = {city: find_city(city) or _position_of(own.get(city_key(city), {})) for city in shares}
     for city in shares:
-        if find_city(city) is None:
-            yield Mistake((*path, city), f"is no known city{suggest_city(city) or '; take the nearest large one'}")
+        if not positions[city]:
+            remedy = "; add a [[ground_station]] with this name, latitude_deg and longitude_deg"
+            yield Mistake((*path, city), f"is no known city{suggest_city(city, own) or remedy}")
     if count > MOST_SITES:
         yield Mistake(path, f"can place at most {MOST_SITES:,} replicas, not {count:,}; give a smaller count")
         return
@@ -65,8 +69,12 @@ def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], number
     for city in apportion(shares, count):
         numbers[city] += 1
         name = f"{city} {numbers[city]}"
-        stations.append({"name": name, **(find_city(city) or {"latitude_deg": 0.0, "longitude_deg": 0.0}), **keys})
+        stations.append({"name": name, **(positions[city] or {"latitude_deg": 0.0, "longitude_deg": 0.0}), **keys})
         table["select"].append(f"{kind}/{name}")
+
+
+def _position_of(station: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: station[key] for key in ("latitude_deg", "longitude_deg", "altitude_m") if key in station}
 
 
 def apportion(shares: Mapping[str, float], count: int) -> Iterator[str]:

@@ -41,6 +41,7 @@ from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.merge.conflicts import PROTOCOL, settle_conflicts
 from quorbit.scenario.merge.layers import Layers, name_shells, tables_at, value_at
+from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
 from quorbit.scenario.merge.stored_layer import is_stored, remove_filled_in
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
@@ -48,7 +49,7 @@ from quorbit.scenario.models import DEFAULT_START, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
 from quorbit.scenario.overrides import Setting, settings_of
-from quorbit.scenario.place_names import PlaceNames
+from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
@@ -155,6 +156,7 @@ def _build(
     to_run: bool = True,
 ) -> Scenario:
     settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
+    load_with = partial(_build, deepcopy(tables) if settings else {}, folder, sources=sources, to_run=to_run)
     layers = _merge(tables, folder, settings, sources)
     placed = layers.overrides
     shells = name_shells(tables)
@@ -187,10 +189,12 @@ def _build(
         base=layers.base,
         inherited=frozenset(layers.inherited),
     )
+    handed_over = keep_host_values(layers, settings, load_with)
     mistakes += expand_sites(tables)
     _fill_in_defaults(tables, protocol)
     _add_named_cities(tables)
     _normalise_station_names(tables)
+    _complete_targets(tables)
     reader = Reader(folder, to_run, overridden=placed)
     draft = reader.scenario(tables)
     command.bind(draft)
@@ -203,6 +207,7 @@ def _build(
         raise sources.error(mistakes, layers.problems)
     draft._sources = replace(sources, warnings=(*sources.warnings, *reader.warnings))
     draft._duration_blocks = duration_blocks
+    draft._excused = handed_over
     return draft
 
 
@@ -371,6 +376,26 @@ def _normalise_station_names(tables: dict[str, object]) -> None:
     for array, keys in _ENDPOINT_KEYS.items():
         for table in tables_at(tables, array):
             table.update({key: each(table[key]) for key in keys if key in table})
+
+
+def _complete_targets(tables: dict[str, object]) -> None:
+    """Rewrite a fault's target that is only the name of a table or a city to committee/NAME or city/NAME."""
+    faults = tables_at(tables, "fault")
+    names = [table.get("name") for table in tables_at(tables, "committee")]
+    stations = tables_at(tables, "ground_station") if faults else []
+    cities = {city_key(str(each.get("city") or without_number(str(each.get("name"))))) for each in stations}
+
+    def complete(value: object) -> object:
+        if isinstance(value, list):
+            return [complete(item) for item in value]
+        if not isinstance(value, str) or "/" in value or value in ("all", "ground"):
+            return value
+        if value in names:
+            return f"committee/{value}"
+        return f"city/{value}" if city_key(value) in cities else value
+
+    for fault in faults:
+        fault.update({key: complete(fault[key]) for key in _ENDPOINT_KEYS["fault"] if key in fault})
 
 
 def _find_scenario_file(path: Path) -> Path:

@@ -169,8 +169,13 @@ class CommitteeTable(Table):
     of `count` equal parts of their order. random: `count` random endpoints. first: the first `count`. plane:N: all
     satellites of orbital plane N. compact: the satellite that is nearest to `near` at the start, and those with the
     shortest route delays from it. Or a list of endpoints."""
+    keep_order: Annotated[
+        Flag | None, Label("Replicas in the listed order"), Refines("Placement"), needs.LISTED_ENDPOINTS
+    ] = None
+    """If true, the replicas of a list in `select` are numbered in its order, and not in that of their endpoints."""
     cities: Annotated[CityShares | None, Label("Cities of the replicas"), Varied("Places")] = None
-    """Known cities with their shares of the replicas, in place of `select`, such as { Frankfurt = 3, Tokyo = 1 }. Each
+    """Known cities, or the scenario's own stations, with their shares of the replicas, in place of `select`, such as
+    { Frankfurt = 3, Tokyo = 1 }. The cities take turns, so a list of weights is dealt to them in turn. Each
     replica gets a station of its own, such as "Frankfurt 2": one with `fibre_only` on "terrestrial", and a lone dish on
     "ground". Without `count`, the shares are numbers of replicas. Loading turns this key into `ground_station` and
     `select`, and leaves it empty. If `--set` or a study's variant gives the group a `select` or another location,
@@ -245,6 +250,7 @@ class FaultChoice(Table):
     )
     target: Annotated[Names, Label("Fault target")]
     """Target of the fault: replica/3, an endpoint such as gs/tokyo, plane/s1/4, shell/s1, operator/NAME, link/A~B,
+    committee/NAME for the replicas of a table, city/NAME for the stations in a city (or only NAME for these two),
     ground for all ground stations, all, or a list of these. Each end of a link is an endpoint or a plane. A plane
     stands for all of its satellites."""
     count: Annotated[NonNegativeInteger | None, Label("Faulty replicas", counts="faulty replicas")] = None
@@ -459,7 +465,8 @@ class Scenario(Table):
     """The ground stations, one table for each. A station with the name of a known city needs no coordinates."""
     ground_stations: Annotated[Stations | None, Label("Ground stations"), QUESTION] = None
     """CSV of further ground stations, with the columns name, latitude_deg, longitude_deg and, if wanted, altitude_m,
-    elevation_mask_deg, access_delay_ms, access_jitter_ms, up_mbps, down_mbps, weight, operator and id. Or a list of
+    elevation_mask_deg, access_delay_ms, access_jitter_ms, up_mbps, down_mbps, uplink_mbps, weight, city, operator and
+    id. Or a list of
     known cities, such as `["Tokyo", "London"]`, or "cities" for all 50. Loading reads it into `ground_station` and
     leaves this key empty."""
     network: Network = Field(default_factory=Network.model_construct)

@@ -18,8 +18,8 @@ from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.data_files import DelayMatrix, read_regions
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.network_keys import Elements, Shell, Walker
-from quorbit.scenario.place_names import PlaceNames
-from quorbit.scenario.quantities import did_you_mean, unknown_name_message
+from quorbit.scenario.place_names import PlaceNames, city_key
+from quorbit.scenario.quantities import did_you_mean, in_short, unknown_name_message
 
 GROUND: Final = "ground"
 TERRESTRIAL: Final = "terrestrial"
@@ -90,14 +90,9 @@ class Places:
     def station_names(self) -> tuple[str, ...]:
         return tuple(station.name for station in self.draft.ground_station)
 
-    @cached_property
-    def station_ids(self) -> dict[str, str | None]:
-        """Each ground station's `id` (or None), by station name."""
-        return {station.name: station.id for station in self.draft.ground_station}
-
     def labels_in(self, matrix: DelayMatrix) -> dict[str, str]:
         """Map station names to their labels in a delay matrix, leaving out stations that the matrix lacks."""
-        found = {name: matrix.label_of(name, number) for name, number in self.station_ids.items()}
+        found = {each.name: matrix.label_of(each.name, each.id, each.city_name) for each in self.draft.ground_station}
         return {name: label for name, label in found.items() if label is not None}
 
     @cached_property
@@ -269,6 +264,13 @@ class Places:
                 return self._plane_mistake(*_split_at_slash(rest))
             case "link":
                 return self._link_mistake(rest)
+            case "committee":
+                names = [table.name or str(number) for number, table in enumerate(self.draft.committee)]
+                return unknown_name_message(rest, "committee table", names) if rest not in names else None
+            case "city":
+                cities = {city_key(each.city_name): each.city_name for each in self.draft.ground_station}
+                known = city_key(rest) in cities
+                return None if known else f'no host or station is in "{rest}"{_list_cities(list(cities.values()))}'
             case "operator":
                 return unknown_name_message(rest, "operator", self.operators) if rest not in self.operators else None
             case _:
@@ -289,12 +291,18 @@ class Places:
             case "lab":
                 return _number_mistake("lab", rest, max(self.laboratory_members, len(self.contact_nodes)))
             case _:
-                others = "lab/0, plane/SHELL/4, shell/NAME, operator/NAME, link/A~B, ground or all"
+                others = (
+                    "lab/0, plane/SHELL/4, shell/NAME, committee/NAME, city/NAME, operator/NAME, link/A~B,"
+                    " ground or all"
+                )
                 meant = self.suggest_endpoint(endpoint) or f"; a target is replica/3, {self.kinds}, {others}"
                 return f'"{endpoint}" matches nothing{meant}'
 
     def _station_mistake(self, name: str) -> str:
         """Return the error message for an unknown station, suggesting a similar station or a known city."""
+        hosts = [each.name for each in self.draft.ground_station if city_key(each.city_name) == city_key(name)]
+        if hosts:
+            return f'no ground station is called "{name}"; name one such as "{hosts[0]}", or in a fault "city/{name}"'
         if not did_you_mean(name, self.station_names):
             if find_city(name) is not None:
                 return f'no ground station is called "{name}"; to use that city, add a [[ground_station]] of that name'
@@ -347,6 +355,10 @@ def _catalogue_numbers(shell: Elements) -> tuple[str, ...]:
         return tuple(dict.fromkeys(read_elements(shell.file).names))
     except (ValueError, OSError):
         raise UnreadableError("file") from None  # the file has its own check
+
+
+def _list_cities(cities: Sequence[str]) -> str:
+    return f"; they are in {in_short(cities, 12)}" if cities else ""
 
 
 def _number_mistake(kind: str, number: str, count: int) -> str | None:

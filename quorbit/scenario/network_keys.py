@@ -24,6 +24,7 @@ from quorbit.scenario.broadcast_keys import RULES_TABLES, CompactTable
 from quorbit.scenario.dishes import DISHES
 from quorbit.scenario.files.data_files import DelayMatrix, read_delays, read_rtts
 from quorbit.scenario.labels import Label
+from quorbit.scenario.place_names import without_number
 from quorbit.scenario.quantities import (
     ENDING,
     TABLE_ENDINGS,
@@ -62,7 +63,6 @@ from quorbit.scenario.quantities import (
     PathOr,
     PlaceName,
     PolarCutoff,
-    Positive,
     Range,
     Share,
     Spacing,
@@ -70,6 +70,7 @@ from quorbit.scenario.quantities import (
     Strides,
     Terrestrial,
     Text,
+    Weight,
 )
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.scenario.unused import needs
@@ -291,6 +292,9 @@ class GroundStationTable(Table):
     space: gs/new-york."""
     id: Annotated[Text | None, Label("Station ID"), DESCRIPTION] = None
     """Another name of the station in a CSV of round-trip times, such as the number of a server."""
+    city: Annotated[PlaceName | None, Label("City"), DESCRIPTION] = None
+    """City of the station, for the fault target city/NAME and for a CSV of round-trip times that lacks the station
+    itself. When left out, it is the station's name without a number at its end: "Tokyo 2" is in Tokyo."""
     latitude_deg: Annotated[Latitude, Label("Latitude"), QUESTION]
     """Geodetic latitude in degrees, north positive."""
     longitude_deg: Annotated[Longitude, Label("Longitude"), QUESTION]
@@ -322,16 +326,18 @@ class GroundStationTable(Table):
         AccessTime | None, Label("Access jitter"), Refines("Access delay"), needs.LINKED_STATION
     ] = None
     """Access jitter in ms of this station's links to satellites. When left out, it is `network.access_jitter_ms`."""
-    gsl_rate_mbps: Annotated[StationGslRate | None, Refines("Link rates"), needs.LINKED_STATION] = None
+    gsl_rate_mbps: Annotated[StationGslRate | None, Refines("Link rates"), needs.or_as_uplink(needs.LINKED_STATION)] = (
+        None
+    )
     """Bit rates of this station's links to satellites, up and down, such as { up = 20, down = 200 }."""
-    weight: Annotated[Positive | None, Label("Stake"), QUESTION, needs.STATION_WITH_REPLICA] = None
-    """Weight of the replica at this station, in place of `committee.weight`."""
+    weight: Annotated[Weight | None, Label("Stake"), QUESTION, needs.STATION_WITH_REPLICA] = None
+    """Weight of the replica at this station, in place of `committee.weight`. Under longest_chain, 0 is a relay."""
     uplink_mbps: Annotated[
         Megabits | None,
         Label("Host's uplink", "Mbit/s"),
         Refines("Link rates"),
-        needs.STATION_WITH_REPLICA,
-        needs.HOST_RATES,
+        needs.or_as_uplink(needs.STATION_WITH_REPLICA),
+        needs.or_as_uplink(needs.HOST_RATES),
     ] = None
     """Uplink in Mbit/s of the replica at this station, in place of `committee.uplink_mbps`."""
     operator: Annotated[PlaceName | None, Label("Operator"), DESCRIPTION] = None
@@ -351,6 +357,15 @@ class GroundStationTable(Table):
     45 Mbit/s up and 300 down, and a pause of 75 ms every 15 s. starlink_poor: instead of that pause, 0.5 s in which
     everything is lost, and then a pause of 170 ms. The station's own keys win. The pauses and gaps are faults, which
     follow the scenario's own and begin at `network.reconfiguration_offset_s`."""
+
+    @property
+    def is_gateway(self) -> bool:
+        """True if the station can join satellites and fibre."""
+        return self.has_antenna and self.fibre
+
+    @property
+    def city_name(self) -> str:
+        return self.city or without_number(self.name)
 
     @property
     def has_antenna(self) -> bool:

@@ -28,6 +28,11 @@ def city_key(name: str) -> str:
     return _FORMER_NAMES.get(key, key)
 
 
+def without_number(name: str) -> str:
+    """Return "Tokyo" for "Tokyo 2" and "Tokyo-2", which are the names that loading gives to hosts in one place."""
+    return re.sub(r"(?<=.)[ -]\d+$", "", name)
+
+
 def first_spellings(names: Iterable[str]) -> dict[str, str]:
     """Map each name to its first spelling in `names`. Given "New York" and "new-york", both map to "New York"."""
     first: dict[str, str] = {}

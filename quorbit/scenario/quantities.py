@@ -42,9 +42,9 @@ def mistake(text: str) -> PydanticCustomError:
 _Item = TypeVar("_Item")
 
 
-def did_you_mean(word: str, menu: tuple[str, ...]) -> str:
+def did_you_mean(word: str, menu: tuple[str, ...], likeness: float = 0.6) -> str:
     """Return a hint such as `, did you mean "plus_grid"?` if an entry of `menu` resembles `word`, else ""."""
-    close = get_close_matches(word, menu, n=1, cutoff=0.6)
+    close = get_close_matches(word, menu, n=1, cutoff=likeness)
     return f', did you mean "{close[0]}"?' if close else ""
 
 
@@ -379,9 +379,9 @@ PositiveShare = Annotated[float, Strict(), Field(gt=0, le=1), Allowed("more than
 # Sums and ratios of these are still finite.
 _HUGE, _TINY = (1e100, "1e100"), (1e-100, "1e-100")
 Positive = Annotated[float, Strict(), _FINITE_POSITIVE, Allowed("more than 0", most=_HUGE, least=_TINY)]
-_Weight = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 or more", most=_HUGE, least=_TINY)]
+Weight = Annotated[float, Strict(), _FINITE_OR_ZERO, Allowed("0 or more", most=_HUGE, least=_TINY)]
 Weights = Annotated[
-    _Weight | Annotated[tuple[_Weight, ...], Field(min_length=1)],
+    Weight | Annotated[tuple[Weight, ...], Field(min_length=1)],
     Allowed("0 or more", kind="a number or a list of them", most=_HUGE, least=_TINY),
 ]
 CityShares = Annotated[
@@ -399,9 +399,8 @@ Gigabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Gbit/s (
 Megabytes = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 MB (inf: no limit)")]
 Burst = Annotated[float, Strict(), Field(gt=0, le=1e6), Allowed("more than 0 MB, and at most 1,000,000 MB")]
 Megabits = Annotated[float, Strict(), Field(gt=0), Allowed("more than 0 Mbit/s (inf: no limit)", least=_MBPS)]
-_Uplink = Annotated[float, Strict(), Field(gt=0)]
 UplinkRates = Annotated[
-    _Uplink | Annotated[tuple[_Uplink, ...], Field(min_length=1)],
+    Megabits | Annotated[tuple[Megabits, ...], Field(min_length=1)],
     Allowed("more than 0 Mbit/s (inf: no limit)", kind="a number or a list of them", least=_MBPS),
 ]
 

@@ -32,7 +32,7 @@ from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import load_warnings
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import Places
-from quorbit.scenario.place_names import PlaceNames
+from quorbit.scenario.place_names import PlaceNames, city_key
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.world.bookings import booking_warnings
@@ -293,7 +293,7 @@ def build_world(
     if placement.membership is not None:
         check_needs(scenario, to_run=to_run, membership=placement.membership)
     members, tables = placement.hosts, tuple(placement.tables)
-    directory = _build_directory(scenario, members, constellation)
+    directory = _build_directory(scenario, placement, constellation)
     if constellation is not None and topology is None and not mistakes:
         topology = Topology(constellation, stations_of(scenario), rules_of(scenario))
     isls = partial(_isls_at_start, topology)
@@ -464,7 +464,7 @@ def _isl_mistakes(scenario: Scenario, constellation: Constellation | None) -> It
             yield from (Mistake(("shell", number, "isl"), line) for line in str(error).splitlines())
 
 
-def _build_directory(scenario: Scenario, members: Sequence[str], constellation: Constellation | None) -> Directory:
+def _build_directory(scenario: Scenario, placement: Placement, constellation: Constellation | None) -> Directory:
     network = scenario.network
     relays = [table.name for table in scenario.ground_station if network.stations_relay]
     operators: dict[str, list[str]] = {}
@@ -476,8 +476,25 @@ def _build_directory(scenario: Scenario, members: Sequence[str], constellation: 
     listed = () if network.contact_file is None else read_contacts(network.contact_file, scenario.start).nodes
     nodes = [f"lab/{node}" for node in range(len(listed))]
     return Directory(
-        members, constellation, relays, clients=clients, relays=nodes, hybrid=network.hybrid, operators=operators
+        placement.hosts,
+        constellation,
+        relays,
+        clients=clients,
+        relays=nodes,
+        hybrid=network.hybrid,
+        operators=operators,
+        groups=_target_groups(scenario, placement),
     )
+
+
+def _target_groups(scenario: Scenario, placement: Placement) -> dict[str, list[str]]:
+    groups: dict[str, list[str]] = {}
+    names = {id(table): table.name or number for number, table in enumerate(scenario.committee)}
+    for replica, table in enumerate((*placement.tables, *placement.later_tables)):
+        groups.setdefault(f"committee/{names[id(table)]}", []).append(f"replica/{replica}")
+    for each in scenario.ground_station:
+        groups.setdefault(f"city/{city_key(each.city_name)}", []).extend((f"gs/{each.name}", f"net/{each.name}"))
+    return groups
 
 
 def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation | None) -> Iterator[Mistake]:

@@ -10,6 +10,7 @@ import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.network.space.constellation import Constellation
+from quorbit.scenario.place_names import city_key
 
 
 @dataclass(frozen=True)
@@ -74,12 +75,15 @@ class Directory:
         relays: Sequence[str] = (),
         hybrid: bool = False,
         operators: Mapping[str, Sequence[str]] | None = None,
+        groups: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
         """Index a network's endpoints, so that fault targets can be looked up.
 
         `members` and `clients` have the endpoint of each replica and client. `relays` are other endpoints that forward
-        messages. `operators` lists the shells and stations that each operator owns.
+        messages. `operators` lists the shells and stations that each operator owns. `groups` has the targets that
+        each committee/NAME and city/NAME stands for, with the `city_key` as a city's name.
         """
+        self._groups = groups or {}
         self._operators = operators or {}
         self._hybrid = hybrid
         self._constellation = constellation
@@ -112,6 +116,8 @@ class Directory:
 
     def _resolve(self, target: str) -> Target:
         kind, rest = _parts(target)
+        if kind in ("committee", "city"):
+            return self.resolve(self._groups.get(f"city/{city_key(rest)}" if kind == "city" else target, ()))
         if kind == "replica":
             place = self._sites[int(rest)]
             return Target(

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from quorbit.network.routes.routing_nodes import NS_PER_BYTE_AT_1_GBPS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.transport.uplinks import HostLimits
+from quorbit.scenario.host_values import own_values
 from quorbit.scenario.models import Scenario
-from quorbit.world.replica_placement import own_values
 
 if TYPE_CHECKING:
     from quorbit.world.build import World

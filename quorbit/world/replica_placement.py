@@ -1,15 +1,13 @@
 """Places replicas on endpoints, as the `[[committee]]` tables specify."""
 
-from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Any
 
 import numpy as np
 
 from quorbit.network.arrays import NO_PLANE
 from quorbit.network.delivery.internet import Regions
 from quorbit.network.space.constellation import Constellation
-from quorbit.node.random_streams import numpy_random, sample_indices
+from quorbit.scenario.host_values import own_values, select_indices
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import (
@@ -76,29 +74,6 @@ def weights_of(scenario: Scenario, members: Sequence[str], blocks: Sequence[Comm
     return tuple(own_values(scenario, members, blocks, "weight"))
 
 
-def own_values(scenario: Scenario, members: Sequence[str], blocks: Sequence[CommitteeTable], key: str) -> list[Any]:
-    """Return each replica's value of `key`, which is one of `HOST_KEYS`. That of its station wins over its table's.
-
-    `members` has each replica's endpoint, and `blocks` has each replica's `[[committee]]` table.
-    """
-    own = {
-        f"{prefix}/{station.name}": getattr(station, key)
-        for station in scenario.ground_station
-        if getattr(station, key) is not None
-        for prefix in ("gs", "net")
-    }
-    seated, values = Counter[int](), []
-    for member, block in zip(members, blocks, strict=True):
-        value = own.get(member, getattr(block, key))
-        if isinstance(value, tuple):
-            # Replicas are sorted, but values follow a listed `select`. Voters of later epochs repeat the values.
-            is_listed = not isinstance(block.select, str) and member in block.select
-            value = value[block.select.index(member) if is_listed else seated[id(block)] % len(value)]
-        values.append(value)
-        seated[id(block)] += 1
-    return values
-
-
 def region_indices(scenario: Scenario, regions: Regions, endpoints: Sequence[str]) -> tuple[int, ...]:
     """Return the index in `regions` of each endpoint's region, for the network model "internet".
 
@@ -142,7 +117,7 @@ def _select_endpoints(
             for row, name in enumerate(block.select)
             if name not in place
         ]
-        return sorted(place, key=place.__getitem__), missing
+        return list(place) if block.keep_order else sorted(place, key=place.__getitem__), missing
     if constellation is not None and shells_of(block):
         plane_of = constellation.plane_of[there]
         if block.select.startswith(PLANE):
@@ -161,22 +136,5 @@ def _select_endpoints(
     if block.select == "compact" and compact is not None:
         indices = compact(block, [names[place] for place in settled.tolist()], count)
     else:
-        indices = _select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(settled))
+        indices = select_indices(scenario.seed, "/".join(map(str, path)), block, count, len(settled))
     return [names[settled[index]] for index in indices], []
-
-
-def _select_indices(seed: int, stream: str, block: CommitteeTable, count: int, total: int) -> list[int]:
-    """Pick `count` of `total` endpoints, and return their sorted indices.
-
-    `block.select` says how: evenly spread, stratified, at random, or the first ones. `stream` names the random stream.
-    """
-    if block.select == "spread":
-        return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
-    seed = seed if block.offset is None else block.offset
-    if block.select == "stratified":
-        edges = np.arange(count + 1) * total // max(count, 1)
-        chosen: list[int] = numpy_random(seed, stream).integers(edges[:-1], edges[1:]).tolist()
-        return chosen
-    if block.select == "random":
-        return sample_indices(seed, stream, count, total)
-    return list(range(count))

@@ -100,7 +100,7 @@ def _check_location(places: Places, client: Client, path: KeyPath) -> Iterator[M
         except TableError:
             return  # the file has its own check
         name = client.at.removeprefix("net/")
-        if known.labelled and known.label_of(name, places.station_ids[name]) is None:
+        if known.labelled and name not in places.labels_in(known):
             yield Mistake(where, f"{network.terrestrial.name} has no round-trip times for it", client.at)
 
 

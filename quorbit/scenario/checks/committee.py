@@ -45,6 +45,7 @@ def check_committee_table(places: Places, block: CommitteeTable, path: KeyPath) 
         _check_receiver,
         _check_lengths,
         _check_weight,
+        _check_station_weights,
         check_own_parameters,
     ):
         yield from until_unreadable(check(places, block, path))
@@ -133,6 +134,23 @@ def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Itera
         yield Mistake(path, text, block.weight)
     elif block is places.draft.committee[0] and not any(any(each.weights) for each in places.draft.committee):
         yield Mistake(path, "must be more than 0 for some replica, or no block is ever mined", block.weight)
+
+
+def _check_station_weights(places: Places, block: CommitteeTable, _: KeyPath) -> Iterator[Mistake]:
+    protocol, stations = places.draft.consensus.protocol, places.draft.ground_station
+    if block.on not in (GROUND, TERRESTRIAL) or facts_of(protocol) is None:
+        return
+    listed = None if isinstance(block.select, str) else {endpoint.partition("/")[2] for endpoint in block.select}
+    own = [at for at, each in enumerate(stations) if (each.has_antenna if listed is None else each.name in listed)]
+    relays = [at for at in own if stations[at].weight == 0]
+    if not relays:
+        return
+    path = ("ground_station", relays[0], "weight")
+    if not is_lottery(protocol):
+        text = f"must be more than 0 under {protocol}: only a miner can just relay"
+        yield Mistake(path, f"{text}; leave out the stations without stake, or give them a small one", 0)
+    elif relays == own and not any(any(each.weights) for each in places.draft.committee if each is not block):
+        yield Mistake(path, "must be more than 0 for some replica, or no block is ever mined", 0)
 
 
 def _check_select(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:

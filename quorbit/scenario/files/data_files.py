@@ -7,7 +7,8 @@ Delays are returned as integer nanoseconds. An invalid file raises a `TableError
 import math
 import re
 from array import array
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -63,9 +64,8 @@ _STATION_COLUMNS: Final = (
         "name",
         fallbacks=(
             *("station", "city", "place", "site", "location", "Bodenstation", "Ort", "lieu"),
-            *("station name", "site name", "title", "label", "nom"),
+            *("station name", "site name", "title", "label", "nom", "moniker"),
         ),
-        needed=True,
     ),
     Column("latitude_deg", ("latitude", "lat"), ("Breitengrad", "Breite"), units=DEGREES_NORTH, needed=True),
     Column(
@@ -78,9 +78,14 @@ _STATION_COLUMNS: Final = (
     Column("access_delay_ms", units=MILLISECONDS),
     Column("access_jitter_ms", units=MILLISECONDS),
     *(_rate_column(direction) for direction in _RATES.values()),
-    Column("weight", perhaps=("stake", "votes", "voting_power")),
+    Column(
+        "weight",
+        fallbacks=("stake", "voting power", "stake weight", "active stake", "activated stake"),
+        perhaps=("votes",),
+    ),
+    Column("city"),
     Column("operator", fallbacks=("Betreiber", "opérateur"), perhaps=("owner", "company", "provider")),
-    Column("id"),
+    Column("id", fallbacks=("uuid",)),
 )
 _STATION_LAYOUTS: Final = tuple(
     Layout(("id", "name", "latitude_deg", "longitude_deg", "altitude_m", *place), words=("name",))
@@ -209,7 +214,7 @@ def _parse_size_bytes(table: TableFile, cell: str) -> int:
 
 
 def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
-    """Read a file of ground stations with the columns name, latitude_deg, longitude_deg and optional others.
+    """Read a file of ground stations with the columns latitude_deg, longitude_deg and optional others.
 
     Values are not validated here. Columns named in `unused` are skipped with a warning.
     """
@@ -219,6 +224,8 @@ def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
         # A station list may describe its antennas under this name instead of counting them.
         cells = ["".join(cells[place : place + 1]) for line, cells in table.rows() if line > header.line]
         header = header if any(map(table.is_number, cells)) else header.only(header.places.keys() - {"antennas"})
+    if header.places.get("city") == header.places.get("name"):
+        header = header.only(header.places.keys() - {"city"})
     rows = [
         (line, {name: cells[place] for name, place in header.places.items() if place < len(cells) and cells[place]})
         for line, cells in table.below(header)
@@ -234,6 +241,9 @@ def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
             for name, cell in filled.items()
         }
         rates = {_RATES[name]: found.pop(name) for name in _RATES if name in found}
+        if "up" in rates and "uplink" in header.names[header.places["up_mbps"]].lower():
+            found["uplink_mbps"] = rates["up"]  # the word means a host's line as well as a link to a satellite
+        found.setdefault("name", found.get("city") or f"host {len(stations) + 1}")
         stations.append((line, {**found, "gsl_rate_mbps": rates} if rates else {**found}))
     if not stations:
         raise TableError(path, header.line, "has no rows under its header")
@@ -251,25 +261,27 @@ def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
 
 def _default_of(column: str) -> str:
     """Say what a station without a value in `column` gets."""
-    if column in ("id", "operator"):
+    if column == "name":
+        return "the station is named after its city or its row"
+    if column in ("id", "operator", "city"):
         return "the station has none"
     return f"the default of ground_station.{f'gsl_rate_mbps.{_RATES[column]}' if column in _RATES else column} applies"
 
 
-def _number_duplicate_names(path: Path, stations: Iterable[tuple[int, dict[str, object]]]) -> Iterator[str]:
-    """Rename stations that share a name but not a position: the second "Paris" becomes "Paris-2".
-
-    Yield one warning that lists the new names.
-    """
-    known: dict[str, set[tuple[object, object]]] = {}
+def _number_duplicate_names(path: Path, stations: Sequence[tuple[int, dict[str, object]]]) -> Iterator[str]:
+    """Rename stations that share a name: the second "Paris" becomes "Paris-2". Yield one warning with the new names."""
+    taken = {place_key(str(station["name"])) for _, station in stations}
+    numbers = Counter[str]()
     renamed = []
     for line, station in stations:
-        name, there = str(station.get("name", "")), (station.get("latitude_deg"), station.get("longitude_deg"))
-        places = known.setdefault(place_key(name), set())
-        if name and places and there not in places:
-            station["name"] = f"{name}-{len(places) + 1}"
+        name = str(station["name"])
+        key = place_key(name)
+        numbers[key] += 1
+        if name and numbers[key] > 1:
+            while f"{key}-{numbers[key]}" in taken:
+                numbers[key] += 1
+            station["name"] = f"{name}-{numbers[key]}"
             renamed.append(f"that on line {line} is called {station['name']}")
-        places.add(there)
     if renamed:
         more = f", and {len(renamed) - 3} more are numbered" if len(renamed) > 3 else ""
         yield f"{path}: several stations have the same name: {', '.join(renamed[:3])}{more}"
@@ -286,7 +298,7 @@ def _is_total(stations: Sequence[tuple[int, dict[str, object]]]) -> bool:
 
 
 def _station_value(table: TableFile, line: int, column: Column, cell: str, signs: Mapping[str, int]) -> str | float:
-    if column.name in ("name", "operator"):
+    if column.name in ("name", "operator", "city"):
         if is_error(cell):
             raise table.refusal(line, column.name, cell, "a name")
         # Slashes and tildes are separators in the names of endpoints and links.

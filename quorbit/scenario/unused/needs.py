@@ -4,7 +4,7 @@ A key lists them in its annotation, the most basic first, because a warning name
 scenario's `UsedParts`.
 """
 
-from typing import Final
+from typing import Any, Final
 
 from quorbit.consensus.key_roles import Needs
 
@@ -77,6 +77,21 @@ LINKED_STATION: Final = Needs(
     lambda station, used: station.name in used.linked_stations or station.name not in used.stations,
     'at a station that uses no link to a satellite; that takes a constellation, and committee.on = "ground"',
 )
+
+
+def or_as_uplink(need: Needs) -> Needs:
+    """Loosen `need` for a station whose two uplink keys agree, as they do if they come from one column of a table."""
+
+    def acts_somehow(station: Any, used: Any) -> bool:
+        rates = station.gsl_rate_mbps
+        if rates is None or rates.up != station.uplink_mbps:
+            return False
+        as_host = not rates.down and STATION_WITH_REPLICA.holds(station, used) and HOST_RATES.holds(station, used)
+        return bool(as_host or LINKED_STATION.holds(station, used))
+
+    return Needs(lambda station, used: need.holds(station, used) or acts_somehow(station, used), need.otherwise)
+
+
 MASKS: Final = Needs(
     lambda _, used: used.scenario.network.gsl_max_range_km is None,
     "with network.gsl_max_range_km, which replaces all elevation masks; give one",
@@ -97,6 +112,7 @@ def station_without(*keys: str) -> Needs:
     )
 
 
+LISTED_ENDPOINTS: Final = Needs(lambda table, _: not isinstance(table.select, str), "unless committee.select is a list")
 TABLE_WEIGHTS: Final = Needs(
     lambda table, used: not used.stations_give_weights(table),
     "while each of the table's stations has a weight of its own; change ground_station.weight",

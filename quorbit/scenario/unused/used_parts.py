@@ -11,6 +11,7 @@ from typing import Final
 from quorbit.consensus.replica import Dag, ProtocolFacts
 from quorbit.node.external.command import CommandName
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.scenario.cities import find_city
 from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.booking_files import read_bookings
@@ -97,6 +98,8 @@ class UsedParts:
             found.update(station.name for station in scenario.ground_station if not station.fibre_only)
         names = PlaceNames(station.name for station in scenario.ground_station)
         centres = [table.near for table in scenario.committee] + [epochs.near if epochs else None]
+        cities = {each.city_name for each in scenario.ground_station if each.name in found and not each.is_gateway}
+        centres += [city for city in cities if not find_city(city)]  # such a station places `committee.cities`
         return found | {names.find(centre.removeprefix("gs/")) for centre in centres if centre}
 
     @cached_property

@@ -1,0 +1,92 @@
+"""Finds the stake and the uplink of each host, which come from its table or its station."""
+
+from collections import Counter
+from collections.abc import Sequence
+from math import inf
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorbit.node.random_streams import numpy_random, sample_indices
+from quorbit.scenario.models import CommitteeTable, Scenario
+from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
+from quorbit.scenario.network_keys import GroundStationTable
+
+
+class StationHost(NamedTuple):
+    station: GroundStationTable
+    weight: float
+    uplink_mbps: float | None
+
+
+def station_hosts(scenario: Scenario, number: int) -> list[StationHost]:
+    """Return the hosts of a `[[committee]]` table in the order of their replicas; none unless it is on the ground."""
+    table = scenario.committee[number]
+    if table.on not in (GROUND, TERRESTRIAL):
+        return []
+    kind = "gs" if table.on == GROUND else "net"
+    stations = {f"{kind}/{station.name}": station for station in scenario.ground_station}
+    if isinstance(table.select, str):
+        among = [endpoint for endpoint, station in stations.items() if station.has_antenna]
+        count = len(among) if table.select == "all" else min(table.count or len(among), len(among))
+        members = [among[at] for at in select_indices(scenario.seed, f"committee/{number}", table, count, len(among))]
+    else:
+        listed = stations.keys() & table.select
+        members = [endpoint for endpoint in (table.select if table.keep_order else stations) if endpoint in listed]
+    weights = own_values(scenario, members, [table] * len(members), "weight")
+    uplinks = own_values(scenario, members, [table] * len(members), "uplink_mbps")
+    return [StationHost(stations[member], weights[at], uplinks[at]) for at, member in enumerate(members)]
+
+
+def values_of_hosts(scenario: Scenario, hosts: Sequence[StationHost]) -> dict[str, Any]:
+    """Return the keys with which a table gives its replicas the values of `hosts`, in any place."""
+    network = scenario.network
+    uplinks = [host.uplink_mbps for host in hosts]
+    if any(uplinks):  # a list has no gaps
+        usual_mbps = 1e3 * network.terrestrial_rate_gbps if network.terrestrial_rate_of == "host" else inf
+        uplinks = [mbps or usual_mbps for mbps in uplinks]
+    return {"weight": _one_or_each([host.weight for host in hosts]), "uplink_mbps": _one_or_each(uplinks)}
+
+
+def _one_or_each(values: Sequence[float | None]) -> object:
+    return values[0] if len(set(values)) == 1 else tuple(values)
+
+
+def own_values(scenario: Scenario, members: Sequence[str], blocks: Sequence[CommitteeTable], key: str) -> list[Any]:
+    """Return each replica's value of `key`, which is one of `HOST_KEYS`. That of its station wins over its table's.
+
+    `members` has each replica's endpoint, and `blocks` has each replica's `[[committee]]` table.
+    """
+    own = {
+        f"{prefix}/{station.name}": getattr(station, key)
+        for station in scenario.ground_station
+        if getattr(station, key) is not None
+        for prefix in ("gs", "net")
+    }
+    seated, values = Counter[int](), []
+    for member, block in zip(members, blocks, strict=True):
+        value = own.get(member, getattr(block, key))
+        if isinstance(value, tuple):
+            # Replicas are sorted, but values follow a listed `select`. Voters of later epochs repeat the values.
+            is_listed = not isinstance(block.select, str) and member in block.select
+            value = value[block.select.index(member) if is_listed else seated[id(block)] % len(value)]
+        values.append(value)
+        seated[id(block)] += 1
+    return values
+
+
+def select_indices(seed: int, stream: str, block: CommitteeTable, count: int, total: int) -> list[int]:
+    """Pick `count` of `total` endpoints, and return their sorted indices.
+
+    `block.select` says how: evenly spread, stratified, at random, or the first ones. `stream` names the random stream.
+    """
+    if block.select == "spread":
+        return sorted((place * total // count + (block.offset or 0)) % total for place in range(count))
+    seed = seed if block.offset is None else block.offset
+    if block.select == "stratified":
+        edges = np.arange(count + 1) * total // max(count, 1)
+        chosen: list[int] = numpy_random(seed, stream).integers(edges[:-1], edges[1:]).tolist()
+        return chosen
+    if block.select == "random":
+        return sample_indices(seed, stream, count, total)
+    return list(range(count))

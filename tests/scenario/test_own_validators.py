@@ -1,0 +1,96 @@
+"""From a public table of validators to a preset's hosts, and the cities and tables of hosts as names."""
+
+import pytest
+
+from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit.report.stake_rows import stake_rows
+from quorbit.scenario.cities import suggest_city
+from quorbit.world.build import build_world
+from quorbit.world.host_rates import uplinks_gbps
+
+SIX = {"committee.0.count": 6, "committee.0.cities": {"Frankfurt": 2, "New York": 2, "Tokyo": 2}}
+
+
+def world_of(folder, text, chain="cardano", **settings):
+    (folder / "hosts.csv").write_text(text)
+    tables = {"chain": chain, "ground_stations": "hosts.csv", "committee": [{"name": "producers", "select": "all"}]}
+    return build_world(make_scenario(tables, folder=folder, set=settings))
+
+
+@pytest.mark.parametrize(
+    ("text", "names", "weights"),
+    [
+        ("city,lat,lon\nUlm,48,10\nUlm,48,10\nUlm-2,48,10", ["Ulm", "Ulm-3", "Ulm-2"], (1, 1, 1)),
+        ("uuid,latitude,longitude,stake_weight\na,1,2,30\nb,1,2,25", ["host 1", "host 2"], (30, 25)),
+        ("name,weight,long,lat\npool,60,8,50\nrelay,0,4,52", ["pool", "relay"], (60, 0)),
+        ("moniker,lat,lon,Voting Power\nx,1,2,7\n,3,4,9", ["x", "host 2"], (7, 9)),
+        ("name,city,lat,lon,stake\nx,Ulm,1,2,7\n,Rom,3,4,9", ["x", "Rom"], (7, 9)),
+    ],
+)
+def test_a_table_of_validators_becomes_the_hosts_of_a_preset(tmp_path, text, names, weights):
+    world = world_of(tmp_path, text)
+    assert (world.hosts, world.weights) == (tuple(f"net/{name}" for name in names), weights)
+
+
+def test_a_column_gives_each_host_its_uplink(tmp_path):
+    world = world_of(tmp_path, "lat,lon,Uplink (Gbit/s)\n1,2,0.015\n3,4,1")
+    assert (uplinks_gbps(world), world.warnings) == ([0.015, 1], ())
+
+
+@pytest.mark.parametrize(("chain", "other", "why"), [("cosmos_hub", 5, "only a miner"), ("cardano", 0, "ever mined")])
+def test_a_relay_needs_a_chain_with_miners(tmp_path, chain, other, why):
+    with pytest.raises(ScenarioError, match=f"hosts.csv:2.*{why}"):
+        world_of(tmp_path, f"lat,lon,stake\n1,2,0\n3,4,{other}", chain)
+
+
+def test_a_station_of_the_scenario_is_a_city():
+    station = {"name": "Ashburn", "latitude_deg": 39.0, "longitude_deg": -77.5}
+    settings = SIX | {"ground_station": [station], "committee.0.cities": {"Ashburn": 2, "Paris": 1}}
+    world = build_world(load_scenario("cardano", set=settings))
+    assert [each.latitude_deg for each in world.scenario.ground_station if "Ashburn " in each.name] == [39] * 4
+    assert world.warnings == ()
+
+
+def test_the_round_trips_of_a_city_apply_to_its_hosts(tmp_path):
+    file = tmp_path / "trips.csv"
+    file.write_text("source,target,rtt_ms\nFrankfurt,New York,400\nFrankfurt,Tokyo,900\nTokyo,New York,700")
+    world = build_world(load_scenario("cardano", set=SIX | {"network.terrestrial": str(file)}))
+    assert (world.plan.at(0).delay_ns[0] / 1e6).tolist() == [0, 200, 450, 0, 200, 450]
+
+
+@pytest.mark.parametrize(
+    ("target", "replicas"),
+    [("Frankfurt", {0, 3}), ("city/new-york", {1, 4}), ("mine", {6}), ("committee/mine", {6}), (["Tokyo"], {2, 5, 6})],
+)
+def test_a_fault_hits_a_city_or_a_table(target, replicas):
+    mine = {"name": "mine", "on": "terrestrial", "cities": {"Tokyo": 1}}
+    scenario = load_scenario("cardano", set=SIX | {"committee.1": mine, "fault": [{"kind": "crash", "target": target}]})
+    assert build_world(scenario).target(scenario.fault[0].targets).replicas == replicas
+
+
+def test_a_column_gives_each_host_its_city(tmp_path):
+    world = world_of(tmp_path, "name,city,lat,lon\nx,Ulm,1,2\ny,Rom,3,4\nz,Ulm,1,2")
+    assert world.target(["city/Ulm"]).replicas == {0, 2}
+
+
+@pytest.mark.parametrize(
+    ("target", "hint"), [("city/Lima", "Frankfurt"), ("committee/producer", "producers"), ("net/Tokyo", "city/Tokyo")]
+)
+def test_a_wrong_target_gets_a_hint(target, hint):
+    with pytest.raises(ScenarioError, match=hint):
+        load_scenario("cardano", set=SIX | {"fault": [{"kind": "crash", "target": target}]})
+
+
+def test_only_a_misspelt_city_gets_a_suggestion():
+    assert [name for name in ("Hamburg", "Ashburn", "Munich", "Lyon", "Nuremberg") if suggest_city(name)] == []
+    for written, meant in {"Tokio": "tokyo", "Amsterdan": "amsterdam", "Frankfurt am Main": "frankfurt"}.items():
+        assert meant in suggest_city(written)
+
+
+def test_the_summary_says_who_got_what_stake():
+    dealt = {"cities": {"Frankfurt": 3, "Sydney": 2, "Tokyo": 2}, "weight": [30, 25, 20, 10, 5, 5, 5]}
+    tables = [{"on": "terrestrial", **dealt}, {"name": "new", "on": "terrestrial", "cities": {"Lima": 4}, "weight": 25}]
+    assert dict(stake_rows(simulate(make_scenario({"duration_s": 1, "committee": tables})))) == {
+        "Stake by table": "table 0 50 %, new 50 %",
+        "Stake by city": "Frankfurt 22.5 %, Sydney 15 %, Tokyo 12.5 %",
+    }
