@@ -94,9 +94,12 @@ def compare(
         bool,
         typer.Option(
             "--worlds",
-            help="Compare one committee on three networks: over fibre, relayed by satellites, and in orbit.",
+            help="Move a chain to orbit, and compare: on Starlink, or with the scenario's own satellites.",
         ),
     ] = False,
+    share: Annotated[
+        float | None, typer.Option(metavar="S", help="With --worlds: move only this share of the stake, such as 0.3.")
+    ] = None,
     repeat: Repeat = None,
     until: Until = None,
     metric: MetricKey = None,
@@ -115,6 +118,10 @@ def compare(
     options = StudyRunOptions(workers, scheduler, out, form)
     check_form(form)
     stored = [(resolve_run_folder(path) / "result.json").is_file() for path in what]
+    if share is not None:
+        if not (worlds and 0 < share <= 1):
+            raise typer.BadParameter("needs --worlds, and a number above 0 and at most 1", param_hint="--share")
+        given["share"] = share
     if worlds:
         if len(what) > 1 or any(stored):
             raise typer.BadParameter("takes one scenario", param_hint="--worlds")

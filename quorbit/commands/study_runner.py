@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING, Final
 
 import typer
 
+from quorbit.atomic_files import write_atomically
 from quorbit.commands.forecasts import StudyForecast
 from quorbit.commands.progress import ProgressLine, eta_text
+from quorbit.commands.run_folder import import_matplotlib
 from quorbit.commands.terminal import (
     DONE,
     FAILED,
@@ -73,6 +75,7 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
     If Ctrl-C interrupts the study, the findings cover the repetitions that were completed.
     """
     from quorbit.study.comparison import Comparison
+    from quorbit.study.sentences.orbit_verdict import MOVE
 
     study, sweep = plan.study, plan.sweep
     if (runs := study.repeat * len(sweep.variants)) > MOST_RUNS:
@@ -126,11 +129,23 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
             print_comparison(findings, options.form)
         finally:  # store the results even if stdout is a closed pipe
             _store_study(folder, findings, jobs, rows)
-            if options.page_hint:
+            if options.page_hint and any(note.kind == MOVE for note in plan.notes):
+                _write_page(folder, findings)
+            elif options.page_hint:
                 print(f"runs in {folder}; as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
     ending = f"stopped by Ctrl-C after {findings.repetitions} repetitions; the same command resumes"
     warn(filter(None, (ending * stopped, short)))
     return INTERRUPTED if stopped else DONE if findings.has_values else FAILED
+
+
+def _write_page(folder: Path, findings: "Findings") -> None:
+    import_matplotlib()
+    from quorbit.study.study_page import study_page
+
+    file = folder / "report.html"
+    with report_write_errors(file, "--out"):
+        write_atomically(file, study_page(findings))
+    print(f"runs in {folder}; page with a figure: {file}", file=sys.stderr)
 
 
 def _describe_shortfall(comparison: "Comparison", until: float) -> str:

@@ -19,6 +19,7 @@ from quorbit.study.paces import PACES
 from quorbit.study.row import Row
 from quorbit.study.sensitivity.effects import add_sensitivity
 from quorbit.study.sentences.answer import describe_mining_interval, describe_scope, write_answer
+from quorbit.study.sentences.orbit_verdict import MOVE, STILL
 from quorbit.study.units import DisplayUnit
 
 _DESCRIPTION: Final = (
@@ -68,7 +69,7 @@ def reanalyse(stored: Findings, rows: Sequence[Row], metrics: Sequence[str] = ()
     if x and stored.changes:
         raise ValueError(f"{x}: a sensitivity study has its changes as rows, and no other x axis")
     columns = name_columns(metrics) if metrics else {name: each.metric for name, each in stored.columns.items()}
-    notes = [caveat for caveat in stored.caveats if caveat.kind in ("programs", "knee", "model", PACES)]
+    notes = [caveat for caveat in stored.caveats if caveat.kind in ("programs", "knee", "model", PACES, MOVE, STILL)]
     metric, x = metrics[0] if metrics else stored.metric, x or (stored.x.metric if stored.x else "")
     found = analyse(rows, metric, stored.over, stored.design, columns, x=x, notes=notes)
     description: dict[str, Any] = {name: getattr(stored, name) for name in _DESCRIPTION}

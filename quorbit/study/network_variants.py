@@ -1,4 +1,4 @@
-"""Builds the three versions of a scenario that the option `--worlds` compares.
+"""Builds the three versions of a scenario with satellites that the option `--worlds` compares.
 
 The replicas are in cities connected by fibre, in cities connected through satellites, or on the satellites themselves.
 """
@@ -13,10 +13,11 @@ from quorbit.escaping import command_line
 from quorbit.network.space.ground import positions_itrs_km
 from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.cities import ALL_CITIES, cities
+from quorbit.scenario.host_values import values_of_hosts
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
+from quorbit.study.host_moves import PLACE_TARGETS, seats_of, with_faults_on_hosts
 from quorbit.world.build import constellation_of
 from quorbit.world.network_objects import stations_of
-from quorbit.world.replica_placement import choose_members, weights_of
 
 
 def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]]:
@@ -26,9 +27,7 @@ def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]
     not at ground stations, or if it has too few satellites.
     """
     if not scenario.shell:
-        raise ValueError(
-            "--worlds needs a [[shell]] of satellites and a committee of stations, as in ground_relay_pbft"
-        )
+        raise ValueError("--worlds needs satellites in all variants, or in none")
     places = Places(scenario)
     if any(block.on not in (GROUND, TERRESTRIAL) for block in scenario.committee):
         stations = places.population(CommitteeTable(on=GROUND)) or 0
@@ -54,7 +53,18 @@ def over_fibre(scenario: Scenario) -> Scenario:
 
 def relayed(scenario: Scenario) -> Scenario:
     """Return a copy of the scenario whose replicas stay at their ground stations, but talk through satellites."""
-    return _reattach_stations(scenario, GROUND)
+    hosts = {seat.host.station.name: seat.host.station for seat in seats_of(scenario)}
+    if scenario.real_chain is None and not any(station.fibre_only for station in hosts.values()):
+        return _reattach_stations(scenario, GROUND)
+    # These hosts would stay on their fibre, so each gets a dish in its place.
+    dish = {"fibre_only": False, "fibre": False}
+    stations = [each.model_copy(update=dish) if each.name in hosts else each for each in scenario.ground_station]
+    at_dish = {f"net/{name}": f"gs/{name}" for name in hosts}
+    clients = [each.model_copy(update={"at": at_dish.get(each.at, each.at)}) for each in scenario.client]
+    needs_fibre = bool(scenario.follower) or any(client.at.startswith("net/") for client in clients)
+    network = scenario.network.model_copy(update={"hybrid": scenario.network.hybrid and needs_fibre})
+    moved = _reattach_stations(_with_moving_faults(scenario), GROUND)
+    return moved.model_copy(update={"ground_station": tuple(stations), "client": tuple(clients), "network": network})
 
 
 def in_orbit(scenario: Scenario) -> Scenario:
@@ -64,22 +74,28 @@ def in_orbit(scenario: Scenario) -> Scenario:
     """
     constellation = constellation_of(scenario)
     assert constellation is not None, "a scenario with three worlds has satellites"
-    members, blocks, _ = choose_members(relayed(scenario), constellation)
-    stations = stations_of(scenario)
-    names = [f"gs/{station.name}" for station in stations]
-    ground_km = positions_itrs_km(stations)[[names.index(endpoint) for endpoint in members]]
+    seats, stations = seats_of(scenario), stations_of(scenario)
+    names = [station.name for station in stations]
+    ground_km = positions_itrs_km(stations)[[names.index(seat.host.station.name) for seat in seats]]
     satellites_km = constellation.positions_itrs_km(0.0)
     taken: list[int] = []
     for place_km in ground_km:
         range_km = np.linalg.norm(satellites_km - place_km, axis=1)
         range_km[taken] = np.inf
         taken.append(int(np.nanargmin(range_km)))
-    endpoints = [constellation.endpoints[satellite] for satellite in taken]
-    committee = tuple(
-        CommitteeTable(on=endpoint.split("/")[1], select=(endpoint,), weight=weight)
-        for endpoint, weight in zip(endpoints, weights_of(scenario, members, blocks), strict=True)
-    )
-    return scenario.model_copy(update={"committee": committee})
+    committee = []
+    for number, table in enumerate(scenario.committee):
+        own = [seat for seat in seats if seat.table == number]
+        select = tuple(constellation.endpoints[taken[seat.replica]] for seat in own)
+        shells = tuple(dict.fromkeys(endpoint.split("/")[1] for endpoint in select))
+        place = {"on": shells, "select": select, "keep_order": True, "count": None, "offset": None}
+        committee.append(table.model_copy(update=place | values_of_hosts(scenario, [seat.host for seat in own])))
+    return _with_moving_faults(scenario).model_copy(update={"committee": tuple(committee)})
+
+
+def _with_moving_faults(scenario: Scenario) -> Scenario:
+    """Let faults follow the hosts of a city. In a real chain, the name of a station also means its host."""
+    return with_faults_on_hosts(scenario, seats_of(scenario), PLACE_TARGETS if scenario.real_chain else ("city",))
 
 
 def _reattach_stations(scenario: Scenario, place: str) -> Scenario:

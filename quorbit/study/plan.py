@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
@@ -16,6 +17,7 @@ from quorbit.node.external.command import Command, command_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.name_lookup import shells_of
+from quorbit.study import orbit_study
 from quorbit.study.analysis import analyse, name_columns, note_programs
 from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
@@ -176,13 +178,22 @@ def _plan(path: Path, merged: MergedStudy, given: Mapping[str, Any]) -> Plan:
     variants = {one.name: merged.scenario_of(one) for one in chosen}
     refuse_programs(variants.values())
     name, design = path.stem, design_of(chosen, study.labels, variants.values())
+    has_satellites = any(scenario.shell for scenario in variants.values())
+    if study.share is not None and (has_satellites or not study.worlds):
+        raise ValueError("--share moves hosts to Starlink, so it needs --worlds and a scenario without satellites")
     if study.sensitivity:
         return _plan_sensitivity(path, merged, given, variants, design)
     if study.saturate:
         name += "-saturation" if "saturate" in given else ""
         check_saturable(list(variants.values()), design, study.x)
-    if study.worlds:
-        name += "-worlds" if "worlds" in given else ""  # a study in a file has a name of its own
+    name += "-worlds" if "worlds" in given else ""  # a study in a file has a name of its own
+    notes: list[Caveat] = []
+    if study.worlds and not has_satellites:
+        first = next(iter(variants.values()))
+        sweep, design = _cross_with_starlink(merged, variants, design)
+        notes += orbit_study.note_move(first, study.share)
+        study = orbit_study.with_defaults(study, first, has_repeat="repeat" in given or study.scenario != str(path))
+    elif study.worlds:
         sweep, design = _cross_with_worlds(variants, design, study.over)
     else:
         sweep = Sweep.of(variants, study.over)
@@ -190,7 +201,8 @@ def _plan(path: Path, merged: MergedStudy, given: Mapping[str, Any]) -> Plan:
         design = design.with_main(study.x)
     varied = {key for one in chosen for key, _ in one.values}
     unlabelled = [f"{path}: labels: {key} is not varied" for key in study.labels if key not in varied]
-    return Plan(name, study, sweep, design, [*unread_warnings(path), *merged.unused(given, sweep.over), *unlabelled])
+    warnings = [*unread_warnings(path), *merged.unused(given, sweep.over), *unlabelled]
+    return Plan(name, study, sweep, design, warnings, notes=notes)
 
 
 def _plan_sensitivity(
@@ -235,9 +247,27 @@ def refuse_programs(scenarios: Iterable[Scenario]) -> None:
 def _cross_with_worlds(variants: Mapping[str, Scenario], design: Design, over: Sequence[str]) -> tuple[Sweep, Design]:
     """Combine every variant with the three networks of `--worlds`: fibre, satellite relay and replicas in orbit."""
     worlds = worlds_of(next(iter(variants.values())))
+    grid, design = _grid_of(worlds, variants, design)
+    scenarios = {each: variants[variant] for each, (variant, _) in grid.items()}
+    return Sweep.of(scenarios, over, {each: worlds[world] for each, (_, world) in grid.items()}), design
+
+
+def _cross_with_starlink(merged: MergedStudy, variants: Mapping[str, Scenario], design: Design) -> tuple[Sweep, Design]:
+    """Combine every variant with the ground and the two models of Starlink."""
+    study, chosen = merged.study, {one.name: one for one in merged.variants()}
+    for scenario in variants.values():
+        orbit_study.check_movable(scenario, study.share)
+    grid, design = _grid_of(orbit_study.CONSTELLATIONS, variants, design)
+    scenarios = {each: orbit_study.load_world(merged, chosen[one], world) for each, (one, world) in grid.items()}
+    finish = partial(orbit_study.finish_move, share=study.share)
+    return Sweep.of(scenarios, study.over, dict.fromkeys(grid, finish)), design
+
+
+def _grid_of(
+    worlds: Iterable[str], variants: Mapping[str, Scenario], design: Design
+) -> tuple[dict[str, tuple[str, str]], Design]:
+    """Return each (variant, world) by its name, and their design."""
     alone = len(variants) == 1
     # Variants of one world follow each other, so that they can share its network.
     grid = {world if alone else f"{variant} {world}": (variant, world) for world in worlds for variant in variants}
-    scenarios = {each: variants[variant] for each, (variant, _) in grid.items()}
-    sweep = Sweep.of(scenarios, over, {each: worlds[world] for each, (_, world) in grid.items()})
-    return sweep, Design.of_names(grid, "Network") if alone else design.crossed("Network", grid).with_main()
+    return grid, Design.of_names(grid, "Network") if alone else design.crossed("Network", grid).with_main()

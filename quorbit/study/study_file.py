@@ -53,7 +53,10 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     sensitivity: bool = False
     """Change one assumption at a time, and show which changes move the answer."""
     worlds: bool = False
-    """Run every variant on three networks: over fibre, relayed by satellites, and in orbit."""
+    """Run every variant on three networks: over fibre, relayed by satellites, and in orbit. A scenario without
+    satellites runs on the ground and on both models of Starlink."""
+    share: Annotated[float, msgspec.Meta(gt=0, le=1)] | None = None
+    """With `worlds`, the share of the stake that moves to Starlink. The default moves all hosts."""
     over: tuple[str, ...] = ()
     """The random inputs that repetitions vary. The default is all that apply to the scenario."""
     x: str = ""
@@ -77,6 +80,7 @@ _FORMS: Final = {
     "repeat": "an integer, at least 1",
     "over": 'a list such as ["start", "leader"]',
     "variants": 'a table of lists, such as "Slow links" = ["network.isl_rate_gbps=1"]',
+    "share": "a number above 0 and at most 1",
     "until": "a percentage above 0, without its sign",
     **dict.fromkeys(("question", "metric", "x"), "text in quotes"),
     **dict.fromkeys(("labels", "columns", "aliases"), "a table of texts"),

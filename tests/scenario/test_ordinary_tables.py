@@ -131,7 +131,7 @@ def test_stations_of_hypatia_have_no_header(write):
 def test_places_of_one_name_are_numbered(write):
     file = write("name,lat,lon\nHyderabad,17.4,78.5\nLima,-12,-77\nHyderabad,25.4,68.4\nLima,-12,-77\n")
     read = read_stations(file)
-    assert [table["name"] for _, table in read.tables] == ["Hyderabad", "Lima", "Hyderabad-2", "Lima"]
+    assert [table["name"] for _, table in read.tables] == ["Hyderabad", "Lima", "Hyderabad-2", "Lima-2"]
     assert read.warnings == (f"{file}: several stations have the same name: that on line 4 is called Hyderabad-2",)
 
 

@@ -35,6 +35,7 @@ def test_a_table_of_validators_becomes_the_hosts_of_a_preset(tmp_path, text, nam
 def test_a_column_gives_each_host_its_uplink(tmp_path):
     world = world_of(tmp_path, "lat,lon,Uplink (Gbit/s)\n1,2,0.015\n3,4,1")
     assert (uplinks_gbps(world), world.warnings) == ([0.015, 1], ())
+    assert world.scenario.ground_station[0].gsl_rate_mbps.up == 15
 
 
 @pytest.mark.parametrize(("chain", "other", "why"), [("cosmos_hub", 5, "only a miner"), ("cardano", 0, "ever mined")])

@@ -32,13 +32,8 @@ def test_names_with_blanks_are_endpoints_and_targets(cities):
     assert world.endpoint("new york") == world.endpoint("net/new-york") == "net/New York"
 
 
-def test_the_name_of_a_station_alone_is_no_target(cities):
-    fault = {"kind": "outage", "target": "new york"}
-    with pytest.raises(ScenarioError, match=r'"new york" matches nothing, did you mean "net/New York"\?$'):
-        scenario(cities, fault=[fault])
-    shell = {"planes": 1, "satellites_per_plane": 3, "altitude_km": 700, "inclination_deg": 50}
-    with pytest.raises(ScenarioError, match=r'did you mean "gs/New York"\?$'):
-        scenario(cities, fault=[fault], shell=[shell])
+def test_the_name_of_a_station_alone_is_its_city(cities):
+    assert scenario(cities, fault=[{"kind": "outage", "target": "new york"}]).fault[0].target == "city/new york"
 
 
 def test_slashes_in_a_list_of_places_are_hyphens(tmp_path):

@@ -67,7 +67,7 @@ def collection(*features, **more):
         ("alt_km", "154 m", "altitude_m", 154),
         ("access_delay_s", "0.02", "access_delay_ms", 20),
         ("Access jitter (µs)", "500", "access_jitter_ms", 0.5),
-        ("Uplink (Gbit/s)", "0.1", "gsl_rate_mbps", {"up": 100}),
+        ("Upload (Gbit/s)", "0.1", "gsl_rate_mbps", {"up": 100}),
         ("down (MB/s)", "10", "gsl_rate_mbps", {"down": 80}),
     ],
 )

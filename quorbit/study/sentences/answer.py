@@ -20,6 +20,7 @@ from quorbit.study.paces import PACES
 from quorbit.study.repetition import CAN_VARY
 from quorbit.study.row import Row
 from quorbit.study.sentences.main_results import compare_across, describe_ranking, describe_trends
+from quorbit.study.sentences.orbit_verdict import describe_move
 from quorbit.study.sentences.wording import Writer
 from quorbit.time_units import format_duration
 
@@ -54,11 +55,12 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
     """
     writer = Writer(comparison)
     opening, following = describe_outcomes(writer)
-    main, *further = _describe_results(writer)
+    moved = describe_move(writer, notes)
+    main, *further = moved or _describe_results(writer)
     offered = [
         *opening,
         Sentence(Importance.ESSENTIAL, main),
-        *(Sentence(Importance.COMPARISON, text) for text in further),
+        *(Sentence(Importance.ESSENTIAL if moved else Importance.COMPARISON, text) for text in further),
         *following,
         *_mention_timers(writer),
         *(Sentence(Importance.ESSENTIAL, note.text) for note in notes if note.kind == PACES),

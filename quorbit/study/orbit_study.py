@@ -1,0 +1,130 @@
+"""Plans `--worlds` for a chain without satellites: the ground against both models of Starlink."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import inf
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorbit.consensus.replica import Checkpoints
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.scenario import Scenario
+from quorbit.scenario.files.data_files import read_rtts
+from quorbit.scenario.name_lookup import TERRESTRIAL
+from quorbit.scenario.unused.keys import excuse, unused_keys
+from quorbit.study.design import join_words
+from quorbit.study.findings import Caveat
+from quorbit.study.host_moves import PLACE_TARGETS, gateways_of, has_rates_per_message, move_hosts
+from quorbit.study.sentences.orbit_verdict import (
+    COUNTED_STALE,
+    FILED,
+    FINALITY,
+    FLOWN,
+    MOVE,
+    ON_GROUND,
+    PREDICTED_STALE,
+    PROPAGATION,
+    STILL,
+    STILL_BIAS,
+    WRONG_VOTES,
+)
+from quorbit.study.study_file import Study
+from quorbit.study.study_options import MergedStudy
+from quorbit.study.variants import Variant
+
+CONSTELLATIONS: Final = {ON_GROUND: "", FILED: "starlink", FLOWN: "starlink_2026"}
+ORBIT_REPEAT: Final = 6
+STILL_FROM_S: Final = 60
+"""In longer runs, finding new links and routes would take most of the time."""
+_MOTION: Final = ("update_interval_s", "reconfiguration_interval_s")
+
+
+def load_world(merged: MergedStudy, variant: Variant, world: str) -> Scenario:
+    """Load a variant with the satellites of `world`. Its hosts are still on the ground."""
+    if not CONSTELLATIONS[world]:
+        return merged.scenario_of(variant)
+    scenario = merged.scenario_of(variant, [f"constellation={CONSTELLATIONS[world]}"])
+    if stands_still(scenario):
+        return scenario.model_copy(update={"network": scenario.network.model_copy(update=dict.fromkeys(_MOTION, inf))})
+    return scenario
+
+
+def finish_move(scenario: Scenario, share: float | None) -> Scenario:
+    """Move the hosts of one repetition. The keys that the move itself leaves unused get no warning."""
+    moved = move_hosts(scenario, share)
+    return excuse(moved, unused_keys(moved).keys() - unused_keys(scenario).keys())
+
+
+def stands_still(scenario: Scenario) -> bool:
+    return scenario.duration_s > STILL_FROM_S and scenario.network.model_fields_set.isdisjoint(_MOTION)
+
+
+def check_movable(scenario: Scenario, share: float | None) -> None:
+    """Raise ValueError if more than the places would differ between the worlds."""
+    network = scenario.network
+    if any(table.on != TERRESTRIAL for table in scenario.committee):
+        raise ValueError('--worlds needs hosts with places, such as on = "terrestrial" and cities = { Tokyo = 4 }')
+    fixed = ("link", "ground", *(PLACE_TARGETS if scenario.consensus.epochs else ()))
+    for target in (target for fault in scenario.active_faults for target in fault.targets):
+        if target.partition("/")[0] in fixed:
+            raise ValueError(f"--worlds cannot take the fault at {target} into orbit; name replicas instead")
+    numbered = network.rules(GossipRules).peers_file or any(client.replica is not None for client in scenario.client)
+    if share is not None and (numbered or scenario.consensus.epochs):
+        raise ValueError("--share renumbers the replicas; leave out epochs, peers_file and replicas in client.to")
+    if isinstance(network.terrestrial, Path):
+        matrix, gateways = read_rtts(network.terrestrial), gateways_of(scenario, share)
+        if lacking := [each.city_name for each in gateways if not matrix.label_of(each.name, each.id, each.city_name)]:
+            raise ValueError(
+                f"{network.terrestrial.name} has no round-trip times for the gateways in {join_words(lacking)};"
+                " add them, or use --set network.terrestrial=fibre"
+            )
+
+
+def with_defaults(study: Study, scenario: Scenario, *, has_repeat: bool) -> Study:
+    """Fill in the question, the metrics and the number of repetitions, unless the user has chosen them."""
+    name = "the chain" if scenario.real_chain is None else scenario.real_chain.name
+    where = "in orbit" if study.share is None else f"with {100 * study.share:g} % of its stake in orbit"
+    has_metrics = study.metric or study.metrics or study.columns or study.saturate
+    return replace(
+        study,
+        question=study.question or f"Would {name} be faster {where}?",
+        metrics=study.metrics if has_metrics else _choose_metrics(scenario),
+        repeat=study.repeat if has_repeat else ORBIT_REPEAT,
+    )
+
+
+def _choose_metrics(scenario: Scenario) -> tuple[str, ...]:
+    """Return the metrics to show. The first decides, which finality cannot where the clock sets it."""
+    facts = load_protocol(scenario.consensus.protocol).facts
+    if facts.reverts:
+        is_predicted = any(table.name for table in scenario.committee) and not scenario.active_faults
+        return (PROPAGATION, PREDICTED_STALE if is_predicted else COUNTED_STALE, FINALITY)
+    if isinstance(facts.shape, Checkpoints):
+        return (PROPAGATION, COUNTED_STALE, WRONG_VOTES, FINALITY)
+    return (FINALITY, PROPAGATION, COUNTED_STALE)
+
+
+def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
+    """Yield what the comparison assumes."""
+    text = "Each repetition draws the satellites" + ("." if share is None else ", and which hosts move.")
+    if scenario.network.limits_hosts:
+        text += " Hosts keep their stakes, uplinks, processors and parameters."
+    elif has_rates_per_message(scenario):
+        text += " Hosts keep their stakes, processors and parameters, and lasers get the fibre's rate."
+    else:
+        text += ' Hosts keep their stakes, processors and parameters, but model = "links" has only rates of links.'
+    if gateways := gateways_of(scenario, share):
+        text += f" Gateways in {join_words([each.city_name for each in gateways])} join the satellites to the fibre."
+    yield Caveat(MOVE, [], "", text, marked=False)
+    if stands_still(scenario):
+        text = (
+            "Satellites stand still during a run, so there are no handovers. That makes the filed model up to"
+            f" {100 * STILL_BIAS:g} % too fast; --set network.update_interval_s=1 lets them move."
+        )
+        yield Caveat(STILL, [], "", text, marked=False)
+    if scenario.real_chain is not None and scenario.real_chain.validation:
+        yield Caveat("model", [], "", " ".join(scenario.real_chain.validation.split()), marked=False)
