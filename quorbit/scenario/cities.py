@@ -14,6 +14,8 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 
 ALL_CITIES: Final = "cities"
 """The value of `ground_stations` that stands for the whole table."""
+GATEWAYS: Final = ("New York", "San Francisco", "Frankfurt", "Singapore", "Tokyo", "Sydney")
+"""The gateways that studies assume: one in each region in which the presets have hosts."""
 _MISSPELT: Final = 0.8
 """The likeness from which a name counts as misspelt, as Tokio does. Names of different cities often reach 0.7."""
 _NAMED_ONLY: Final = {

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorbit.node.random_streams import numpy_random, sample_indices
+from quorbit.node.random_streams import numpy_random, python_random, sample_indices
 from quorbit.scenario.models import CommitteeTable, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
@@ -76,7 +76,7 @@ def own_values(scenario: Scenario, members: Sequence[str], blocks: Sequence[Comm
 
 
 def select_indices(seed: int, stream: str, block: CommitteeTable, count: int, total: int) -> list[int]:
-    """Pick `count` of `total` endpoints, and return their sorted indices.
+    """Pick `count` of `total` endpoints, and return their indices, which are sorted without `keep_order`.
 
     `block.select` says how: evenly spread, stratified, at random, or the first ones. `stream` names the random stream.
     """
@@ -87,6 +87,8 @@ def select_indices(seed: int, stream: str, block: CommitteeTable, count: int, to
         edges = np.arange(count + 1) * total // max(count, 1)
         chosen: list[int] = numpy_random(seed, stream).integers(edges[:-1], edges[1:]).tolist()
         return chosen
+    if block.select == "random" and block.keep_order:
+        return python_random(seed, stream).sample(range(total), count)
     if block.select == "random":
         return sample_indices(seed, stream, count, total)
     return list(range(count))

@@ -159,6 +159,7 @@ def _build(
     load_with = partial(_build, deepcopy(tables) if settings else {}, folder, sources=sources, to_run=to_run)
     layers = _merge(tables, folder, settings, sources)
     placed = layers.overrides
+    station_tables = len(stations) if _is_list(stations := tables.get("ground_station")) else 0
     shells = name_shells(tables)
     expand_all_shells([*tables_at(tables, "committee"), *tables_at(tables, "follower")], shells)
     _fill_in_contact_defaults(tables, folder)
@@ -185,6 +186,7 @@ def _build(
         overrides=placed,
         tables=station_lines,
         warnings=(*warnings, *command.warnings, *layers.warnings),
+        station_tables=station_tables,
         written=layers.written(),
         base=layers.base,
         inherited=frozenset(layers.inherited),

@@ -67,6 +67,8 @@ class Sources:
     overrides: Mapping[KeyPath, str] = field(default_factory=dict)
     tables: Mapping[KeyPath, tuple[Path, int]] = field(default_factory=dict)
     warnings: tuple[str, ...] = ()
+    station_tables: int = 0
+    """The number of `[[ground_station]]` tables before loading added those of lists and cities."""
     written: frozenset[KeyPath] = frozenset()
     """The keys that the user has written, as opposed to those that are inherited or filled in."""
     base: str = ""

@@ -169,10 +169,11 @@ class CommitteeTable(Table):
     of `count` equal parts of their order. random: `count` random endpoints. first: the first `count`. plane:N: all
     satellites of orbital plane N. compact: the satellite that is nearest to `near` at the start, and those with the
     shortest route delays from it. Or a list of endpoints."""
-    keep_order: Annotated[
-        Flag | None, Label("Replicas in the listed order"), Refines("Placement"), needs.LISTED_ENDPOINTS
-    ] = None
-    """If true, the replicas of a list in `select` are numbered in its order, and not in that of their endpoints."""
+    keep_order: Annotated[Flag | None, Label("Replicas in the listed order"), Refines("Placement"), needs.OWN_ORDER] = (
+        None
+    )
+    """If true, replicas are numbered in the order of a list in `select`, or in that in which "random" draws them.
+    Otherwise they follow the order of their endpoints, so that the first weights go to the first planes."""
     cities: Annotated[CityShares | None, Label("Cities of the replicas"), Varied("Places")] = None
     """Known cities, or the scenario's own stations, with their shares of the replicas, in place of `select`, such as
     { Frankfurt = 3, Tokyo = 1 }. The cities take turns, so a list of weights is dealt to them in turn. Each

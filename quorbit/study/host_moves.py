@@ -7,14 +7,13 @@ from typing import Any, Final, NamedTuple
 
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import CommitteeTable, Scenario
-from quorbit.scenario.cities import find_city
+from quorbit.scenario.cities import GATEWAYS, find_city
 from quorbit.scenario.host_values import StationHost, station_hosts, values_of_hosts
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.place_names import city_key
 from quorbit.world.replica_placement import choose_followers
 
-GATEWAYS: Final = ("New York", "San Francisco", "Frankfurt", "Singapore", "Tokyo", "Sydney")
 MOVED: Final = "_moved"
 """The end of the name of a table that has the moved hosts of another."""
 PLACE_TARGETS: Final = ("net", "gs", "city", "operator")
@@ -76,13 +75,13 @@ def draw_movers(scenario: Scenario, share: float) -> set[int]:
 
 def _keys_of_part(scenario: Scenario, hosts: Sequence[StationHost], *, in_orbit: bool) -> dict[str, Any]:
     network = scenario.network
-    place: dict[str, Any] = {"select": tuple(f"net/{host.station.name}" for host in hosts), "keep_order": True}
+    place: dict[str, Any] = {"select": tuple(f"net/{host.station.name}" for host in hosts)}
     if in_orbit:
-        place = {"on": tuple(shell.name for shell in scenario.shell), "select": "random", "keep_order": None}
+        place = {"on": tuple(shell.name for shell in scenario.shell), "select": "random"}
         if network.limits_hosts and network.terrestrial_rate_of == "link":  # on the ground, the fibre is the uplink
             most_mbps = 1e3 * network.terrestrial_rate_gbps
             hosts = [host._replace(uplink_mbps=min(host.uplink_mbps or most_mbps, most_mbps)) for host in hosts]
-    return {**place, "count": len(hosts), "offset": None, **values_of_hosts(scenario, hosts)}
+    return {**place, "keep_order": True, "count": len(hosts), "offset": None, **values_of_hosts(scenario, hosts)}
 
 
 def _network_in_orbit(scenario: Scenario, share: float | None) -> dict[str, Any]:

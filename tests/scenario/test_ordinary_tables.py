@@ -132,7 +132,8 @@ def test_places_of_one_name_are_numbered(write):
     file = write("name,lat,lon\nHyderabad,17.4,78.5\nLima,-12,-77\nHyderabad,25.4,68.4\nLima,-12,-77\n")
     read = read_stations(file)
     assert [table["name"] for _, table in read.tables] == ["Hyderabad", "Lima", "Hyderabad-2", "Lima-2"]
-    assert read.warnings == (f"{file}: several stations have the same name: that on line 4 is called Hyderabad-2",)
+    renamed = "that on line 4 is called Hyderabad-2, that on line 5 is called Lima-2"
+    assert read.warnings == (f"{file}: several stations have the same name: {renamed}",)
 
 
 def test_a_column_that_may_be_a_slip_is_named(write):

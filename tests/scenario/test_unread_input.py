@@ -97,7 +97,7 @@ def test_a_hint_keeps_the_unit_of_a_misspelt_column(write):
 @pytest.mark.parametrize(
     ("read", "text", "names"),
     [
-        (read_stations, "name,city,lat,lon,status,\na,b,1,2,up,x\n", ["city", "status", "column 6"]),
+        (read_stations, "name,country,lat,lon,status,\na,b,1,2,up,x\n", ["country", "status", "column 6"]),
         (read_delays, "source,target,one_way_ms,loss,bandwidth_mbps\na,b,1,0,9\n", ["loss", "bandwidth_mbps"]),
         (read_delays, "source,target,start_s,end_s,one_way_ms\na,b,60,90,1\n", ["start_s", "end_s"]),
         (read_delays, "from,to,one_way_ms,rtt_ms,p90_ms,p99_ms\na,b,1,3,2,4\n", ["rtt_ms", "p99_ms"]),

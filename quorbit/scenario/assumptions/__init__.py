@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from quorbit.scenario.assumptions import broadcasts, network, protocol, replicas
+from quorbit.scenario.assumptions import broadcasts, network, protocol, real_chains, replicas
 from quorbit.scenario.assumptions.alternatives import (
     Assumption,
 )
@@ -23,12 +23,14 @@ TOPICS: Final[Mapping[str, Callable[[Scenario], Assumption | None]]] = {
     "Forwarding": network.forwarding,
     "Antennas": network.antennas,
     "Access delay": network.access_delay,
+    "Gateways": real_chains.gateways,
     "Dishes": network.dishes,
     "Passes": network.passes,
     "Queues": network.queues,
     "Transport": network.connections,
     "Packet loss": network.packet_loss,
     "Broadcasts": broadcasts.broadcasts,
+    "Compact blocks": broadcasts.compact_blocks,
     "Block checks": broadcasts.block_checks,
     "Phasing": network.phasing,
     "Laser layout": network.laser_layout,
@@ -37,6 +39,9 @@ TOPICS: Final[Mapping[str, Callable[[Scenario], Assumption | None]]] = {
     "Byzantine satellites": replicas.byzantine_relays,
     "Placement": replicas.placement,
     "Places": replicas.places,
+    "Cities": real_chains.host_cities,
+    "Hosts": real_chains.hosts,
+    "Stakes": real_chains.stakes,
     "Processors": replicas.processors,
     "Block size": replicas.block_size,
     "Pacing": protocol.pacing,

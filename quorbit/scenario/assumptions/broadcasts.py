@@ -43,6 +43,20 @@ def broadcasts(scenario: Scenario) -> Assumption:
     return Assumption(f"{_DISSEMINATIONS[network.dissemination]}.", "network.dissemination", others)
 
 
+def compact_blocks(scenario: Scenario) -> Assumption | None:
+    compact, key = scenario.network.compact, "network.compact"
+    if not compact.enabled:
+        return None
+    smaller = [f"workload.transaction_bytes={max(1, scenario.workload.transaction_bytes // 2)}"]
+    others = [Alternative("transactions of half the size", smaller, "A compact block has a reference to each.")]
+    if compact.misses:
+        missing = ",".join(f"{min(1, 2 * share):g}" for share in compact.missing)
+        settings = [f"{key}.misses={min(1, 2 * compact.misses):g}", f"{key}.missing=[{missing}]"]
+        source = "Twice as many receivers lack twice as much, as when mempools differ under load."
+        others.append(Alternative("more missing transactions", settings, source))
+    return Assumption(f"{100 * compact.misses:g} % of the receivers lack transactions of a compact block.", key, others)
+
+
 def block_checks(scenario: Scenario) -> Assumption:
     network, key = scenario.network, "network.validation_us"
     relayed = network.dissemination in ("gossip", "flood")

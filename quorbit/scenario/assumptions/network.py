@@ -237,6 +237,8 @@ def connections(scenario: Scenario) -> Assumption:
         others = [Alternative("tuned TCP", [_NO_RESTART], tuned) if transport.restart_after_idle else restart]
     if transport.kind != "none" and not transport.warm:
         others.append(Alternative("warm connections", _TCP[1:], "A chain that has run for a long time."))
+    elif transport.kind != "none" and scenario.real_chain is not None:
+        others.append(Alternative("new connections", ["network.transport.warm=false"], "Real peers come and go."))
     return Assumption(_describe_transport(scenario), "network.transport", others * has_connections(scenario))
 
 

@@ -90,6 +90,9 @@ def processors(scenario: Scenario) -> Assumption:
     settings = [f"compute.preset={preset}", *(f"compute.{key}={getattr(compute, key):.10g}" for key in slower)]
     name, source = _PROCESSORS[preset]
     others = [Alternative(name, settings, source)] if preset != compute.preset else []
+    if not others and scenario.real_chain is not None:
+        settings += [f"compute.{key}={4 * (getattr(compute, key) or 0):.6g}" for key in new]
+        others = [Alternative("processors four times as slow", settings, "A guess for small or shared machines.")]
     return Assumption(_describe_processor("Each replica", compute), "compute", others)
 
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from quorbit.scenario.host_values import StationHost, station_hosts, values_of_hosts
-from quorbit.scenario.merge.layers import Layers, table_at, tables_at
+from quorbit.scenario.merge.layers import Layers, table_at, tables_at, walk
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.models import HOST_KEYS, Scenario
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
@@ -38,8 +38,8 @@ def keep_host_values(
         are_own = any(getattr(host.station, key) is not None for host in hosts for key in HOST_KEYS)
         if (is_listed or are_own) and _hand_over(layers, number, before, hosts):
             left.update(host.station.name for host in hosts)
-    paths = [("ground_station", at) for at, station in enumerate(before.ground_station) if station.name in left]
-    return frozenset([*paths, *((*path, key) for path in paths for key in HOST_KEYS)])
+    stations = [(at, each) for at, each in enumerate(tables_at(tables, "ground_station")) if each.get("name") in left]
+    return frozenset(path for at, each in stations for path, _ in walk(each, ("ground_station", at)))
 
 
 def _has_moved(layers: Layers, number: int) -> bool:

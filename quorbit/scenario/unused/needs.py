@@ -112,7 +112,10 @@ def station_without(*keys: str) -> Needs:
     )
 
 
-LISTED_ENDPOINTS: Final = Needs(lambda table, _: not isinstance(table.select, str), "unless committee.select is a list")
+OWN_ORDER: Final = Needs(
+    lambda table, _: table.select == "random" or not isinstance(table.select, str),
+    'unless committee.select is a list, or "random"',
+)
 TABLE_WEIGHTS: Final = Needs(
     lambda table, used: not used.stations_give_weights(table),
     "while each of the table's stations has a weight of its own; change ground_station.weight",

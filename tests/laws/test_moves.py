@@ -1,0 +1,73 @@
+"""A move changes only places: each host keeps its stake, uplink, processor, parameters and table."""
+
+from collections import Counter
+
+import pytest
+import tomli_w
+
+from quorbit import load_scenario
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.study.host_moves import MOVED, move_hosts
+from quorbit.study.network_variants import worlds_of
+from quorbit.world.build import build_world
+from quorbit.world.host_rates import uplinks_gbps
+from quorbit.world.run_settings import run_config_of
+from tests.cases import sample
+from tests.laws.harness import SMALL_PRESETS, Case, rng_for
+
+SATELLITES = {"constellation": "iridium"}
+
+
+def draw_chain(number, folder):
+    """Return a preset, or a chain whose hosts come from a table, with a second table of other hosts."""
+    rng = rng_for("moves", number)
+    other = {"name": "other", "on": "terrestrial", "cities": {"Lima": 1, "Paris": 1}, "weight": [2, 3]}
+    other |= {"compute": {"verify_us": 900}} | rng.choice([{}, {"uplink_mbps": 7}, {"uplink_mbps": [8, 900]}])
+    if number % 2:
+        preset = SMALL_PRESETS[number // 2 % len(SMALL_PRESETS)]
+        return preset.changed({f"committee.{len(preset.load().committee)}": other})
+    columns = rng.choice([["stake"], ["uplink_mbps"], ["stake", "uplink_mbps"]])
+    rows = [["lat", "lon", *columns], *(rng.sample(range(10, 60), 2 + len(columns)) for _ in range(7))]
+    (folder / "hosts.csv").write_text("\n".join(",".join(map(str, row)) for row in rows))
+    listed = {"select": [f"net/host {row}" for row in rng.sample(range(1, 8), 5)]}
+    first = rng.choice([{"select": "all"}, {"select": "random", "count": 5}, {"select": "spread", "count": 4}, listed])
+    own = {"consensus": {"protocol": "tendermint"}, "network": {"transport": {"kind": "tcp"}}}
+    other["parameters"] = {"timeout_propose_ms": 7000}
+    tables = {"ground_stations": "hosts.csv", "committee": [{"name": "producers", "on": "terrestrial", **first}, other]}
+    (folder / "chain.toml").write_text(tomli_w.dumps(tables | rng.choice([own, {"chain": "cosmos_hub"}])))
+    return Case(str(folder / "chain.toml"))
+
+
+def hosts_of(scenario):
+    """Return what each host owns, and the kinds of their places."""
+    world = build_world(scenario, warn=False)
+    config = run_config_of(world, load_protocol(scenario.consensus.protocol))
+    tables = [table.name.removesuffix(MOVED) for table in world.committee_tables]
+    uplinks = [round(min(gbps, 100), 9) for gbps in uplinks_gbps(world)]  # no link is faster
+    parameters = config.own_parameters or [{}] * len(tables)
+    owned = list(map(repr, zip(world.weights, map(float, uplinks), config.cpus, parameters, tables, strict=True)))
+    return owned, {host.partition("/")[0] for host in world.hosts}
+
+
+@pytest.mark.parametrize(
+    "number", [0, *(pytest.param(number, marks=pytest.mark.validate) for number in range(1, sample(24, 120)))]
+)
+def test_a_move_changes_only_places(number, tmp_path):
+    case = draw_chain(number, tmp_path)
+    ground, below_satellites = case.load(), case.changed(SATELLITES).load()
+    before, _ = hosts_of(ground)
+    moved = case.changed(SATELLITES)
+    for table in range(len(ground.committee)):
+        moved = moved.changed({f"committee.{table}.on": "orbit", f"committee.{table}.select": "random"})
+    assert hosts_of(moved.load()) == (before, {"sat"}), f"{case}\n{moved}\n{ground.toml()}"
+    if len(ground.ground_station) == len(before):  # each station gave its values to a host
+        assert not [text for text in build_world(moved.load(), warn=False).warnings if "no effect" in text]
+
+    above = worlds_of(below_satellites)["in orbit"](below_satellites)
+    for scenario in (move_hosts(below_satellites, None), above):
+        (tmp_path / "stored.toml").write_text(scenario.toml())
+        assert hosts_of(scenario) == hosts_of(load_scenario(tmp_path / "stored.toml")) == (before, {"sat"}), case
+
+    split, places = hosts_of(move_hosts(below_satellites, 0.3))
+    assert (Counter(split), places) == (Counter(before), {"sat", "net"}), case
+    assert hosts_of(move_hosts(ground, 0.3)) == (split, {"net"}), case

@@ -1,0 +1,104 @@
+"""`compare --worlds` for a chain without satellites: who moves, and what the verdict may say."""
+
+from pathlib import Path
+
+import pytest
+
+from quorbit import load_scenario, simulate
+from quorbit.cli import main
+from quorbit.study.analysis import analyse, reanalyse
+from quorbit.study.findings import Caveat
+from quorbit.study.host_moves import draw_movers, gateways_of, move_hosts, seats_of
+from quorbit.study.network_variants import worlds_of
+from quorbit.study.plan import plan_study
+from quorbit.study.row import Row
+from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, PROPAGATION, STILL
+from quorbit.world.build import build_world
+
+SMALL = ("committee.0.count=10", "duration_blocks=12")
+
+
+@pytest.mark.parametrize(
+    ("filed", "flown", "kinds", "verdict"),
+    [
+        ([120] * 3, [150] * 3, [MOVE], "the chain is slower"),
+        ([97] * 3, [80] * 3, [MOVE], "the chain is faster"),
+        ([97] * 3, [80] * 3, [MOVE, STILL], "it is not known"),
+        ([90] * 3, [80] * 3, [MOVE, STILL], "the chain is faster"),
+        ([80] * 3, [120] * 3, [MOVE], "it is not known whether the chain is faster or slower, since the models"),
+        ([90, 110, 160], [150] * 3, [MOVE], "it is not known"),
+        ([120], [150], [MOVE], "it is not known"),
+        ([100] * 3, [100] * 3, [MOVE], "the chain is as fast"),
+    ],
+)
+def test_the_verdict_needs_both_models(filed, flown, kinds, verdict):
+    rows = [
+        Row(key=f"{name}{number}", variant=name, repetition=number, ok=True, numbers={PROPAGATION: value + number / 9})
+        for name, values in {ON_GROUND: [100] * len(filed), FILED: filed, FLOWN: flown}.items()
+        for number, value in enumerate(values, 1)
+    ]
+    found = analyse(rows, PROPAGATION, (), notes=[Caveat(kind, [], "", kind, marked=False) for kind in kinds])
+    assert found.answer.startswith(f"In orbit, {verdict}")
+    assert reanalyse(found, rows).answer == found.answer
+
+
+@pytest.mark.parametrize(("share", "percent"), [(0.3, 30), (0.5, 50), (0.001, 4), (0.999, 96), (1, 100)])
+def test_the_nearest_possible_share_of_the_stake_moves(share, percent):
+    scenario = load_scenario("bitcoin")
+    seats = seats_of(scenario)
+    assert sum(seats[replica].host.weight for replica in draw_movers(scenario, share)) == pytest.approx(percent, abs=1)
+
+
+@pytest.mark.parametrize("share", [None, 0.5])
+@pytest.mark.parametrize("target", ["Frankfurt", "net/Paris 1", "replica/2", "producers"])
+def test_a_fault_moves_with_its_hosts(target, share):
+    def stakes_hit(scenario):
+        world = build_world(scenario, warn=False)
+        return {world.weights[replica] for replica in world.target(scenario.fault[0].targets).replicas}
+
+    settings = {"committee.0.weight": list(range(1, 11)), "fault": [{"kind": "crash", "target": target}]}
+    scenario = load_scenario("cardano", [*SMALL, "constellation=iridium"], set=settings)
+    assert stakes_hit(move_hosts(scenario, share)) == stakes_hit(scenario) != set()
+
+
+def test_the_stations_of_a_preset_replace_the_usual_gateways():
+    scenario = load_scenario("cardano", [*SMALL, "ground_stations=['Frankfurt','Lima']"])
+    assert [station.name for station in gateways_of(scenario, 0.3)] == ["Frankfurt", "Lima"]
+    assert gateways_of(scenario, None) == []
+
+
+def test_a_relayed_preset_uses_the_satellites():
+    scenario = load_scenario("cardano", [*SMALL, "constellation=starlink_shell1"])
+    world = build_world(worlds_of(scenario)["relayed by satellites"](scenario))
+    assert world.plan.at(0).hops[0, 1:].min() >= 2
+
+
+def test_the_ground_is_the_unchanged_chain():
+    scenario = load_scenario("cardano", SMALL)
+    assert simulate(move_hosts(scenario, None)).digest == simulate(scenario).digest
+
+
+@pytest.mark.parametrize(
+    ("name", "given", "why"),
+    [
+        ("ground_relay_pbft", {"share": 0.3}, "without satellites"),
+        ("internet_gossip", {}, "hosts with places"),
+        ("cardano", {"settings": ("fault=[{kind='outage',target='link/net/Paris 1~net/Tokyo 1'}]",)}, "into orbit"),
+    ],
+)
+def test_an_unfair_move_is_refused(name, given, why):
+    with pytest.raises(ValueError, match=why):
+        plan_study(Path(name), {"worlds": True, **given})
+
+
+@pytest.mark.validate
+def test_one_command_gives_the_verdict_the_losses_the_gateways_and_a_page(tmp_path, capsys):
+    options = ["--share", "0.3", "--repeat", "2", "--workers", "1", "--out", str(tmp_path), "--set", *SMALL]
+    assert main(["compare", "cardano", "--worlds", *options]) == 0
+    printed = capsys.readouterr()
+    text = " ".join(printed.out.split())
+    assert text.startswith("With 30 % of the stake in orbit, ")
+    for part in ("The moved hosts lose a predicted", "Gateways in New York", "Satellites stand still"):
+        assert part in text
+    assert "no effect" not in printed.err
+    assert "<svg" in (tmp_path / "report.html").read_text()
