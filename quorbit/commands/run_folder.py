@@ -30,6 +30,7 @@ RunProtocol = Annotated[
 RUNS: Final = Path("runs")
 LATEST: Final = "latest"
 """The name of the link in `RUNS` to the last run."""
+STUDIES: Final = Path("studies")
 LATEST_RUN: Final = RUNS / LATEST
 
 
@@ -76,7 +77,6 @@ def resolve_run_folder(folder: Path) -> Path:
 
 def tell_newer_study(run: Path, command: str) -> None:
     """Say on stderr which run is meant if `run` is the default, `runs/latest`, and a study is newer than that run."""
-    from quorbit.commands.study_runner import STUDIES
     from quorbit.study.stored_study import STUDY_FILE
 
     folder = resolve_run_folder(run)

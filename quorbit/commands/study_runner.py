@@ -17,7 +17,7 @@ import typer
 from quorbit.atomic_files import write_atomically
 from quorbit.commands.forecasts import StudyForecast
 from quorbit.commands.progress import ProgressLine, eta_text
-from quorbit.commands.run_folder import import_matplotlib
+from quorbit.commands.run_folder import STUDIES, import_matplotlib
 from quorbit.commands.terminal import (
     DONE,
     FAILED,
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
 
 FORMS: Final = ("table", "markdown", "latex", "csv", "json")
 _ONLY_STORED: Final = ("scenario_toml", "command", "asked", "runs")
-STUDIES: Final = Path("studies")
 MOST_REPETITIONS: Final = 1000
 """Number of repetitions at which `--until` gives up."""
 MOST_RUNS: Final = 1_000_000
@@ -75,7 +74,6 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
     If Ctrl-C interrupts the study, the findings cover the repetitions that were completed.
     """
     from quorbit.study.comparison import Comparison
-    from quorbit.study.sentences.orbit_verdict import MOVE
 
     study, sweep = plan.study, plan.sweep
     if (runs := study.repeat * len(sweep.variants)) > MOST_RUNS:
@@ -129,16 +127,20 @@ def run_planned_study(plan: "Plan", options: StudyRunOptions) -> int:
             print_comparison(findings, options.form)
         finally:  # store the results even if stdout is a closed pipe
             _store_study(folder, findings, jobs, rows)
-            if options.page_hint and any(note.kind == MOVE for note in plan.notes):
-                _write_page(folder, findings)
-            elif options.page_hint:
-                print(f"runs in {folder}; as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
+            if options.page_hint:
+                _offer_page(folder, findings)
     ending = f"stopped by Ctrl-C after {findings.repetitions} repetitions; the same command resumes"
     warn(filter(None, (ending * stopped, short)))
     return INTERRUPTED if stopped else DONE if findings.has_values else FAILED
 
 
-def _write_page(folder: Path, findings: "Findings") -> None:
+def _offer_page(folder: Path, findings: "Findings") -> None:
+    """Print the command for a study's page. That of a move to orbit is part of the answer, and is written at once."""
+    from quorbit.study.sentences.orbit_verdict import MOVE
+
+    if not any(caveat.kind == MOVE for caveat in findings.caveats):
+        print(f"runs in {folder}; as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
+        return
     import_matplotlib()
     from quorbit.study.study_page import study_page
 

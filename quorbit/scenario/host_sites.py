@@ -13,8 +13,8 @@ from quorbit.scenario.place_names import city_key
 from quorbit.scenario.quantities import CityShares, Count
 from quorbit.scenario.toml_line_numbers import KeyPath
 
-MOST_SITES: Final = 100_000
-"""Limit on the sites of one table. The delays between that many would not fit into any memory."""
+MOST_SITES: Final = 50_000
+"""Limit on the sites of one table. The delays between that many would need about 300 GB."""
 _SITES: Final = {TERRESTRIAL: ("net", {"fibre_only": True}), GROUND: ("gs", {"fibre": False})}
 """For each location, the kind of its endpoints and the keys of its sites."""
 

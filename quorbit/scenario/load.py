@@ -157,9 +157,10 @@ def _build(
 ) -> Scenario:
     settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
     load_with = partial(_build, deepcopy(tables) if settings else {}, folder, sources=sources, to_run=to_run)
+    stored_stations = tables.get("ground_station") if is_stored(tables) else None
     layers = _merge(tables, folder, settings, sources)
     placed = layers.overrides
-    station_tables = len(stations) if _is_list(stations := tables.get("ground_station")) else 0
+    station_tables = len(stations) if _is_list(stations := stored_stations or tables.get("ground_station")) else 0
     shells = name_shells(tables)
     expand_all_shells([*tables_at(tables, "committee"), *tables_at(tables, "follower")], shells)
     _fill_in_contact_defaults(tables, folder)

@@ -90,6 +90,10 @@ class Places:
     def station_names(self) -> tuple[str, ...]:
         return tuple(station.name for station in self.draft.ground_station)
 
+    @cached_property
+    def _station_set(self) -> frozenset[str]:
+        return frozenset(self.station_names)
+
     def labels_in(self, matrix: DelayMatrix) -> dict[str, str]:
         """Map station names to their labels in a delay matrix, leaving out stations that the matrix lacks."""
         found = {each.name: matrix.label_of(each.name, each.id, each.city_name) for each in self.draft.ground_station}
@@ -284,7 +288,7 @@ class Places:
                 return f'"{endpoint}" matches nothing{self.suggest_endpoint(rest)}'
             case "sat":
                 return self._satellite_mistake(*_split_at_slash(rest))
-            case "gs" | "net" if rest in self.station_names:
+            case "gs" | "net" if rest in self._station_set:
                 return None
             case "gs" | "net":
                 return self._station_mistake(rest)

@@ -17,14 +17,12 @@ from quorbit.node.external.command import Command, command_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.scenario.name_lookup import shells_of
-from quorbit.study import orbit_study
 from quorbit.study.analysis import analyse, name_columns, note_programs
 from quorbit.study.comparison import metric_for
 from quorbit.study.design import Design
 from quorbit.study.findings import Caveat, Change, Findings
 from quorbit.study.metric import Metric, is_metric
 from quorbit.study.metrics.functions import MetricFunction, ResultFunction, load_functions
-from quorbit.study.network_variants import worlds_of
 from quorbit.study.paces import note_paces
 from quorbit.study.row import Job, Row
 from quorbit.study.saturation.curves import add_knees, check_saturable, cross_with_loads, find_knees
@@ -37,6 +35,8 @@ from quorbit.study.study_file import Study, read_study, unread_warnings
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import design_of
+from quorbit.study.worlds import orbit_study
+from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.virtual.repeatability import find_nondeterminism
 
 _NO_OBJECTS: Final[Mapping[str, ResultFunction]] = MappingProxyType({})

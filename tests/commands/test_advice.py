@@ -40,7 +40,12 @@ ADVISING = {
 }
 """For each module that has an error with `--set`, a command that gets this error."""
 ELSEWHERE = {
-    *("scenario/leftovers.py", "checks/stall_warnings.py", "study/network_variants.py", "world/bookings.py"),  # below
+    *(
+        "scenario/leftovers.py",
+        "checks/stall_warnings.py",
+        "study/worlds/network_variants.py",
+        "world/bookings.py",
+    ),  # below
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     "virtual/cost_advice.py",  # test_cost_forecast.py runs its command
     *(

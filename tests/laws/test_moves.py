@@ -7,8 +7,8 @@ import tomli_w
 
 from quorbit import load_scenario
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.study.host_moves import MOVED, move_hosts
-from quorbit.study.network_variants import worlds_of
+from quorbit.study.worlds.host_moves import MOVED, move_hosts
+from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
 from quorbit.world.run_settings import run_config_of

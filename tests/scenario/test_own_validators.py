@@ -95,3 +95,8 @@ def test_the_summary_says_who_got_what_stake():
         "Stake by table": "table 0 50 %, new 50 %",
         "Stake by city": "Frankfurt 22.5 %, Sydney 15 %, Tokyo 12.5 %",
     }
+
+
+def test_too_many_hosts_are_refused_before_they_are_placed():
+    with pytest.raises(ScenarioError, match="at most 50,000 replicas"):
+        load_scenario("cardano", set={"committee.0.count": 99_999})

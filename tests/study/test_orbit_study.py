@@ -8,11 +8,11 @@ from quorbit import load_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.findings import Caveat
-from quorbit.study.host_moves import draw_movers, gateways_of, move_hosts, seats_of
-from quorbit.study.network_variants import worlds_of
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Row
 from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, PROPAGATION, STILL
+from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
+from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
 
 SMALL = ("committee.0.count=10", "duration_blocks=12")

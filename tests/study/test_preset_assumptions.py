@@ -88,11 +88,14 @@ def test_a_value_without_a_row_hardly_changes_the_answer(case):
     assert found == pytest.approx(dict.fromkeys(found, median_ms(scenario)), rel=SMALL_SHARE)
 
 
+@pytest.mark.validate
 @pytest.mark.parametrize("stations", [{"ground_stations": ["Sydney"]}, {"ground_station": [{"name": "Sydney"}]}])
-def test_a_chain_that_is_partly_in_orbit_tries_more_gateways(stations):
+def test_a_chain_that_is_partly_in_orbit_tries_more_gateways(stations, tmp_path):
     settings = as_options(stations | {"constellation": "iridium", "committee.1": {"on": "orbit", "count": 3}})
-    (more,) = (each for each in alternatives(load_scenario("cardano", settings)) if each.name == "more gateways")
-    changed = load_scenario("cardano", [*settings, *more.settings])
-    gateways = [station.name for station in changed.ground_station if station.is_gateway]
-    assert len(gateways) == 7
-    assert "Sydney" in gateways
+    (stored := tmp_path / "stored.toml").write_text(load_scenario("cardano", settings).toml())
+    for source, given in (("cardano", settings), (stored, [])):
+        (more,) = (each for each in alternatives(load_scenario(source, given)) if each.name == "more gateways")
+        changed = load_scenario(source, [*given, *more.settings])
+        gateways = [station.name for station in changed.ground_station if station.is_gateway]
+        assert len(gateways) == 7
+        assert "Sydney" in gateways

@@ -7,7 +7,7 @@ import pytest
 
 from quorbit import load_scenario
 from quorbit.network.space.ground import positions_itrs_km
-from quorbit.study.network_variants import worlds_of
+from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
 from quorbit.world.network_objects import stations_of
 

@@ -80,7 +80,7 @@ def _publishing(scenario: Scenario, publish_ms: float) -> Assumption:
         Alternative(f"publishing 25 % {name}", _scale(scenario, {"publish_ms": publish_ms}, factor), _TIMING_GAMES)
         for name, factor in (("later", 1.25), ("sooner", 0.75))
     ]
-    if isinstance(spread_ms := scenario.consensus.parameters.get("publish_spread_ms"), int | float) and spread_ms:
+    if isinstance(spread_ms := shared_parameters(scenario).get("publish_spread_ms"), int | float) and spread_ms:
         wider = _scale(scenario, {"publish_spread_ms": spread_ms}, 1.25)
         others.append(Alternative("25 % more spread in publishing", wider, _TIMING_GAMES))
     return Assumption(f"A proposer publishes {publish_ms:,.10g} ms into its slot, on average.", key, others)

@@ -194,6 +194,7 @@ def _check_listed_endpoints(
     kinds: dict[tuple[str, ...], tuple[str, ...]] = {(GROUND,): ("gs/",), (TERRESTRIAL,): ("net/",)}
     on = (block.on,) if isinstance(block.on, str) else block.on
     prefixes = kinds.get(on, tuple(f"sat/{name}/" for name in on))
+    first_index: dict[str, int] = {}
     for index, name in enumerate(names):
         if not name.startswith(prefixes):
             where = " or ".join(f'"{name}"' for name in on)
@@ -203,7 +204,7 @@ def _check_listed_endpoints(
             yield Mistake((*path, "select", index), text, name)
         elif (why := places.endpoint_mistake(name)) is not None:
             yield Mistake((*path, "select", index), why, name)
-        elif (first := names.index(name)) < index:
+        elif (first := first_index.setdefault(name, index)) < index:
             yield Mistake((*path, "select", index), f"is already listed as {key_text((*path, 'select', first))}", name)
 
 

@@ -10,11 +10,11 @@ import numpy as np
 
 from quorbit.study.comparison import Comparison
 from quorbit.study.findings import Caveat
-from quorbit.study.host_moves import MOVED
 from quorbit.study.ranking import NEGLIGIBLE, estimate
 from quorbit.study.row import Row
 from quorbit.study.sentences.wording import Writer
 from quorbit.study.units import count_decimals, format_interval
+from quorbit.study.worlds.host_moves import MOVED
 
 ON_GROUND, FILED, FLOWN = "on the ground", "Starlink as filed", "Starlink as flown"
 MOVE, STILL = "move", "still"

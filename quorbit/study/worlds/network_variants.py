@@ -15,7 +15,7 @@ from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.cities import ALL_CITIES, cities
 from quorbit.scenario.host_values import values_of_hosts
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
-from quorbit.study.host_moves import PLACE_TARGETS, seats_of, with_faults_on_hosts
+from quorbit.study.worlds.host_moves import PLACE_TARGETS, seats_of, with_faults_on_hosts
 from quorbit.world.build import constellation_of
 from quorbit.world.network_objects import stations_of
 

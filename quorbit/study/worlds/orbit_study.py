@@ -18,7 +18,6 @@ from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design import join_words
 from quorbit.study.findings import Caveat
-from quorbit.study.host_moves import PLACE_TARGETS, gateways_of, has_rates_per_message, move_hosts
 from quorbit.study.sentences.orbit_verdict import (
     COUNTED_STALE,
     FILED,
@@ -35,6 +34,7 @@ from quorbit.study.sentences.orbit_verdict import (
 from quorbit.study.study_file import Study
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.variants import Variant
+from quorbit.study.worlds.host_moves import PLACE_TARGETS, gateways_of, has_rates_per_message, move_hosts
 
 CONSTELLATIONS: Final = {ON_GROUND: "", FILED: "starlink", FLOWN: "starlink_2026"}
 ORBIT_REPEAT: Final = 6

@@ -1,0 +1,1 @@
+"""`--worlds`: one chain on the ground and in orbit."""
