@@ -7,9 +7,9 @@ import typer
 from quorbit.atomic_files import write_atomically
 from quorbit.commands.options import Show
 from quorbit.commands.progress import ProgressLine
-from quorbit.commands.run_folder import import_matplotlib, read_study_in
+from quorbit.commands.run_folder import STUDIES, import_matplotlib, read_study_in
 from quorbit.commands.study import StudyFolder
-from quorbit.commands.study_runner import STUDIES, StudyRunOptions, run_planned_study
+from quorbit.commands.study_runner import StudyRunOptions, run_planned_study
 from quorbit.commands.terminal import DONE, print_page, print_table, report_user_errors, report_write_errors
 from quorbit.commands.unix_only import why_no_nodes
 

@@ -42,9 +42,15 @@ from quorbit.world.fault_targets import Directory, Target, victims_of
 from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of, unnoticed_warnings
 from quorbit.world.file_warnings import file_warnings
 from quorbit.world.gossip_peers import peer_mistakes
-from quorbit.world.host_rates import lost_rate_warning
 from quorbit.world.missing_routes import isl_limit_warning, missing_routes
-from quorbit.world.network_objects import build_delay_map, network_model_of, rules_of, shell_of, stations_of
+from quorbit.world.network_objects import (
+    build_delay_map,
+    lost_rate_warning,
+    network_model_of,
+    rules_of,
+    shell_of,
+    stations_of,
+)
 from quorbit.world.replica_placement import weights_of
 from quorbit.world.resource_estimate import check_needs
 

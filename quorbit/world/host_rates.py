@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -58,23 +57,3 @@ def mesh_factor(scenario: Scenario) -> float:
         return 1.0
     gossip = network.rules(GossipRules)
     return 1.0 if gossip.peers_file else max(1.0, real.mesh_peers / gossip.peers)
-
-
-def fibre_gbps(scenario: Scenario) -> float:
-    """Return the rate of the terrestrial links. If the key for it is the usual uplink, they slow no faster host."""
-    network = scenario.network
-    if network.terrestrial_rate_of != "host" or not network.limits_hosts:
-        return network.terrestrial_rate_gbps
-    return max([network.terrestrial_rate_gbps, *(mbps / 1e3 for mbps in scenario.own_uplinks_mbps)])
-
-
-def lost_rate_warning(scenario: Scenario, hosts: Sequence[str]) -> Iterator[str]:
-    """Warn if hosts were to keep their rate off the fibre, but the network model has only the rates of links."""
-    network = scenario.network
-    has_moved = any(host.startswith(("sat/", "gs/")) for host in hosts)
-    if has_moved and network.terrestrial_rate_of != "link" and not network.limits_hosts:
-        yield (
-            f"hosts that are not on fibre send as fast as their links, not at the chain's"
-            f" {1e3 * network.terrestrial_rate_gbps:g} Mbit/s: a host keeps its rate only with network.transport.kind ="
-            ' "tcp" or "quic", and without network.model = "links"'
-        )

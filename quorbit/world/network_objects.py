@@ -1,7 +1,7 @@
 """Converts a scenario's tables into objects of the network package: shells, link rules, rates, delay maps and the
 network model."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from math import inf
 from pathlib import Path
 from typing import Final
@@ -35,7 +35,6 @@ from quorbit.scenario.files.time_windows import unix_ns
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import MAX_TIME_S, milliseconds, seconds
 from quorbit.world.bookings import bookings_of
-from quorbit.world.host_rates import fibre_gbps
 from quorbit.world.replica_placement import region_indices
 
 LAZY_ROUTES_FROM: Final = 200
@@ -148,6 +147,26 @@ def rates_of(scenario: Scenario, constellation: Constellation, stations: Sequenc
         gsl_down_mbps=down_mbps,
         terrestrial_gbps=fibre_gbps(scenario),
     )
+
+
+def fibre_gbps(scenario: Scenario) -> float:
+    """Return the rate of the terrestrial links. If the key for it is the usual uplink, they slow no faster host."""
+    network = scenario.network
+    if network.terrestrial_rate_of != "host" or not network.limits_hosts:
+        return network.terrestrial_rate_gbps
+    return max([network.terrestrial_rate_gbps, *(mbps / 1e3 for mbps in scenario.own_uplinks_mbps)])
+
+
+def lost_rate_warning(scenario: Scenario, hosts: Sequence[str]) -> Iterator[str]:
+    """Warn if hosts were to keep their rate off the fibre, but the network model has only the rates of links."""
+    network = scenario.network
+    has_moved = any(host.startswith(("sat/", "gs/")) for host in hosts)
+    if has_moved and network.terrestrial_rate_of != "link" and not network.limits_hosts:
+        yield (
+            f"hosts that are not on fibre send as fast as their links, not at the chain's"
+            f" {1e3 * network.terrestrial_rate_gbps:g} Mbit/s: a host keeps its rate only with network.transport.kind ="
+            ' "tcp" or "quic", and without network.model = "links"'
+        )
 
 
 def network_model_of(scenario: Scenario, delays: DelayMap) -> NetworkModel:

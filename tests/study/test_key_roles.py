@@ -40,6 +40,7 @@ SAMPLES = (
     ("fibre_pbft", "workload.batches={}"),
     ("five_satellites",),
     ("bitcoin",),
+    ("cosmos_hub",),
     ("smoke", "consensus.protocol=gasper"),
     ("ground_relay_pbft", "ground_station.0={name='Dish',latitude_deg=0,longitude_deg=0,dish='starlink'}"),
 )

@@ -75,7 +75,8 @@ STATION_WITH_REPLICA: Final = Needs(
 LINKED_STATION: Final = Needs(
     # A station that nothing uses is either named as a whole, or a spare entry of a catalogue.
     lambda station, used: station.name in used.linked_stations or station.name not in used.stations,
-    'at a station that uses no link to a satellite; that takes a constellation, and committee.on = "ground"',
+    'at a station that uses no link to a satellite; that takes a constellation, and committee.on = "ground".'
+    " The rate of a host's own line is uplink_mbps",
 )
 
 
