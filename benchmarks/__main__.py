@@ -15,7 +15,7 @@ from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from benchmarks import engine, realistic
+from benchmarks import chains, engine, realistic
 from benchmarks.figures import CONFIRMING_PAIRS, FIGURES, HEADER
 from benchmarks.trees import WORKING, Tree, check_out, last_release, machine
 
@@ -41,6 +41,9 @@ JOBS: Final[dict[str, Job]] = {
     "dag": realistic.dag,
     "dag-memory": realistic.dag_memory,
     "blackholes": realistic.blackholes,
+    "chains-in-orbit": chains.chains_in_orbit,
+    "second-variant": chains.second_variant,
+    "whole-orbit": chains.whole_orbit,
     **{module: methodcaller("measure", module) for module in _INTERNAL.split()},
 }
 MOST_PAIRS: Final = 7

@@ -164,12 +164,13 @@ class Handover:
 
     def turns(self, until_ns: int) -> list[ReconfigurationCounts]:
         """Return the counts of each reconfiguration in (0, `until_ns`], in time order."""
-        times_ns = sorted(self.choices.until_ns(until_ns))
-        for at_ns in times_ns:
-            if at_ns not in self._turns:
-                before = self.links(self.choices.last_ns(at_ns - 1))
-                self._record_counts(at_ns, before, self.links(at_ns))
-        return [self._turns[at_ns] for at_ns in times_ns]
+        return [self.counts(at_ns) for at_ns in sorted(self.choices.until_ns(until_ns))]
+
+    def counts(self, chosen_ns: int) -> ReconfigurationCounts:
+        if chosen_ns not in self._turns:
+            before = self.links(self.choices.last_ns(chosen_ns - 1))
+            self._record_counts(chosen_ns, before, self.links(chosen_ns))
+        return self._turns[chosen_ns]
 
     def vectorised_counts(self, times_ns: Sequence[int]) -> list[ReconfigurationCounts] | None:
         """Count the handovers and links at each reconfiguration in `times_ns`, with fast array operations.

@@ -14,7 +14,8 @@ import numpy as np
 from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.network.delay_map import Jitter
 from quorbit.network.routes.mesh import Mesh
-from quorbit.network.routes.routing import Graph, RouteTrees, ShortestPaths, find_routes
+from quorbit.network.routes.route_cache import ROUTE_CACHE
+from quorbit.network.routes.routing import Graph, RouteTrees, ShortestPaths
 from quorbit.network.space.links import Links
 
 
@@ -93,7 +94,7 @@ class OrbitInterval:
     @cached_property
     def trees(self) -> RouteTrees:
         """The routes between all replicas and clients. They are expensive to compute, so this happens on first use."""
-        return find_routes(self.graph, self._cost_ns, self.senders, self.receivers)
+        return ROUTE_CACHE.find(self.graph, self._cost_ns, self.senders, self.receivers)
 
     def delays_ns(self, link_delay_ns: IntArray) -> IntArray:
         """Return the delay of each route, as a matrix indexed by [source, target], given the delay of each link."""

@@ -11,7 +11,7 @@ Bellman-Ford find the same routes.
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import pairwise
@@ -30,7 +30,8 @@ HOPS: Final = 4096
 
 STATES_AT_ONCE: Final = 200_000
 """Number of (target, node) pairs processed together, which bounds the memory for large networks."""
-
+MOST_GATEWAY_STATES: Final = 4_000_000
+"""Limit on the (gateway, node) pairs whose costs are kept during one search."""
 
 SCIPY_THRESHOLD: Final = 300_000
 """Number of (target, edge) pairs that a process searches with numpy before it switches to scipy's Dijkstra. Scipy saves
@@ -62,7 +63,7 @@ class Graph:
         self.tail, self.head = tail[self.order], head[self.order]
         self.first_edge: IntArray = _csr_offsets(self.tail, nodes)
         # A node without incoming edges is never an intermediate hop, so Dijkstra can skip it.
-        self._entered = np.bincount(head, minlength=nodes) > 0
+        self.entered = np.bincount(head, minlength=nodes) > 0
 
     @cached_property
     def _back(self) -> tuple[IntArray, IntArray, IntArray]:
@@ -72,7 +73,7 @@ class Graph:
         edges.
         """
         # The format is compressed sparse row. An edge is left out if no edge leads to its start node.
-        inner = np.flatnonzero(self._entered[self.tail])
+        inner = np.flatnonzero(self.entered[self.tail])
         edge = inner[np.argsort(self.head[inner], kind="stable")]
         return edge, self.tail[edge], _csr_offsets(self.head[edge], self.nodes)
 
@@ -98,7 +99,7 @@ class Graph:
         edge, tail, first = self._back
         reverse: csr_array[np.float64, tuple[int, int]] = csr_array((cost[edge], tail, first), shape=shape)
         best = np.asarray(dijkstra(reverse, directed=True, indices=targets))
-        outer = np.flatnonzero(~self._entered[self.tail])
+        outer = np.flatnonzero(~self.entered[self.tail])
         if len(outer):
             # The nodes that were left out of the queue take their best edge into the rest.
             begins = np.flatnonzero(np.diff(self.tail[outer], prepend=NOWHERE))
@@ -309,10 +310,9 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
     cost = (delay_ns * HOPS + 1).astype(np.float64)
     ends, row_of_target = np.unique(targets, return_inverse=True)
     rows_at_once = max(1, STATES_AT_ONCE // graph.nodes)
-    blocks = [
-        _trace_paths(graph, cost, ends[begin : begin + rows_at_once], sources)
-        for begin in range(0, len(ends), rows_at_once)
-    ]
+    search = _choose_search(graph, cost, ends)
+    batches = (ends[begin : begin + rows_at_once] for begin in range(0, len(ends), rows_at_once))
+    blocks = [_trace_paths(graph, cost, some, sources, search(some)) for some in batches]
     # Each block numbers its states from 0. Merge them into one order, by remaining hops.
     before = np.cumsum([0] + [len(block.edge) for block in blocks])
     hops = np.concatenate([block.hops for block in blocks])
@@ -335,6 +335,34 @@ def find_routes(graph: Graph, delay_ns: IntArray, sources: IntArray, targets: In
     )
 
 
+def _choose_search(graph: Graph, cost: FloatArray, ends: IntArray) -> Callable[[IntArray], FloatArray]:
+    """Return a function that gives `Graph.costs_to` for any of `ends`.
+
+    Hosts on fibre relay nothing, and satellites reach them through a few gateways. One search for each gateway then
+    serves all of these hosts.
+    """
+    is_leaf = np.diff(graph.first_edge) == 0
+    last_edges = np.flatnonzero(np.isin(graph.head, ends[is_leaf[ends]]))
+    before = graph.tail[last_edges]
+    roots = np.union1d(before[graph.entered[before]], ends[~is_leaf[ends]])
+    if not 0 < 4 * len(roots) <= 3 * len(ends) or len(roots) * graph.nodes > MOST_GATEWAY_STATES:
+        return lambda some: graph.costs_to(some, cost)
+    to_roots = graph.costs_to(roots, cost)
+
+    def costs_to(end: int) -> FloatArray:
+        if not is_leaf[end]:
+            return np.asarray(to_roots[np.searchsorted(roots, end)])
+        edges = last_edges[graph.head[last_edges] == end]
+        relayed = edges[graph.entered[graph.tail[edges]]]
+        via_roots = to_roots[np.searchsorted(roots, graph.tail[relayed])] + cost[relayed, None]
+        best: FloatArray = via_roots.min(axis=0, initial=np.inf)
+        best[graph.tail[edges]] = np.minimum(best[graph.tail[edges]], cost[edges])
+        best[end] = 0.0
+        return best
+
+    return lambda some: np.stack([costs_to(end) for end in some.tolist()])
+
+
 @dataclass(frozen=True, eq=False)
 class _Block:
     """The shortest-path trees for one batch of targets, before they are merged into `RouteTrees`."""
@@ -348,10 +376,10 @@ class _Block:
     state: IntArray
 
 
-def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray) -> _Block:
+def _trace_paths(graph: Graph, cost: FloatArray, ends: IntArray, sources: IntArray, costs_to: FloatArray) -> _Block:
     """Compute the cheapest paths from `sources` to `ends`, given each edge's `cost`, as one tree per end."""
     # A code identifies a (node, target) pair by its index in the flattened `best`.
-    costs = np.ascontiguousarray(graph.costs_to(ends, cost).T)
+    costs = np.ascontiguousarray(costs_to.T)
     best, next_edge = costs.ravel(), _next_edges(graph, cost, costs).ravel()
     ahead = np.append((graph.head - graph.tail) * len(ends), 0)  # `NOWHERE`, at the target, is the last
     target = np.arange(len(ends))

@@ -2,15 +2,21 @@
 (acquisitions)."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from random import Random
+from typing import Final, NamedTuple
 
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.handover import ReconfigurationCounts
+from quorbit.network.routes.isl_cache import CHECKPOINT_NS
 from quorbit.network.space.links import Topology
 
 MOST_UNSEEN: Final = 2000
 """Maximum number of reconfigurations computed only for the report: about 10 s of work for a Starlink shell."""
+MOST_UNSEEN_POSITIONS: Final = 1_000_000
+"""The same limit in reconfigurations times satellites, for large constellations."""
+SAMPLES: Final = 24
+"""Number of reconfigurations from which the counts are estimated beyond these limits."""
 CHECK_CONSTANT_FROM: Final = 50
 """Number of reconfigurations from which checking that links never change is cheaper than computing them all."""
 
@@ -21,9 +27,43 @@ def turns_until(network: NetworkModel, until_ns: int) -> dict[int, Reconfigurati
     The result is keyed by time in ns. Returns None if there are no satellites, or if counting would be too slow.
     """
     plan = network.orbits
-    if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:
+    if plan is None:
+        return None
+    affordable = max(2 * SAMPLES, MOST_UNSEEN_POSITIONS // max(1, len(plan.topology.constellation)))
+    if plan.handover.unseen(until_ns) > min(MOST_UNSEEN, affordable):
         return None
     return dict(zip(sorted(plan.handover.choices.until_ns(until_ns)), plan.handover.turns(until_ns), strict=True))
+
+
+class Estimate(NamedTuple):
+    handovers: int
+    acquisitions: int
+    sampled_reconfigurations: int
+
+
+def estimate_counts(network: NetworkModel, until_ns: int) -> Estimate | None:
+    """Estimate the totals up to `until_ns` from one reconfiguration in each of some equal parts of the run.
+
+    Returns None without satellites, or if even the sample would be too slow.
+    """
+    plan = network.orbits
+    if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:
+        return None
+    choices = plan.handover.choices
+    times_ns = sorted(choices.until_ns(until_ns))
+    candidates_ns = times_ns
+    # If each choice of links depends on the one before, only those just after a cached checkpoint are cheap.
+    if plan.topology.keeps_lasers and until_ns >= SAMPLES * CHECKPOINT_NS:
+        candidates_ns = [choices.next_ns(at_ns) for at_ns in range(CHECKPOINT_NS, until_ns, CHECKPOINT_NS)]
+    rng = Random(0)  # even spacing could fall into step with the orbits
+    sample_ns = [candidates_ns[int((part + rng.random()) * len(candidates_ns) / SAMPLES)] for part in range(SAMPLES)]
+    counts = [plan.handover.counts(at_ns) for at_ns in sample_ns]
+    scale = len(times_ns) / SAMPLES
+    return Estimate(
+        handovers=round(scale * sum(each.handovers for each in counts)),
+        acquisitions=round(scale * sum(each.acquisitions for each in counts)),
+        sampled_reconfigurations=SAMPLES,
+    )
 
 
 def lasers_at_start(network: NetworkModel) -> int | None:

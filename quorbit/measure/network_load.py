@@ -252,6 +252,9 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of new ground-satellite links set up at reconfigurations; null without satellites."""
     acquisitions: int | None
     """Number of laser links that had to be acquired after the start; null without satellites."""
+    sampled_reconfigurations: int | None = None
+    """Number of reconfigurations from which `handovers` and `acquisitions` are estimated; only if counting them all
+    would take long. The table `events` then lists none of them."""
     rejected: Mapping[str, int]
     """Number of messages that arrived and were rejected, by reason."""
 

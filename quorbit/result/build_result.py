@@ -12,7 +12,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from quorbit.analysis.block_propagation import everywhere_ms
-from quorbit.analysis.handover_counts import lasers_at_start, turns_until
+from quorbit.analysis.handover_counts import estimate_counts, lasers_at_start, turns_until
 from quorbit.bounds.compare import BoundComparison, compare
 from quorbit.bounds.ignored_faults import ignored_faults
 from quorbit.checks.catching_up import catching_up_warning
@@ -185,7 +185,9 @@ def _network_metrics(
 ) -> NetworkMetrics:
     lasers = lasers_at_start(setup.world.network)
     duration_s = account.reached_ns / 1e9
-    return network_metrics(account.carried, watch.ledger, duration_s, turns, account.receiver_down, lasers)
+    found = network_metrics(account.carried, watch.ledger, duration_s, turns, account.receiver_down, lasers)
+    estimate = estimate_counts(setup.world.network, account.reached_ns) if turns is None else None
+    return found if estimate is None else msgspec.structs.replace(found, **estimate._asdict())
 
 
 def _workload_metrics(

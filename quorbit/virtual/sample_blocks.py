@@ -90,6 +90,13 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     return msgspec.structs.replace(result, consensus=_with_losses(result.consensus, samples, losses, groups))
 
 
+def count_samples(setup: Setup) -> int:
+    """Return the number of sample blocks that follow a run, without those of miners that lose contact."""
+    if not _asks_for_prediction(setup) or why_no_races(setup):
+        return 0
+    return SAMPLES * sum(any(table.weights) for table in setup.scenario.committee)
+
+
 def _asks_for_prediction(setup: Setup) -> bool:
     if not issubclass(setup.protocol.Parameters, LongestChainParameters) or setup.config.adversaries:
         return False
@@ -145,7 +152,8 @@ def _find_intermittent(world: World, power: FloatArray) -> BoolArray:
     """Mark the miners that at some sampled time have no route to most of the power."""
     found = np.zeros(len(power), dtype=np.bool_)
     for at_ns in _times_ns(SAMPLES, world.network.duration_ns, 0.25):
-        found |= np.asarray(world.plan.at(at_ns).reachable) @ power <= 0.5
+        if world.plan.detour_ns(at_ns) is None:  # two searches usually show that all hosts are connected
+            found |= np.asarray(world.plan.at(at_ns).reachable) @ power <= 0.5
     return found & (power > 0)
 
 

@@ -452,7 +452,7 @@ def test_routes_wait_until_somebody_needs_them(network, monkeypatch):
     detour_ns, slowest_ns = plan.detour_ns(), plan.at(0).delay_ns.max()
     assert detour_ns is not None
     assert slowest_ns <= detour_ns < 3 * slowest_ns
-    monkeypatch.setattr("quorbit.network.routes.orbit_interval.find_routes", None)
+    monkeypatch.setattr("quorbit.network.routes.route_cache.find_routes", None)
     assert not build_world(scenario(*blocks, **tables)).warnings
     between_ms = (slowest_ns + 1e6) / 1e6
     with pytest.raises(TypeError, match="not callable"):  # this Δ may be too short, and only routes can tell
