@@ -1,15 +1,16 @@
 """The line that says what a long run or study will cost. It is said again only if the forecast has grown a lot."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from quorbit.commands.progress import ProgressLine
 from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
-    from quorbit.scenario import Scenario
+    from quorbit.result.model import Result
     from quorbit.study.run_costs import RunCost
     from quorbit.virtual.simulation import Progress
+    from quorbit.world.build import World
 
 LONG_S: Final = 60.0
 """Wall time from which a forecast is printed."""
@@ -20,26 +21,68 @@ AGAIN: Final = 3.0
 
 
 class RunForecast:
-    def __init__(self, line: ProgressLine, scenario: "Scenario", sweep: Sequence[str]) -> None:
-        self._line, self._scenario, self._sweep = line, scenario, sweep
+    def __init__(self, line: ProgressLine, world: "World", sweep: Sequence[str]) -> None:
+        self._line = line
+        self._world = world
+        self._sweep = sweep
         self._above_s = LONG_S
         self._said_full = False
+        self.cheaper = ""
+        """Once the run is over, a clause on how others like it can cost less, if there is a way."""
 
     def update(self, progress: "Progress") -> None:
+        if progress.over:
+            self.cheaper = advise_standing_still(self._world, progress)
         cost = progress.cost
         if cost is None or progress.over:
             return
         full = cost.memory_bytes > cost.limit_bytes
         if cost.wall_s <= self._above_s and (self._said_full or not full):
             return
-        from quorbit.virtual.cost_advice import describe_cost, short_runs
+        from quorbit.virtual.cost_advice import describe_cost
 
         self._above_s, self._said_full = max(self._above_s, AGAIN * cost.wall_s), self._said_full or full
-        sentence = f"this run will take {describe_cost(cost)}; {progress.costliest}"
-        if options := short_runs(self._scenario, progress.virtual_s / max(1, _heights(progress))):
-            other = "start times" if self._scenario.shell else "seeds"
-            sentence += f"; short runs at different {other} are cheaper: {command_line(*self._sweep, *options)}"
-        self._line.tell(sentence)
+        parts = [f"this run will take {describe_cost(cost)}", progress.costliest, *self._advise(progress, cost.wall_s)]
+        self._line.tell("; ".join(filter(None, parts)))
+
+    def _advise(self, progress: "Progress", wall_s: float) -> Iterator[str]:
+        from quorbit.virtual.cost_advice import short_runs
+
+        yield advise_standing_still(self._world, progress)
+        scenario = self._world.scenario
+        if found := short_runs(scenario, progress.virtual_s / max(1, _heights(progress))):
+            other = "start times" if scenario.shell else "seeds"
+            command = command_line(*self._sweep, *found.options)
+            cost = _name_cost(found.cost_share * wall_s)
+            yield f"short runs at different {other} give the median sooner{cost}, but no tail or rare event: {command}"
+
+
+def advise_standing_still(world: "World", progress: "Progress") -> str:
+    """Return a clause that offers satellites which stand still, if their motion is what took the run's time."""
+    from quorbit.virtual.cost_advice import STILL, may_stand_still
+    from quorbit.virtual.cost_profile import ROUTES
+
+    if progress.costliest_part != ROUTES or not may_stand_still(world):
+        return ""
+    return f"still satellites save the time for routes, but can be 5 % too fast: add {command_line('--set', *STILL)}"
+
+
+def suggest_sensitivity(
+    result: "Result", sweep: str, cpu_s: float, *, may_shorten: bool, cheaper: str
+) -> Iterator[str]:
+    """Yield the lines that suggest the command `sweep` after a run that took `cpu_s`, with the clause `cheaper`."""
+    from quorbit.study.sensitivity.run_lengths import estimate_runs
+
+    cost = _name_cost(cpu_s * estimate_runs(result, may_shorten=may_shorten))
+    yield f"which assumptions decide it{cost}: {sweep}"
+    if cost and cheaper:
+        yield f"  {cheaper}"
+
+
+def _name_cost(cpu_s: float) -> str:
+    from quorbit.virtual.cost_advice import rough_duration
+
+    return f" (about {rough_duration(cpu_s)} of CPU time)" if cpu_s > LONG_S else ""
 
 
 class StudyForecast:
@@ -72,7 +115,9 @@ class StudyForecast:
         parts = [f"{runs}, about {rough_duration(left_s)}"]
         if known:
             worst = max(known.values(), key=lambda cost: cost.wall_s)
-            parts.append(f'a run of "{worst.variant}" takes {describe_cost(worst.cost)}; {worst.cause}')
+            parts.append(f'a run of "{worst.variant}" takes {describe_cost(worst.cost)}')
+            if worst.cause:
+                parts.append(worst.cause)
             if worst.wall_s > LONG_S:
                 parts.append("more repetitions with a shorter duration_s are cheaper")
         self._line.tell("; ".join([*parts, f"Ctrl-C stops {them}, and the same command resumes"]))

@@ -3,6 +3,7 @@
 import json
 import os
 import sys
+import time
 import webbrowser
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import typer
 
 from quorbit.atomic_files import write_atomically
-from quorbit.commands.forecasts import RunForecast
+from quorbit.commands.forecasts import RunForecast, suggest_sensitivity
 from quorbit.commands.options import ArtefactsFolder, AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import NodesTable, ProgressLine
 from quorbit.commands.run_folder import link_latest, run_folder
@@ -31,6 +32,7 @@ from quorbit.commands.terminal import (
     report_scheduler_errors,
     report_user_errors,
     report_write_errors,
+    terminating_like_ctrl_c,
     uninterrupted,
     warn,
 )
@@ -135,19 +137,30 @@ def run(
         begin_live = partial(start_live_view, cleanup) if live else None
         if bus == "mqtt":
             result = _run_nodes(loaded, nodes, begin_live)
+            spent = _Spent()
         else:
+            cleanup.enter_context(terminating_like_ctrl_c())
             with saving_lines(save_lines, loaded.consensus.protocol):
-                result = _simulate_with_progress(loaded, begin_live, sweep)
+                result, spent = _simulate_with_progress(loaded, begin_live, sweep)
         code = print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
         if code == DONE and not (as_json or loaded.program):
-            _print_next_steps(folder, scenario, settings_of(seed, sets))
+            _print_next_steps(result, spent, folder, scenario, settings_of(seed, sets))
         return code
 
 
-def _print_next_steps(folder: Path, scenario: Path, settings: Sequence[str]) -> None:
+class _Spent(NamedTuple):
+    """The CPU time of a simulation with its result, and a clause on how to save some of it."""
+
+    cpu_s: float = 0.0
+    cheaper: str = ""
+
+
+def _print_next_steps(result: "Result", spent: _Spent, folder: Path, scenario: Path, settings: Sequence[str]) -> None:
     sweep = command_line("quorbit", "sweep", scenario, "--sensitivity", *(("--set", *settings) if settings else ()))
     print(f"as a page: {command_line('quorbit', 'report', folder)}", file=sys.stderr)
-    print(f"which assumptions decide it: {sweep}", file=sys.stderr)
+    may_shorten = not any(each.startswith("duration_") for each in settings)
+    for line in suggest_sensitivity(result, sweep, spent.cpu_s, may_shorten=may_shorten, cheaper=spent.cheaper):
+        print(line, file=sys.stderr)
 
 
 def _check_bus(bus: str, broker: str | None, save_lines: Path | None, **for_mqtt: object) -> None:
@@ -253,7 +266,9 @@ def start_live_view(cleanup: ExitStack, world: "World", *, open_ended: bool = Fa
     return view
 
 
-def _simulate_with_progress(scenario: "Scenario", begin_live: "BeginLive | None", sweep: Sequence[str]) -> "Result":
+def _simulate_with_progress(
+    scenario: "Scenario", begin_live: "BeginLive | None", sweep: Sequence[str]
+) -> tuple["Result", _Spent]:
     """Simulate a scenario while showing progress. Network warnings are printed before the run, all others after it.
 
     `sweep` is the command that repeats the scenario, which the forecast of a long run offers.
@@ -270,14 +285,16 @@ def _simulate_with_progress(scenario: "Scenario", begin_live: "BeginLive | None"
     world = build_with_progress(scenario, postponed=blames_missing_isls)
     view = begin_live(world) if begin_live is not None else None
     with ProgressLine("starting the replicas") as line:
-        progress = partial(_show_progress, line, RunForecast(line, world.scenario, sweep), view)
+        forecast = RunForecast(line, world, sweep)
+        progress = partial(_show_progress, line, forecast, view)
+        began_s = time.process_time()
         result = simulate(scenario, progress=progress, sky=world, patience_s=patience, last_resort=give_up)
     if result.partial and not result.engine.virtual_s:
         raise KeyboardInterrupt  # Ctrl-C came before the first event, so there is no result to store
     if view is not None:
         view.finish(result)
     warn(warning for warning in result.warnings if warning not in world.warnings or blames_missing_isls(warning))
-    return result
+    return result, _Spent(time.process_time() - began_s, forecast.cheaper)
 
 
 def _show_progress(line: ProgressLine, forecast: RunForecast, view: "LiveView | None", progress: "Progress") -> None:

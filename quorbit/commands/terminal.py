@@ -161,9 +161,23 @@ def report_write_errors(file: Path, option: str) -> Iterator[None]:
         raise typer.BadParameter(f"{file}: cannot be written: {error.strerror}", param_hint=option) from None
 
 
-def uninterrupted() -> AbstractContextManager[object]:
-    """Ignore Ctrl-C inside the `with` block. This has no effect outside the main thread."""
-    return handling(signal.SIGINT, signal.SIG_IGN)
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Ignore Ctrl-C and SIGTERM inside the `with` block. This has no effect outside the main thread."""
+    with handling(signal.SIGINT, signal.SIG_IGN), handling(signal.SIGTERM, signal.SIG_IGN):
+        yield
+
+
+def terminating_like_ctrl_c() -> AbstractContextManager[object]:
+    """Inside the `with` block, treat SIGTERM as Ctrl-C. A batch system sends it when a job's time is up."""
+
+    def interrupt(number: int, frame: object) -> None:
+        handler = signal.getsignal(signal.SIGINT)
+        if not callable(handler):  # a job in the background ignores Ctrl-C
+            raise KeyboardInterrupt
+        handler(signal.SIGINT, None)
+
+    return handling(signal.SIGTERM, interrupt)
 
 
 @contextmanager

@@ -27,8 +27,9 @@ from quorbit.study.paces import note_paces
 from quorbit.study.row import Job, Row
 from quorbit.study.saturation.curves import add_knees, check_saturable, cross_with_loads, find_knees
 from quorbit.study.saturation.knee import LATENCY, THROUGHPUT, Knee
-from quorbit.study.sensitivity.changes import REPEAT, cross_with_changes, default_metric_of, shorten_runs
+from quorbit.study.sensitivity.changes import cross_with_changes, default_metric_of, shorten_runs
 from quorbit.study.sensitivity.effects import add_sensitivity
+from quorbit.study.sensitivity.run_lengths import REPEAT
 from quorbit.study.sensitivity.variant_assumptions import describe_assumptions
 from quorbit.study.stored_study import digest_of
 from quorbit.study.study_file import Study, read_study, unread_warnings

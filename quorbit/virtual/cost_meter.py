@@ -12,7 +12,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorbit.world.resource_estimate import LIMITS_VARIABLE, free_bytes
+from quorbit.network.routes.route_cache import ROUTE_CACHE
+from quorbit.world.free_memory import free_bytes
+from quorbit.world.resource_estimate import LIMITS_VARIABLE
 
 MEMORY_SHARE: Final = 0.8
 """Share of the free memory that a run may take. The rest is needed to compute and store its result."""
@@ -20,6 +22,7 @@ SAMPLE_S: Final = 0.1
 """Wall time between two readings of the memory."""
 _SETTLED: Final = ((5.0, 12), (20.0, 3), (60.0, 1))
 """A pace is known after any of these pairs of wall time in seconds and number of samples with a new block."""
+_MOST_ABOVE_MEAN: Final = 2
 _OBJECT_BYTES: Final = 64
 """The size of a typical small Python object."""
 _LIBRARY_BYTES: Final = 180_000_000
@@ -33,6 +36,8 @@ class Memory(NamedTuple):
     free: float
     objects: int = 0
     """Number of Python's small objects. It shows growth while that still fits into memory that was freed earlier."""
+    cached: float = 0.0
+    """The part of `resident` that holds routes for reuse. It has a limit, so its growth is not extrapolated."""
 
 
 class Cost(NamedTuple):
@@ -70,7 +75,13 @@ class CostMeter:
         clock: Callable[[], float] = time.perf_counter,
         read: Callable[[], Memory] | None = None,
         environment: Mapping[str, str] = os.environ,
+        *,
+        block_s: float = 0.0,
+        later_blocks: int = 0,
     ) -> None:
+        """`block_s` is the protocol's block interval. `later_blocks` are simulated after the clock has stopped."""
+        self._block_s = block_s
+        self._later_s = later_blocks * block_s
         self._duration_s = duration_s
         self._clock, self._read = clock, read or read_memory
         self._limited = environment.get(LIMITS_VARIABLE) != "off"
@@ -105,11 +116,13 @@ class CostMeter:
         if wall_s < self._due_s:
             return
         self._due_s = wall_s + SAMPLE_S
-        resident, free, objects = self._read()
-        self._now = Memory(resident + deferred.memory_bytes, free - deferred.memory_bytes, objects)
+        resident, free, objects, cached = self._read()
+        self._now = Memory(resident + deferred.memory_bytes, free - deferred.memory_bytes, objects, cached)
         self.full |= self._now.resident > self._limit_bytes
         # Work comes in bursts, one for each block, so only samples at the same point of a burst can be compared.
         if blocks > self._blocks or wall_s > _SETTLED[-1][0] + (self._samples[-1].wall_s if self._samples else 0):
+            if blocks == self._blocks:  # amid a long burst the clock hardly moves, so assume that half of it is done
+                virtual_s = min(virtual_s + self._block_s / 2, self._duration_s)
             self._blocks = blocks
             self._samples.append(_Sample(wall_s, virtual_s, self._now, deferred.wall_s))
         if any(wall_s >= least_s and len(self._samples) >= count for least_s, count in _SETTLED):
@@ -119,14 +132,18 @@ class CostMeter:
         # The first third is left out, because it includes imports and the first routes.
         last = self._samples[-1]
         early, middle = (self._sample_at(last.wall_s * part) for part in (1 / 3, 2 / 3))
-        if last.virtual_s <= early.virtual_s:
+        if last.virtual_s <= early.virtual_s or last.virtual_s < self._block_s / 2:
             return None
         left_s = self._duration_s - last.virtual_s
         early_s, last_s = early.wall_s + early.deferred_s, last.wall_s + last.deferred_s
         pace = (last_s - early_s) / (last.virtual_s - early.virtual_s)
         # A cache that fills up makes the memory grow in only one of the two other thirds.
         growth = min(_growth(early, middle), _growth(middle, last), _growth(early, last))
-        return Cost(last_s + pace * left_s, last.memory.resident + growth * left_s, self._limit_bytes)
+        # Two samples of one burst have almost no virtual time between them. The mean of the whole run limits that.
+        pace = min(pace, _MOST_ABOVE_MEAN * last_s / last.virtual_s)
+        growth = min(growth, _MOST_ABOVE_MEAN * _growth(self._sample_at(0.0), last))
+        wall_s = last_s + pace * (left_s + self._later_s)
+        return Cost(wall_s, last.memory.resident + growth * left_s, self._limit_bytes)
 
     def _sample_at(self, wall_s: float) -> _Sample:
         """Return the last sample before `wall_s`, or the start of the run."""
@@ -139,7 +156,8 @@ def _growth(one: _Sample, other: _Sample) -> float:
     if other.virtual_s <= one.virtual_s:
         return math.inf
     objects = (other.memory.objects - one.memory.objects) * _OBJECT_BYTES
-    return max(0.0, other.memory.resident - one.memory.resident, objects) / (other.virtual_s - one.virtual_s)
+    resident = (other.memory.resident - other.memory.cached) - (one.memory.resident - one.memory.cached)
+    return max(0.0, resident, objects) / (other.virtual_s - one.virtual_s)
 
 
 def read_memory() -> Memory:
@@ -149,7 +167,7 @@ def read_memory() -> Memory:
         mapped, resident = 0, int(peak_memory_bytes() or 0)
     if "pyarrow" not in sys.modules:
         mapped += _LIBRARY_BYTES
-    return Memory(resident, free_bytes(mapped_bytes=mapped), sys.getallocatedblocks())
+    return Memory(resident, free_bytes(mapped_bytes=mapped), sys.getallocatedblocks(), ROUTE_CACHE.size_bytes)
 
 
 def peak_memory_bytes() -> float | None:

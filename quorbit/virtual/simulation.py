@@ -22,10 +22,11 @@ from quorbit.result.build_result import EngineReport, build_result
 from quorbit.result.model import Result
 from quorbit.time_units import three_digits
 from quorbit.virtual.assemble import Machine, assemble, why_votes_need_events
-from quorbit.virtual.cost_advice import costliest_key, gigabytes
+from quorbit.virtual.cost_advice import gigabytes
 from quorbit.virtual.cost_meter import MEMORY_SHARE, NOTHING_DEFERRED, Cost, CostMeter, Deferred, peak_memory_bytes
+from quorbit.virtual.cost_profile import CostProfile, Part
 from quorbit.virtual.run_limits import check_pace, check_short_timers
-from quorbit.virtual.sample_blocks import with_predicted_losses
+from quorbit.virtual.sample_blocks import count_samples, with_predicted_losses
 from quorbit.world.client_settings import refuse_external_application
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.resource_estimate import LIFT_LIMIT_HINT
@@ -58,7 +59,8 @@ class Progress:
     cost: Cost | None = None
     """The forecast for the whole run, once its pace is known."""
     costliest: str = ""
-    """A clause that names the scenario key which costs most."""
+    """A clause that names the scenario key which costs most; empty unless that was measured."""
+    costliest_part: Part | None = None
 
 
 class _Monitor:
@@ -67,14 +69,17 @@ class _Monitor:
     def __init__(self, machine: Machine, progress: Callable[[Progress], None] | None) -> None:
         self.machine = machine
         self.began_wall_s, self.began_cpu_s = time.perf_counter(), time.process_time()
-        self.meter = CostMeter(machine.setup.config.duration_ns / 1e9)
-        self.ruled_out: str | None = None
-        """What excluded a faster engine."""
+        self.meter = _meter_for(machine)
+        self._profile = CostProfile()
         self._progress = progress
 
     def restart(self, machine: Machine) -> None:
         """Go on with another engine, which begins the run again."""
-        self.machine, self.meter = machine, CostMeter(machine.setup.config.duration_ns / 1e9)
+        self.machine = machine
+        self.meter = _meter_for(machine)
+
+    def profiling(self) -> AbstractContextManager[None]:
+        return nullcontext() if self._progress is None else self._profile.measuring()
 
     def update(
         self, now_ns: int, blocks: int, deliveries: int, deferred: Deferred = NOTHING_DEFERRED, *, over: bool = False
@@ -86,13 +91,21 @@ class _Monitor:
                 machine.clock.stop()
         if self._progress is not None:
             times_s = now_ns / 1e9, machine.setup.config.duration_ns / 1e9
-            cost = meter.forecast, "" if meter.forecast is None else costliest_key(machine.setup, self.ruled_out)
+            part, share = self._profile.costliest() or (None, 0.0)
+            cause = f"{100 * round(share, 1):.0f} % of the time so far was for {part.name} ({part.key})" if part else ""
             wall_s = time.perf_counter() - self.began_wall_s
-            self._progress(Progress(*times_s, blocks, deliveries, wall_s, machine.watch, over, *cost))
+            self._progress(
+                Progress(*times_s, blocks, deliveries, wall_s, machine.watch, over, meter.forecast, cause, part)
+            )
 
     def update_from_clock(self, *, over: bool = False) -> None:
         clock = self.machine.clock
         self.update(clock.now_ns, len(self.machine.watch.ledger.blocks), clock.delivered, over=over)
+
+
+def _meter_for(machine: Machine) -> CostMeter:
+    setup = machine.setup
+    return CostMeter(setup.config.duration_ns / 1e9, block_s=setup.pace.interval_s, later_blocks=count_samples(setup))
 
 
 def simulate(
@@ -143,9 +156,8 @@ def simulate(
             monitor.restart(machine)
             if stopped:
                 machine.clock.stop()
-    monitor.ruled_out = ruled_out
     with _stop_on_interrupt(machine), gc_disabled():
-        with watched(machine.hosts, patience_s, last_resort):
+        with watched(machine.hosts, patience_s, last_resort), monitor.profiling():
             partial = _run(monitor, enough)
             for host in machine.hosts:
                 host.close()
@@ -169,7 +181,8 @@ def _run_batched_mining(monitor: _Monitor) -> Result:
     machine = monitor.machine
     machine.setup.world.whole_plan.forget()  # free the cached delays, which are no longer needed
     with _stop_on_interrupt(machine), gc_disabled():
-        mine(machine, report_progress)
+        with monitor.profiling():
+            mine(machine, report_progress)
         monitor.update_from_clock(over=True)
         partial = machine.clock.now_ns < machine.setup.config.duration_ns
         account = _build_engine_report(monitor, partial, {"name": "batched_mining"})

@@ -14,7 +14,6 @@ import math
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
@@ -36,14 +35,13 @@ from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.scenario.toml_line_numbers import KeyPath
+from quorbit.world.free_memory import free_bytes
 
 LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"
 """Name of the environment variable that lifts the limits, if it is "off"."""
 LIFT_LIMIT_HINT: Final = f"{LIMITS_VARIABLE}=off lifts this limit"
 LONGEST_DAYS: Final = 7
 LONGEST_EXTREME_S: Final = 5
-ASSUMED_FREE_BYTES: Final = 8e9
-"""Free memory to assume if the operating system does not report it."""
 
 _SATELLITE_BYTES, _SATELLITE_S = 1_400, 6e-6
 _LINKS_BYTES = 1_700
@@ -493,38 +491,6 @@ def _delay_s(scenario: Scenario) -> float:
     typical_ms = MODELS[scenario.network.model].typical_ms
     in_orbit_s = _DELAY_WAITING_S if scenario.network.store_and_forward else _DELAY_IN_ORBIT_S
     return in_orbit_s if typical_ms is None else typical_ms(*scenario.network.values_ms) / 1e3
-
-
-def free_bytes(root: Path = Path("/"), mapped_bytes: float = 0) -> float:
-    """Return the memory available to this process: the minimum of the system's, the container's and `ulimit -v`.
-
-    `mapped_bytes` is what the process has used of `ulimit -v`.
-    """
-    found = [_read_system_number(root / "proc/meminfo", "MemAvailable:") * 1024]
-    container = root / "sys/fs/cgroup"
-    if most := _read_system_number(container / "memory.max"):
-        # The page cache counts as used, but can be reclaimed.
-        of_files = sum(
-            _read_system_number(container / "memory.stat", f"\n{name}") for name in ("inactive_file", "active_file")
-        )
-        found.append(most - _read_system_number(container / "memory.current") + of_files)
-    try:
-        import resource
-    except ImportError:  # Windows
-        pass
-    else:
-        limit = resource.getrlimit(resource.RLIMIT_AS)[0]
-        found.append(max(1, limit - mapped_bytes) if limit != resource.RLIM_INFINITY else 0)
-    return min((each for each in found if each > 0), default=ASSUMED_FREE_BYTES)
-
-
-def _read_system_number(file: Path, name: str = "") -> float:
-    """Read the number that follows `name` in a system file such as /proc/meminfo. Return 0 if there is none."""
-    try:
-        words = f" {file.read_text()}".partition(name or " ")[2].split()
-        return float(words[0])
-    except (OSError, ValueError, IndexError):
-        return 0.0
 
 
 def _format_gigabytes(size_bytes: float) -> str:

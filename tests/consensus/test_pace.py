@@ -55,4 +55,4 @@ def test_slots_count_as_blocks():
     assert load_scenario("ethereum", ["duration_blocks=200"]).duration_s == 2400
     three_days = load_scenario("ethereum", ["duration_s=259200"])
     assert len(build_world(three_days).hosts) == 100, "the memory guard lets it pass"
-    assert short_runs(three_days, 12)[1] == "duration_s=2000", "the first block is final after 1,536 s"
+    assert short_runs(three_days, 12).options[1] == "duration_s=2000", "the first block is final after 1,536 s"

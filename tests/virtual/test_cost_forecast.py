@@ -1,6 +1,8 @@
 """A long run forecasts its time and memory from its own pace, and stops only when its memory is at the limit."""
 
 import json
+import shlex
+import signal
 import sys
 from io import StringIO
 from itertools import count
@@ -16,20 +18,18 @@ from quorbit.study.row import OUT_OF_MEMORY, run_jobs
 from quorbit.study.run_costs import RunCost, read_costs
 from quorbit.study.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
-from quorbit.virtual.assemble import assemble, why_votes_need_events
-from quorbit.virtual.batched_mining.engine import why_mining_needs_events
-from quorbit.virtual.cost_advice import costliest_key, short_runs
+from quorbit.virtual.cost_advice import short_runs
 from quorbit.virtual.cost_meter import CostMeter, Deferred, Memory
-from quorbit.world.build import build_world
+from quorbit.world.free_memory import free_bytes
 
 GB = 1e9
 LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 5}}
 
 
-def follow(steps, memory, duration_s=1000, environment=None):
+def follow(steps, memory, duration_s=1000, environment=None, **known):
     """Play (wall time, virtual time, blocks) steps to a meter, and yield it after each."""
     now = (0.0, 0.0, 0)
-    meter = CostMeter(duration_s, lambda: now[0], lambda: memory(*now[:2]), environment or {})
+    meter = CostMeter(duration_s, lambda: now[0], lambda: memory(*now[:2]), environment or {}, **known)
     for now in steps:
         meter.update(*now[1:])
         yield now[0], meter
@@ -39,8 +39,8 @@ def steady(wall_s, virtual_s):
     return Memory(0.1 * GB + virtual_s * 1e6, 10 * GB)
 
 
-def first_forecast(steps, memory):
-    return next((wall_s, meter.forecast) for wall_s, meter in follow(steps, memory) if meter.forecast)
+def first_forecast(steps, memory, **known):
+    return next((wall_s, meter.forecast) for wall_s, meter in follow(steps, memory, **known) if meter.forecast)
 
 
 def test_a_slow_start_and_a_cache_that_fills_are_not_extrapolated():
@@ -149,45 +149,95 @@ def test_a_forecast_only_warns_and_offers_short_runs(each_slice, monkeypatch, tm
     monkeypatch.setattr("quorbit.commands.forecasts.LONG_S", 0)
     monkeypatch.setattr("quorbit.commands.forecasts.AGAIN", 1e9)
     monkeypatch.setattr("quorbit.virtual.cost_advice._SHORT_RUN_BLOCKS", 3)
-    assert main(["run", "smoke", "--set", "duration_s=20", "--out", str(tmp_path)]) == 0
+    assert main(["run", "smoke", "--set", "duration_s=40", "--out", str(tmp_path)]) == 0
     (line,) = (line for line in capsys.readouterr().err.splitlines() if line.startswith("this run will take"))
-    assert "start times are cheaper: quorbit sweep smoke --set duration_s=0." in line
+    assert "of CPU time), but no tail or rare event: quorbit sweep smoke --set duration_s=" in line
+    assert "--over start,chance" in line, "the committee stays"
     offered = line.partition("quorbit sweep ")[2].split()
     assert main(["sweep", *offered[:-1], "2", "--workers", "1", "--out", str(tmp_path / "study")]) == 0
 
 
 def test_short_runs_are_not_offered_where_they_ask_another_question():
     tables = LABORATORY | {"duration_s": 600, "consensus": {"protocol": "pbft"}}
-    assert short_runs(make_scenario(tables), 0.1) == ["--set", "duration_s=2", "--repeat", "10"]
-    assert short_runs(make_scenario(tables), 10) == []
-    assert short_runs(make_scenario(tables | {"fault": [{"kind": "crash", "target": "replica/0"}]}), 0.1) == []
+    assert short_runs(make_scenario(tables), 0.1) == (
+        ["--set", "duration_s=2", "--over", "chance", "--repeat", "10"],
+        1 / 30,
+    )
+    assert short_runs(make_scenario(tables), 10) is None
+    assert short_runs(make_scenario(tables | {"fault": [{"kind": "crash", "target": "replica/0"}]}), 0.1) is None
+
+
+@pytest.mark.parametrize("burst_s", [8, 25, 70, 150])
+def test_every_forecast_of_long_bursts_is_within_a_factor_of_three(burst_s):
+    """Each of eight blocks takes `burst_s` of work in the first 2 % of its interval."""
+    steps = (
+        (step, 5 * (step // burst_s) + step % burst_s / burst_s / 10, 1 + step // burst_s)
+        for step in range(1, 8 * burst_s)
+    )
+    ratios = [
+        meter.forecast.wall_s / (8 * burst_s) for _, meter in follow(steps, steady, 40, block_s=5) if meter.forecast
+    ]
+    assert 1 / 3 < min(ratios) <= max(ratios) < 3
+
+
+def test_sample_blocks_after_the_run_are_forecast_too():
+    steps = ((step, 100 * step, step) for step in count(1))
+    _, cost = first_forecast(steps, steady, duration_s=2000, block_s=100, later_blocks=64)
+    assert cost.wall_s == pytest.approx(20 + 64)
+
+
+@pytest.mark.validate
+def test_routes_are_named_where_they_cost_the_time_and_the_advice_gives_the_answer(
+    each_slice, monkeypatch, tmp_path, capsys
+):
+    monkeypatch.setattr("quorbit.commands.forecasts.LONG_S", 0)
+    monkeypatch.chdir(tmp_path)
+    moved = ["constellation=starlink", "committee.on=orbit", "committee.select=random", "committee.count=10"]
+    settings = [*moved, "duration_blocks=20"]
+    assert main(["run", "cardano", "--out", "moving", "--set", *settings]) == 0
+    said = capsys.readouterr().err
+    assert "was for links and routes" in said
+    assert "build_ms" not in said
+    assert "which assumptions decide it (about " in said
+    still = simulate(load_scenario("cardano", [*settings, *shlex.split(said.rpartition("add --set")[2])]))
+    moving_ms = json.loads(Path("moving/result.json").read_text())["propagation"]["pooled_ms"]["p50"]
+    assert still.propagation.pooled_ms.p50 == pytest.approx(moving_ms, rel=0.15)
+
+
+@pytest.mark.validate
+def test_the_suggested_study_of_assumptions_gives_an_answer(monkeypatch, tmp_path, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert main(["run", "smoke", "--set", "duration_s=1"]) == 0
+    suggested = shlex.split(capsys.readouterr().err.rpartition(": quorbit ")[2])
+    assert main([*suggested, "--repeat", "1", "--workers", "1"]) == 0
+
+
+def test_no_cause_is_named_without_a_measurement(monkeypatch):
+    monkeypatch.delattr(signal, "setitimer")
+    causes = set()
+    simulate(make_scenario(LABORATORY | {"duration_s": 1}), progress=lambda progress: causes.add(progress.costliest))
+    assert causes == {""}
+
+
+def test_sigterm_stores_a_partial_result(monkeypatch, tmp_path):
+    monkeypatch.setattr("quorbit.commands.run._show_progress", lambda *_: signal.raise_signal(signal.SIGTERM))
+    assert main(["run", "smoke", "--set", "duration_s=600", "--out", str(tmp_path)]) == 130
+    assert 0 < json.loads((tmp_path / "result.json").read_text())["engine"]["virtual_s"] < 600
 
 
 @pytest.mark.parametrize(
-    ("settings", "key"),
+    ("line", "limit", "used"),
     [
-        ({}, "(duration_s)"),
-        ({"network.transport.kind": "tcp"}, "(network.transport.kind)"),
-        ({"network.transport.kind": "tcp", "network.dissemination": "gossip"}, "(network.dissemination)"),
-        ({"committee.0.count": 40, "consensus.protocol": "mysticeti"}, "(committee.count) that all propose"),
-        ({"committee.0.count": 100, "network.dissemination": "shreds"}, "ruled out: batched votes do not support"),
-        *(
-            ({"committee.0.count": 100, "network.dissemination": "gossip", "consensus.protocol": name}, "most of it")
-            for name in ("hotstuff", "mysticeti", "simplex", "minimmit")
-        ),
+        ("0::/job/step", "job/memory.max", "job/memory.current"),
+        ("4:memory:/job/step", "memory/job/memory.limit_in_bytes", "memory/job/memory.usage_in_bytes"),
     ],
 )
-def test_the_costliest_key_is_named(settings, key):
-    world = build_world(make_scenario(LABORATORY | {"consensus": {"protocol": "pbft"}}, set=settings))
-    setup = assemble(world, None, ()).setup
-    assert key in costliest_key(setup, why_votes_need_events(setup, ()))
-
-
-def test_the_length_is_named_if_it_rules_out_batched_mining():
-    mining = {"protocol": "longest_chain", "parameters": {"block_interval_s": 1}}
-    scenario = make_scenario(LABORATORY | {"consensus": mining, "duration_s": 12_000}, set={"committee.0.count": 60})
-    setup = assemble(build_world(scenario), None, ()).setup
-    assert costliest_key(setup, why_mining_needs_events(setup)).endswith("than the recorder keeps (duration_s)")
+def test_the_limit_of_a_batch_job_counts(line, limit, used, tmp_path):
+    files = {"proc/self/cgroup": f"3:cpu:/other\n{line}", f"sys/fs/cgroup/{limit}": 900, f"sys/fs/cgroup/{used}": 200}
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert free_bytes(tmp_path) == 700
 
 
 def test_a_study_says_its_cost_before_its_first_run_ends():

@@ -20,6 +20,7 @@ from quorbit.study.design import Design, Factor, Level
 from quorbit.study.findings import Caveat, Change
 from quorbit.study.metric import Metric
 from quorbit.study.row import Job, Row
+from quorbit.study.sensitivity.run_lengths import LEAST_BLOCKS, LEAST_LATENCIES, LEAST_MINED, is_steady
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import Variant
@@ -27,11 +28,7 @@ from quorbit.time_units import format_duration
 from quorbit.world.build import build_world
 
 AS_WRITTEN: Final = "as written"
-REPEAT: Final = 5
-"""The default number of repetitions, unless a study file is given."""
 FIRST_TRIAL_S: Final = 2.0
-LEAST_BLOCKS, LEAST_MINED, LEAST_LATENCIES = 20, 200, 6
-"""A shortened run has this many final blocks, or mined ones, and lasts this many times its median latency."""
 _GROWTH: Final = 4
 """The largest factor between the lengths of two trial runs. A few blocks say little about their rate."""
 _ONE_AT_A_TIME: Final = "Each change is made alone. Several together can matter more."
@@ -130,7 +127,7 @@ def shorten_runs(
     `run` makes trial runs of the first repetition. A change starts from the length of its variant as written, and gets
     longer runs only if it has less than half of the blocks.
     """
-    groups = [group for group in design.groups() if all(_is_steady(sweep.variants[name]) for name in group)]
+    groups = [group for group in design.groups() if all(is_steady(sweep.variants[name]) for name in group)]
     if not groups or not metric.is_steady:
         return sweep, []
     durations_s = _lengthen(sweep, {group[0]: FIRST_TRIAL_S for group in groups}, metric, run, 1.0)
@@ -145,14 +142,6 @@ def shorten_runs(
     text = f"Runs were shortened to {span}; {keep} keeps their length."
     note = Caveat("model", [], "", text, marked=False)
     return replace(sweep, variants=sweep.variants | _with_durations(sweep, shorter)), [note]
-
-
-def _is_steady(scenario: Scenario) -> bool:
-    """Return True unless a scenario has events at certain times, or a start-up, that a shorter run would distort."""
-    network = scenario.network
-    cold = network.transport.kind != "none" and not network.transport.warm
-    timed = scenario.fault or scenario.consensus.epochs or any(client.trace for client in scenario.client)
-    return not (cold or timed or network.store_and_forward or network.file)
 
 
 def _lengthen(

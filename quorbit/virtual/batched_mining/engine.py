@@ -23,7 +23,7 @@ from quorbit.measure.message_recorder import MAX_BUFFERED, MAX_RECORDED_REPLICAS
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario.features import Feature
 from quorbit.virtual.assemble import Machine
-from quorbit.virtual.batched_mining.arrival_table import MISSING_BLOCK, NeedsEventsError
+from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.batched_mining.chain_adoption import Replay
 from quorbit.virtual.batched_mining.cpu_times import charge_cpus
 from quorbit.virtual.batched_mining.fixed_point import FixedPoint, ReportProgress
@@ -40,8 +40,6 @@ MIN_MINERS: Final = 2
 MIN_ARRIVALS: Final = 5_000
 """Number of block arrivals below which events are faster than batched gossip or flooding."""
 TOO_MANY_MESSAGES: Final = "the run has more messages than the recorder keeps"
-KEYS_OF_REASONS: Final = {TOO_MANY_MESSAGES: "duration_s", MISSING_BLOCK: "consensus.delta_ms"}
-"""The keys behind those reasons for the general engine that name no key themselves."""
 _REPLAY_S, _REPLAY_BYTES = 2e-6, 170
 """Time and memory for one arrival of a block once mining has ended, in the replay and in the result."""
 
