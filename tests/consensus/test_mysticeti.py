@@ -11,11 +11,8 @@ import msgspec
 import pytest
 
 from quorbit.consensus.protocols.mysticeti import (
-    ASKED_AT_ONCE,
     FAMILIES,
     RESILIENCE,
-    SPARE_LIMIT,
-    WAITING_LIMIT,
     Committer,
     DagParameters,
     FetchRounds,
@@ -26,6 +23,7 @@ from quorbit.consensus.protocols.mysticeti import (
     Vertex,
     Vertices,
 )
+from quorbit.consensus.protocols.mysticeti_sync import ASKED_AT_ONCE, SPARE_LIMIT, WAITING_LIMIT
 from quorbit.protocol import (
     GENESIS,
     Block,
