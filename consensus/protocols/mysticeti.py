@@ -19,7 +19,7 @@ Deviations: no fast path for owned objects. There is no garbage collection of th
 The common coin is a hash of the round and the run's seed, so it costs no messages and is known in advance, unlike that
 of the papers. All messages that arrive in one instant are handled before the next vertex is made. A quorum
 is this project's, which is smaller than the authors' ⌊2n/3⌋+1 for some n. The authors' program waits only for leaders'
-vertices, and not for the votes on earlier ones.
+vertices, and not for the votes on earlier ones. The timeout grows while nothing is decided.
 
 Faults: n > 3f; `blue_bottle` n > 5f, `nemo_nemo` n > 2f crashes and none Byzantine. Constant delay δ: a round each δ;
 a leader's vertex is final after 3δ, all others after 4δ; n-1 messages per vertex. A silent leader's slot is skipped 2Δ
@@ -75,6 +75,8 @@ __all__ = [
 ]
 
 _ROUND, _NEXT = "round", "next"
+USUAL_WAVES = 2
+"""Waves for which a slot may be undecided before the timeout grows. The indirect rule needs two."""
 
 
 class Ordered(msgspec.Struct, frozen=True):
@@ -228,8 +230,16 @@ class Mysticeti(DagReplica):
             newest -= 1
         if newest + 1 > self._round:
             self._round, self._before_timeout = newest + 1, True
-            self.emit(SetTimer(_ROUND, self.choose_timeout_ns(self._round, self._timeout_ns)))
+            self.emit(SetTimer(_ROUND, self.choose_timeout_ns(self._round, self._leader_timeout_ns())))
         self._make()
+
+    def _leader_timeout_ns(self) -> int:
+        """Return the wait for a round's leaders. It grows by its first value per further wave without a decision."""
+        family = self.graph.family
+        if not family.awaits_leaders:
+            return self._timeout_ns
+        overdue_waves = self.graph.undecided_before(self._round) // family.wave - USUAL_WAVES
+        return self._timeout_ns * (1 + max(0, overdue_waves))
 
     def _make(self) -> None:
         """Propose a DAG vertex for each round that this replica has missed, and then for the current round."""

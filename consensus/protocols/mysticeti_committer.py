@@ -197,6 +197,10 @@ class Committer:
         """Return True if all rounds up to and including `number` are decided: each leader is committed or skipped."""
         return self._next[0] > number
 
+    def undecided_before(self, number: int) -> int:
+        """Return the number of leader rounds from the first undecided one to the round `number`."""
+        return (number - self._next[0]) // (1 if self.family.every_round else self.family.wave)
+
     def decide(self) -> Iterator[Vertex]:
         """Apply the commit rules, and yield the newly committed leader vertices in order."""
         if not self._may_decide:

@@ -1,5 +1,7 @@
 """How a Mysticeti replica fills its graph: it validates vertices, fetches missing ones, and serves its peers.
 
+- A missing vertex is requested at once from the author that references it, as in `handle_send_block` of Sui's
+  `authority_service.rs`. Waiting Δ for it first would make the fetch outlast the wait for a leader.
 - Missing vertices are all requested, as in the authors' synchronizer. Invented references can be older than real ones,
   so requesting the oldest first would starve the real ones. A replica that is several rounds behind asks one peer at a
   time for the rounds that it lacks of each author, earliest first (`consensus/fetcher.py`).
@@ -40,8 +42,6 @@ SPARE_LIMIT = 16
 NEAR_ROUNDS = 2
 """Number of rounds above its own within which a replica fetches single vertices. If f+1 authors are further ahead, it
 fetches whole rounds."""
-STEPS_IN_TRANSIT = 2
-"""Number of late vertices in a row after each of which a replica waits for the next, before it first asks a peer."""
 REFERENCE_BYTES = 40
 """The approximate size of a reference."""
 
@@ -56,8 +56,6 @@ class _Wanted:
     depth: int
     """The number of rounds below `round` for which earlier vertices of the same author are requested too."""
     waiting: list[Vertex] = field(default_factory=list)
-    steps: int = 0
-    """The number of missing vertices in a row whose arrival led to this one."""
 
 
 def _vertex_bytes(vertex: Vertex) -> int:
@@ -94,7 +92,7 @@ class DagReplica(Replica):
             if message.block.proposer != sender:
                 self.reject(sender, Reason.WRONG_LEADER)
             else:
-                self._add_vertex(sender, message, self.now_ns + self.delta_ns)
+                self._add_vertex(sender, message)
         elif type(message) is Vertices:
             self._on_vertices(sender, message)
         elif type(message) is FetchVertices:
@@ -110,8 +108,8 @@ class DagReplica(Replica):
 
     # Receiving vertices
 
-    def _add_vertex(self, sender: ReplicaId, vertex: Vertex, ask_ns: int) -> None:
-        """Validate `vertex` and add it to the DAG, or buffer it and request its missing references at `ask_ns`."""
+    def _add_vertex(self, sender: ReplicaId, vertex: Vertex) -> None:
+        """Validate `vertex` and add it to the DAG, or buffer it and request its missing references."""
         if vertex.name.vertex in self.graph.held or vertex.name.vertex in self._waiting:
             return
         if fault := self._fault_in(vertex):
@@ -130,7 +128,7 @@ class DagReplica(Replica):
             if missing in self._spare:
                 pending += (vertex, self._spare.pop(missing))
             elif missing is not None:
-                self._wait(vertex, missing, ask_ns)
+                self._wait(vertex, missing)
             elif vertex.name.vertex not in self.graph.held:
                 if not (is_usual or self._names_true_places(vertex)):
                     self.reject(sender, Reason.MALFORMED)
@@ -186,29 +184,27 @@ class DagReplica(Replica):
 
     # Fetching missing vertices
 
-    def _wait(self, vertex: Vertex, missing: VertexId, ask_ns: int) -> None:
-        """Buffer `vertex` until the vertex `missing` arrives, which is requested at `ask_ns`."""
-        if missing not in self._wanted and (not self._wanted or ask_ns < self._ask_ns):
-            self._ask_at(ask_ns)
-        self._want(missing, vertex, ask_ns).waiting.append(vertex)
+    def _wait(self, vertex: Vertex, missing: VertexId) -> None:
+        """Buffer `vertex` until the vertex `missing` arrives, and request that one."""
+        if missing not in self._wanted and (not self._wanted or self.now_ns < self._ask_ns):
+            self._ask_at(self.now_ns)
+        self._want(missing, vertex).waiting.append(vertex)
         self._waiting[vertex.name.vertex] = vertex
         self._waits[vertex.name.author] += 1
         if len(self._waiting) > WAITING_LIMIT:
             self._evict_waiting()
 
-    def _want(self, missing: VertexId, above: Vertex, ask_ns: int) -> _Wanted:
-        """Schedule and return a fetch of `missing` at `ask_ns`, first from the author of `above`, which names it."""
+    def _want(self, missing: VertexId, above: Vertex) -> _Wanted:
+        """Schedule and return a fetch of `missing`, first from the author of `above`, which names it."""
         name, wanted, before = above.name, self._wanted.get(missing), self._wanted.get(above.name.vertex)
         if wanted is None:
             # An author that shows each replica a different history reveals more with each answer: double the depth.
             depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.fetcher.has_asked else 2
-            steps = 0 if before is None or self._rounds_fetcher is not None else before.steps + 1
-            fetcher = Fetcher.among(self._seat, name.author, ask_ns)
-            wanted = self._wanted[missing] = _Wanted(fetcher, name.round, depth, steps=steps)
+            fetcher = Fetcher.among(self._seat, name.author, self.now_ns)
+            wanted = self._wanted[missing] = _Wanted(fetcher, name.round, depth)
         wanted.round = min(wanted.round, name.round)
         # The fetch of `above` goes on below it. A new one would begin at the author, who could drip its history.
-        goes_on = before is not None and (before.fetcher.has_asked or wanted.steps > STEPS_IN_TRANSIT)
-        if before is not None and goes_on and wanted.fetcher.older(before.fetcher) is before.fetcher:
+        if before is not None and before.fetcher.has_asked and wanted.fetcher.older(before.fetcher) is before.fetcher:
             wanted.fetcher = before.fetcher.fork()
             if wanted.fetcher.due_ns < self._ask_ns:
                 self._ask_at(wanted.fetcher.due_ns)
@@ -271,7 +267,7 @@ class DagReplica(Replica):
         for vertex in wanted.waiting:
             for each in vertex.references:
                 if each.vertex not in self.graph.held and each.vertex not in self._spare:
-                    self._want(each.vertex, vertex, self.now_ns)
+                    self._want(each.vertex, vertex)
 
     def _ask_for_rounds(self) -> Fetcher | None:
         """Fetch whole rounds and return the fetch's state, or return None if this replica is not far behind."""
@@ -308,7 +304,7 @@ class DagReplica(Replica):
         """Add the fetched vertices to the DAG. If any was new, request what is still missing at once."""
         count = len(self.graph.held) + len(self._waiting)
         for vertex in answer.vertices:
-            self._add_vertex(sender, vertex, self.now_ns)
+            self._add_vertex(sender, vertex)
         if not self._wanted:
             self._rounds_fetcher = None
         elif self._close_requests(sender, answer) or len(self.graph.held) + len(self._waiting) != count:

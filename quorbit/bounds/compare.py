@@ -224,7 +224,7 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
         rows,
         np.minimum(bound_ns, FAR),
         measured_ns,
-        _incidents(setup, ledger, rows, proposals, final_ns, missed),
+        _incidents(setup, ledger, rows, proposals, begin_ns, final_ns, missed),
     )
 
 
@@ -277,12 +277,18 @@ def _leader_schedule(setup: Setup, ledger: Ledger, epoch: int) -> Leaders:
 
 
 def _incidents(
-    setup: Setup, ledger: Ledger, rows: IntArray, proposals: Proposals, final_ns: IntArray, missed: BoolArray
+    setup: Setup,
+    ledger: Ledger,
+    rows: IntArray,
+    proposals: Proposals,
+    begin_ns: IntArray,
+    final_ns: IntArray,
+    missed: BoolArray,
 ) -> list[str]:
     """Return the reason why each block is exempt from the check against its lower bound on finality, or "".
 
     A reason is an event that the bound does not model, such as "a view change". For DAG protocols, the mask `missed`
-    marks the blocks whose round some replica skipped.
+    marks the blocks whose round some replica skipped, and fetches count from `begin_ns`, the round's first proposal.
     """
     # Only events between a block's proposal and its finality count.
     start_ns = ledger.proposed_ns[rows]
@@ -293,7 +299,7 @@ def _incidents(
         end_ns = FAR if adversary.end_ns is None else adversary.end_ns
         misbehaving |= (adversary.begin_ns <= final_ns) & (start_ns < end_ns)
     fetches_ns = np.sort(np.array(ledger.fetches_ns, dtype=np.int64))
-    fetched = np.searchsorted(fetches_ns, start_ns) < np.searchsorted(fetches_ns, final_ns, side="right")
+    fetched = np.searchsorted(fetches_ns, begin_ns) < np.searchsorted(fetches_ns, final_ns, side="right")
     # Not every protocol reports a view change when it skips a leader that is down.
     led = proposals.up[np.arange(len(rows))[:, None], proposals.leaders].all(axis=1)
     happened = {

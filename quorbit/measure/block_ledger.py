@@ -15,6 +15,7 @@ import msgspec
 import numpy as np
 
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, LanePayload, Message
+from quorbit.consensus.protocols.mysticeti_messages import FetchVertices
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.contract import BreachError
@@ -209,7 +210,7 @@ class Ledger(Observer):
         copies = len(due_ns)
         self.messages[kind] += copies
         self.bytes[kind] += copies * envelope.size_bytes
-        if type(envelope.message) is Fetch:
+        if type(envelope.message) in (Fetch, FetchVertices):
             self.fetches_ns.append(now_ns)
 
     def carried(

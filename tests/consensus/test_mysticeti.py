@@ -294,13 +294,27 @@ def asked_for(effects: Iterable[Effect]) -> dict[int, set[bytes]]:
     return found
 
 
-def test_what_may_still_come_by_itself_is_not_asked_for() -> None:
-    """Each vertex has its own Δ. Otherwise one that was fetched could be sooner than the way that it took itself."""
+def test_a_missing_vertex_is_requested_at_once_and_only_once() -> None:
     replica, first = member(0), [vertex(1, author, ()) for author in range(4)]
-    tell(replica, 1, vertex(2, 1, first), 0)
-    tell(replica, 2, vertex(2, 2, first), DELTA_NS - 1)
-    assert asked_for(replica.fire("fetch", DELTA_NS)) == {1: {first[1].name.vertex}}
-    assert asked_for(replica.fire("fetch", 2 * DELTA_NS - 1)) == {2: {first[2].name.vertex}}
+    assert SetTimer("fetch", 1) in tell(replica, 1, vertex(2, 1, first), 0)
+    assert asked_for(replica.fire("fetch", 1)) == {1: {first[1].name.vertex}}
+    assert SetTimer("fetch", 1) in tell(replica, 2, vertex(2, 2, first), 5)
+    assert asked_for(replica.fire("fetch", 6)) == {2: {first[2].name.vertex}}
+
+
+def test_the_timeout_grows_while_nothing_is_decided_and_falls_back_after_a_decision() -> None:
+    """Up to round 13 every leader gets two votes of four, which neither commit nor skip it."""
+    replica, below, timeouts = member(0), [], []
+    for number in range(1, 19):
+        leader = (number - 1) % 4
+        against = {(leader + 1) % 4, (leader + 2) % 4} if number <= 13 else ()
+        below = [vertex(number, author, without(below, leader) if author in against else below) for author in range(4)]
+        for each in below:
+            tell(replica, each.name.author, each)
+        effects = replica.fire("next", 0)
+        timeouts += [factor for factor in range(1, 9) if SetTimer("round", factor * TIMEOUT_NS) in effects]
+    assert timeouts[:14] == [1] * 8 + [2] * 3 + [3] * 3
+    assert timeouts[-1] == 1
 
 
 def test_all_that_is_missing_is_asked_for_however_much_is_made_up() -> None:

@@ -15,10 +15,8 @@ def test_the_script_passes(name, capsys):
     assert main(["run", str(FOUND / f"{name}.steps.toml")]) == 0, capsys.readouterr().out
 
 
-@pytest.mark.parametrize(("delay_deltas", "stalls"), [(0.713, True), (0.5, False)])
-def test_equivocation_stalls_mysticeti_if_delays_are_close_to_delta(delay_deltas, stalls, monkeypatch, capsys):
-    """A known limit, which docs/protocols.md describes."""
+@pytest.mark.parametrize("delay_deltas", [0.52, 0.99])
+def test_equivocation_does_not_stall_mysticeti_at_other_delays(delay_deltas, monkeypatch, capsys):
     monkeypatch.setattr(run, "DELAY_NS", round(delay_deltas * run.DELTA_NS))
-    code = main(["run", str(FOUND.with_name("equivocation_in_every_round.steps.toml"))])
-    assert (code != 0) == stalls
-    assert ("commit no more new blocks" in capsys.readouterr().out) == stalls
+    assert main(["run", str(FOUND / "equivocation_in_every_round.steps.toml")]) == 0
+    assert "all honest replicas commit again" in capsys.readouterr().out

@@ -99,3 +99,22 @@ def test_a_dead_replica_takes_no_share_of_the_transactions_with_it(protocol):
     )
     assert result.ok
     assert result.workload.final_share > 0.85, "it would be below 0.75"
+
+
+def in_laboratory(count, network, seed=1):
+    tables = {"seed": seed, "duration_s": 3, "committee": [{"on": "laboratory", "count": count}], "network": network}
+    tables |= {"consensus": {"protocol": "mysticeti", "delta_ms": 500}, "compute": {"signatures": "modelled"}}
+    return simulate(make_scenario(tables))
+
+
+@pytest.mark.validate
+def test_a_lost_vertex_costs_a_round_trip_and_not_delta():
+    result = in_laboratory(7, {"model": "fixed", "delay_ms": 30, "loss": 0.01})
+    assert "fetchvertices" in result.network.by_kind
+    assert result.consensus.finality_ms.p50 < (4 + 2) * 30
+
+
+def test_a_fetch_that_overtakes_the_direct_route_does_not_fail_the_lower_bound():
+    result = in_laboratory(4, {"model": "pairs", "delay_low_ms": 1, "delay_high_ms": 200}, seed=5)
+    assert result.bound.ratio_min < 1
+    assert result.ok
