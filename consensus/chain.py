@@ -321,15 +321,20 @@ class ChainReplica(Replica):
 
     def _ask(self, block_id: BlockId, missing: _Missing) -> None:
         """Ask the next peer for the missing block `block_id`. `missing` holds the state of this fetch."""
-        fetcher, final = missing.fetcher, self.tree.final.height
-        peer = fetcher.ask(self.now_ns, block_id)
+        fetcher = missing.fetcher
+        peer = fetcher.ask(self.now_ns, block_id, missing.named_by)
         # Peers may have claimed different heights for the block. Each is requested, and only the true one is answered.
         for height in missing.heights():
-            # A branch that forks below our final block is fetched in pieces, each lower than the last.
-            above = final if height > final else max(0, height - BLOCKS_PER_ANSWER)
-            if missing.above is not None and above < missing.above < height:
-                above = missing.above
-            self.emit(Send(peer, Fetch(block_id, height, Height(above), fetcher.max_bytes)))
+            self.emit(Send(peer, Fetch(block_id, height, self._request_floor(missing, height), fetcher.max_bytes)))
+
+    def _request_floor(self, missing: _Missing, height: Height) -> Height:
+        """Return the height above which the ancestors of a missing block at `height` are requested."""
+        final = self.tree.final.height
+        # A branch that forks below our final block is fetched in pieces, each lower than the last.
+        above = final if height > final else max(0, height - BLOCKS_PER_ANSWER)
+        if missing.above is not None and above < missing.above < height:
+            above = missing.above
+        return Height(above)
 
     def _forget_missing(self, block_id: BlockId) -> None:
         """Stop fetching a missing block, and drop the received descendants that were waiting for it."""
@@ -417,7 +422,8 @@ class ChainReplica(Replica):
             name = orphan.parent
         if name == blocks[0].id or (lowest := self._missing.get(name)) is None:
             return
-        complete = len(blocks) == BLOCKS_PER_ANSWER or blocks[-1].height - 1 == lowest.above
+        floors = lowest.above, self._request_floor(lowest, blocks[0].height)
+        complete = len(blocks) == BLOCKS_PER_ANSWER or blocks[-1].height - 1 in floors
         if lowest.fetcher.answered(sender, self.now_ns, sum(map(block_bytes, blocks)), blocks[0].id, complete=complete):
             self._ask(name, lowest)
 

@@ -5,8 +5,12 @@
 2. Peers take turns in a fixed cyclic order. A turn ends with a timeout, with an answer that is smaller than requested,
    or with the first answer after `Timing.turn_ns`.
 3. If a fetch meets another one for the same data, the older one goes on.
+4. A peer without the data stays silent, and after a partition most peers may lack it. So after each silent turn the
+   fetch returns to one of the peers that named the data, to each in turn. A return ends after one timeout, whatever
+   that peer sends, and the cyclic order then goes on where it was.
 
-So whatever they send, f Byzantine peers keep a fetch from an honest peer for at most f times `Timing.liar_ns`.
+So whatever they send, f Byzantine peers keep a fetch from an honest peer for at most f times `Timing.liar_ns`. Each
+honest peer without the data adds two timeouts. If an honest peer has named the data, at most f + 1 of those come first.
 
 A replica does not know how busy its links are, and answers share their queues with votes. A turn therefore begins with
 a small request. The next is twice as large while round trips grow by less than `Timing.queueing_ns`, and half as large
@@ -15,7 +19,7 @@ otherwise: the idea of LEDBAT (RFC 6817). `consensus/fetching.py` limits what th
 A protocol keeps one `Fetcher` for each gap, and one timer:
 
     fetcher = Fetcher.among(seat, source, due_ns)         # data is missing; set the timer to `fetcher.due_ns`
-    Send(fetcher.ask(now_ns, key), ...)                   # when it is due: request `key`, up to `fetcher.max_bytes`
+    Send(fetcher.ask(now_ns, key, named_by), ...)         # when it is due: request `key`, up to `fetcher.max_bytes`
     fetcher.answered(sender, now_ns, size_bytes, key)     # for every answer; if True, the next request is due
 
 It drops the fetcher when the gap is closed, or when the fetcher is `exhausted`. `ChainReplica` does this for blocks.
@@ -23,7 +27,7 @@ It drops the fetcher when the gap is closed, or when the fetcher is `exhausted`.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from copy import copy
 from typing import Final, NamedTuple
 
@@ -71,14 +75,25 @@ class Timing(NamedTuple):
         return 2 * self.turn_ns
 
 
+class _Return(NamedTuple):
+    """A short turn outside the cyclic order, for a peer that has named the data."""
+
+    silent_peer: ReplicaId
+    """The peer after which the cyclic order goes on."""
+    ends_ns: int
+
+
 class Fetcher:
     """One fetch of missing data, which may take many requests."""
 
     __slots__ = (
         "_asked_ns",
         "_fastest_ns",
+        "_heard",
         "_late",
         "_me",
+        "_return",
+        "_returned_to",
         "_timeout_ns",
         "_timing",
         "_turn_ends_ns",
@@ -105,7 +120,7 @@ class Fetcher:
         self.max_bytes = MIN_ANSWER_BYTES
         """The size to request. Read it after `ask`."""
         self.unanswered = 0
-        """The number of requests since the last answer. Resetting it postpones `exhausted`, and nothing else."""
+        """Requests since the last answer, without returns. Resetting it postpones `exhausted`, and nothing else."""
         self._me, self._timing, self._timeout_ns = me, timing, timing.timeout_ns
         self._asked_ns: int | None = None
         self.key: object = None
@@ -115,6 +130,11 @@ class Fetcher:
         self._turn_ends_ns: int | None = None
         self._fastest_ns = timing.turn_ns
         """The shortest round trip of this turn."""
+        self._heard = False
+        """True if the peer has answered in this turn."""
+        self._return: _Return | None = None
+        self._returned_to: frozenset[ReplicaId] = frozenset()
+        """The peers that get no further return until all others that named the data have had one."""
         if first == me:
             self._pass_turn()
 
@@ -144,20 +164,39 @@ class Fetcher:
         other._late = dict(self._late)
         return other
 
-    def ask(self, now_ns: int, key: object = None) -> ReplicaId:
+    def ask(self, now_ns: int, key: object = None, named_by: Collection[ReplicaId] = ()) -> ReplicaId:
         """Open a request, and return the peer to send it to. A request that is still open counts as timed out.
 
         `key` names what is requested, so that `answered` can tell the answer from a duplicate of an earlier one.
+        `named_by` has the peers that referred to the data, and so should have it.
         """
         if self._asked_ns is not None:
             self._late.setdefault(self.peer, self._asked_ns)
             self._timeout_ns = max(self._timeout_ns, min(2 * self._timeout_ns, self._timing.backoff_ns))
-            self._pass_turn()
+            self._end_turn_at_timeout(now_ns, named_by)
         if self._turn_ends_ns is None:
             self._turn_ends_ns = now_ns + self._timing.turn_ns
         self._asked_ns, self.key, self.due_ns = now_ns, key, now_ns + self._timeout_ns
-        self.has_asked, self.unanswered = True, self.unanswered + 1
+        self.has_asked = True
+        if self._return is None:
+            self.unanswered += 1
+        else:
+            self.due_ns = min(self.due_ns, self._return.ends_ns)
         return self.peer
+
+    def _end_turn_at_timeout(self, now_ns: int, named_by: Collection[ReplicaId]) -> None:
+        silent_peer = self.peer
+        may_lack_data = not self._heard and self._return is None and silent_peer not in named_by
+        self._pass_turn()
+        sources = [peer for peer in named_by if peer != self._me]
+        if not may_lack_data or not sources:
+            return
+        if self._returned_to.issuperset(sources):
+            self._returned_to = frozenset()
+        self.peer = next(peer for peer in sources if peer not in self._returned_to)
+        self._returned_to |= {self.peer}
+        self._return = _Return(silent_peer, now_ns + self._timeout_ns)
+        self._turn_ends_ns = now_ns + self._timeout_ns // 2  # which leaves time for the last answer
 
     def answered(
         self, peer: ReplicaId, now_ns: int, size_bytes: int, key: object = None, *, complete: bool = False
@@ -177,6 +216,7 @@ class Fetcher:
         self._timeout_ns = self._timeout_after(round_trip_ns, self._timeout_ns * 7 // 8)
         self._asked_ns, self.due_ns, self.unanswered = None, now_ns, 0
         self._late.clear()
+        self._heard = True
         if (complete or size_bytes >= self.max_bytes) and now_ns < (self._turn_ends_ns or 0):
             self._fastest_ns = min(self._fastest_ns, round_trip_ns)
             queued = round_trip_ns > min(self._fastest_ns + timing.queueing_ns, timing.timeout_ns)
@@ -191,7 +231,9 @@ class Fetcher:
 
     def _pass_turn(self) -> None:
         peers = self.peers
-        at = peers.index(self.peer) + 1 if self.peer in peers else 0
+        last = self.peer if self._return is None else self._return.silent_peer
+        self._return, self._heard = None, False
+        at = peers.index(last) + 1 if last in peers else 0
         at += peers[at % len(peers)] == self._me
         self.peer = ReplicaId(peers[at % len(peers)])
         self.max_bytes, self._fastest_ns, self._turn_ends_ns = MIN_ANSWER_BYTES, self._timing.turn_ns, None

@@ -56,6 +56,8 @@ class _Wanted:
     depth: int
     """The number of rounds below `round` for which earlier vertices of the same author are requested too."""
     waiting: list[Vertex] = field(default_factory=list)
+    named_by: dict[ReplicaId, None] = field(default_factory=dict)
+    """The authors that reference it, in the order of their vertices' arrival."""
 
 
 def _vertex_bytes(vertex: Vertex) -> int:
@@ -202,6 +204,7 @@ class DagReplica(Replica):
             depth = min(2 * before.depth, ROUNDS_PER_ANSWER) if before and before.fetcher.has_asked else 2
             fetcher = Fetcher.among(self._seat, name.author, self.now_ns)
             wanted = self._wanted[missing] = _Wanted(fetcher, name.round, depth)
+        wanted.named_by[name.author] = None
         wanted.round = min(wanted.round, name.round)
         # The fetch of `above` goes on below it. A new one would begin at the author, who could drip its history.
         if before is not None and before.fetcher.has_asked and wanted.fetcher.older(before.fetcher) is before.fetcher:
@@ -252,7 +255,7 @@ class DagReplica(Replica):
                 if wanted.fetcher.exhausted:
                     self._waited_for(name)  # no peer has it, so the reference was invented
                     continue
-                peer = wanted.fetcher.ask(self.now_ns, name)
+                peer = wanted.fetcher.ask(self.now_ns, name, wanted.named_by)
                 questions.setdefault((peer, wanted.round - wanted.depth), []).append(name)
             times_ns.append(wanted.fetcher.due_ns)
         for (to, above), names in questions.items():

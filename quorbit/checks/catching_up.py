@@ -261,7 +261,8 @@ def _allowed_ns(setup: Setup, backlog: _Backlog, routes: _Routes, retry_ns: int)
     sync, byzantine = setup.config.sync, setup.hosts - len(setup.honest)
     timings = [Timing.of(setup.config.delta_ns), *(() if sync is None else (sync.timing,))]
     down = max(0, setup.committee.n - len(_sources(setup, backlog)) - byzantine)
-    asking_ns = max(byzantine * each.liar_ns + down * each.backoff_ns for each in timings)
+    # A peer that is down costs its own timeout, and that of a return to a peer that named the block.
+    asking_ns = max(byzantine * each.liar_ns + 2 * down * each.backoff_ns for each in timings)
     size_bytes = sum(map(block_bytes, backlog.blocks))
     if backlog.is_voter and sync is not None:
         size_bytes += sync.state_bytes or 0

@@ -70,12 +70,12 @@ def test_the_sender_is_asked_first_and_then_one_after_the_other_but_never_onesel
     late = replica(me=3)
     tell(late, 1, Mined(line(2)[1]))
     now_ns, whom = DELTA_NS, []
-    for deltas in (2, 4, 8, 8):
+    for deltas in (2, 4, 8, 8, 8):
         effects = list(late.fire("fetch", now_ns))
         whom += asked(effects)
         assert effects[-1] == SetTimer("fetch", deltas * DELTA_NS)
         now_ns += deltas * DELTA_NS
-    assert whom == [(1, 1), (2, 1), (0, 1), (1, 1)]
+    assert whom == [(1, 1), (2, 1), (1, 1), (0, 1), (1, 1)], "the sender is asked again after each silent peer"
 
 
 def test_every_missing_block_gets_its_own_delta() -> None:
@@ -95,7 +95,7 @@ def test_a_block_that_nobody_has_is_given_up() -> None:
     while effects := list(late.fire("fetch", now_ns)):
         count += len(asked(effects))
         now_ns += 2 * DELTA_NS
-    assert count == ROUNDS * 4
+    assert count == ROUNDS * 4 + 7, "8 turns go to peers other than the sender, and a return follows all but the last"
     assert tell(late, 1, Mined(line(2)[1]), now_ns) == [SetTimer("fetch", DELTA_NS)], "named again, wanted again"
 
 
