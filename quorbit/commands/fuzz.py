@@ -158,7 +158,7 @@ def _fuzz_protocol(
         if found["checks"]:
             print(f"repeat with: {command_line('quorbit', 'run', found['scenario'])}", file=sys.stderr)
             # A scenario that ends with an error has no trace.
-            if campaign.first_kind == "steps" or not found["checks"][0].startswith("error"):
+            if campaign.first_kind in ("probes", "steps") or not found["checks"][0].startswith("error"):
                 print(f"what led to it: {command_line('quorbit', 'trace', found['scenario'])}", file=sys.stderr)
         else:
             what = "scenario" if campaign.first_kind == "drawn" or campaign.failures else "schedule"

@@ -14,8 +14,10 @@ from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.fuzz.campaign import Campaign, shrink_scenario, shrink_schedule, shrink_stall
 from quorbit.fuzz.draw import Tables
 from quorbit.fuzz.search import Stall
+from quorbit.fuzz.steps.probes import PROBES
 from quorbit.fuzz.steps.replay import shrink_script
 from quorbit.fuzz.steps.run import FEATURES as STEP_FEATURES
+from quorbit.fuzz.steps.scheduler import StepResults
 from quorbit.fuzz.steps.script import format_script
 from quorbit.fuzz.trial import FEATURES, Trial
 from quorbit.fuzz.twins.checks import FEATURES as TWINS_FEATURES
@@ -57,7 +59,9 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
     if not campaign.failed:
         return None
     if campaign.first_kind == "steps":
-        return _script_failure(campaign, out)
+        return _script_failure(campaign, campaign.steps, str(campaign.seed), "step schedule", out)
+    if campaign.first_kind == "probes":
+        return _script_failure(campaign, campaign.probes, "probe", "probe", out)
     kind, what, failures = kinds.get(campaign.first_kind) or next(each for each in kinds.values() if each[2])
     number = min(failures)
     first = failures[number]
@@ -76,17 +80,17 @@ def first_failure(campaign: Campaign, out: Path) -> Failure | None:
     return found if trial.failed else {**found, "sentences": list(first.sentences)}
 
 
-def _script_failure(campaign: Campaign, out: Path) -> Failure:
+def _script_failure(campaign: Campaign, results: StepResults, kind: str, what: str, out: Path) -> Failure:
     """Shrink the first failing step schedule, and write it to `out` as a script that can be replayed."""
-    number = min(campaign.steps.failures)
-    script, first = campaign.steps.failures[number]
-    print(f"step schedule {number} fails; making it smaller …", file=sys.stderr)
+    number = min(results.failures)
+    script, first = results.failures[number]
+    print(f"{what} {number} fails; making it smaller …", file=sys.stderr)
     # Each replay of a handler that does not return would wait for the watchdog.
     script, trial = (
         (script, first) if "has not returned" in first.sentences[0] else shrink_script(script, first.failed[0])
     )
     sentences = trial.sentences or first.sentences
-    file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{campaign.seed}-{number}{SUFFIX}"
+    file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}{SUFFIX}"
     file.parent.mkdir(parents=True, exist_ok=True)
     comment = f"Found by quorbit fuzz, seed {campaign.seed}, and shrunk. quorbit trace shows what happens."
     write_atomically(file, format_script(script, "\n".join((comment, *sentences))))
@@ -127,6 +131,10 @@ def protocol_report(campaign: Campaign) -> dict[str, object]:
         "protocol": campaign.protocol,
         **engine_report(campaign),
         "scenarios_with": {name: campaign.features[name] for name in FEATURES},
+        "probes": {
+            "schedules": campaign.probes.schedules,
+            "schedules_with": {name: campaign.probes.features[name] for name in PROBES},
+        },
         "steps": {
             "schedules": campaign.steps.schedules,
             "events": campaign.steps.events,
@@ -170,8 +178,10 @@ def campaign_table(campaign: Campaign, features: Sequence[str] = FEATURES) -> "G
     schedules = campaign.twins.schedules + campaign.aimed.schedules
     parts: list[RenderableType] = [title, *([] if campaign.failed else [_nothing_failed(campaign, schedules)])]
     parts += [Text(f"Not applicable: {what}: {why}.") for what, why in _inapplicable(campaign.protocol).items()]
+    if campaign.probes.schedules:
+        parts += ["", _step_table("probes", campaign.probes, PROBES)]
     if campaign.steps.schedules:
-        parts += ["", _step_table(campaign)]
+        parts += ["", _step_table("step schedules", campaign.steps, STEP_FEATURES)]
     if schedules:
         parts += ["", _schedule_table(campaign)]
     if campaign.search.runs:
@@ -207,13 +217,13 @@ def _nothing_failed(campaign: Campaign, schedules: int) -> str:
     return f"Nothing failed in {' and '.join([*filter(None, [', '.join(others)]), last])}."
 
 
-def _step_table(campaign: Campaign) -> "Table":
+def _step_table(title: str, steps: StepResults, features: Sequence[str]) -> "Table":
     from rich.table import Table
 
-    table, steps = Table(box=None), campaign.steps
-    table.add_column("step schedules")
+    table = Table(box=None)
+    table.add_column(title)
     table.add_column(f"{steps.schedules:,}", justify="right")
-    for name in STEP_FEATURES:
+    for name in features:
         table.add_row(f"with {name}", f"{steps.features[name]:,}")
     table.add_row("that failed", f"{len(steps.failures):,}")
     table.add_row("events", f"{steps.events:,}")

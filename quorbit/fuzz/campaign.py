@@ -5,22 +5,26 @@ It stops at its count or time limit, or at the first failure.
 
 from __future__ import annotations
 
+import multiprocessing
 import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
+from ctypes import c_bool
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import merge
-from itertools import count
+from itertools import chain, count
 from typing import NamedTuple
 
+from quorbit.fuzz.cancellation import cancel_on, is_cancelled
 from quorbit.fuzz.draw import Tables, draw_for_campaign, is_within_fault_bound
 from quorbit.fuzz.pauses import play_attack
 from quorbit.fuzz.search import Search, play_search
 from quorbit.fuzz.shrink import shrink
+from quorbit.fuzz.steps.probes import play_probes
 from quorbit.fuzz.steps.scheduler import StepResults, play_steps
 from quorbit.fuzz.trial import Trial, attempt
 from quorbit.fuzz.twins.arena import Arena
@@ -37,6 +41,8 @@ from quorbit.virtual.repeatability import find_nondeterminism
 TASK_SHARES = {"steps": 180, "drawn": 40, "aimed": 12, "twins": 3, "attack": 2, "search": 1}
 """The proportions in which the tasks of the strategies are interleaved. Step schedules get about 60 % of the time,
 because they find the most bugs."""
+SHORT_TASKS = ("probes", "steps", "drawn")
+"""The strategies whose tasks take about a second. Those of the others may take twenty."""
 TWINS_START = 4
 """Number of cycles of `TASK_SHARES` before the first enumerated Twins schedule, which is after all other tasks of the
 default campaign. They find the fewest bugs. Every other strategy has a task at the start."""
@@ -53,7 +59,7 @@ REPEATED_LINES = 2_000
 """Number of lines after which each of those scenarios may stop."""
 PROGRAM_HEAD_START = 10
 """Number of tasks of step schedules that a replica program gets before its first batch of aimed schedules. Such a batch
-takes many seconds, because a program's state cannot be copied, and a campaign that has failed must wait for it."""
+takes many seconds, because a program's state cannot be copied."""
 SCENARIOS_PER_ATTACK = 18
 """Number of random scenarios for each attack of `fuzz.pauses`, so that the default campaign plays all eight."""
 SEARCH_BATCH = 50
@@ -75,6 +81,7 @@ class Campaign:
     behaviours: Counter[str] = field(default_factory=Counter)
     failures: dict[int, Trial] = field(default_factory=dict)
     """The trials that failed, by the scenario's number."""
+    probes: StepResults = field(default_factory=StepResults)
     steps: StepResults = field(default_factory=StepResults)
     """The results of the step schedules."""
     twins: Enumeration = field(default_factory=Enumeration)
@@ -88,9 +95,9 @@ class Campaign:
     interrupted: bool = False
     """True if Ctrl-C ended the campaign early."""
     first_task: int | None = None
-    """The number of the first task that found a failure. It does not depend on the number of cores."""
+    """The number of the first task that found a failure."""
     first_kind: str = ""
-    """The strategy of the first task that found a failure: a key of `TASK_SHARES`."""
+    """The strategy of the first task that found a failure: "probes", or a key of `TASK_SHARES`."""
 
     def add(self, number: int, trial: Trial) -> None:
         """Add the outcome `trial` of scenario `number` to the counts, and keep the outcome if the scenario failed."""
@@ -110,8 +117,17 @@ class Campaign:
             self.first_task, self.first_kind = number, task.kind
 
     def _count_failures(self) -> int:
-        schedules = len(self.steps.failures) + len(self.twins.failures) + len(self.aimed.failures)
-        return schedules + len(self.failures) + len(self.search.failures) + len(self.attacks.failures)
+        schedules = len(self.probes.failures) + len(self.steps.failures)
+        twins = len(self.twins.failures) + len(self.aimed.failures)
+        return schedules + twins + len(self.failures) + len(self.search.failures) + len(self.attacks.failures)
+
+    def awaits(self, number: int, task: Task) -> bool:
+        """Return True if the unfinished task `number` is worth waiting for.
+
+        After a failure, only earlier tasks are, if they are short or of the same strategy. Which of their failures is
+        reported then does not depend on the number of cores.
+        """
+        return self.first_task is None or (number < self.first_task and task.kind in (*SHORT_TASKS, self.first_kind))
 
     @property
     def failed(self) -> bool:
@@ -145,7 +161,7 @@ def run_campaign(
 
     - `seconds`: the wall-clock time.
     - `runs`: the number of random scenarios.
-    - `steps`: the number of runs with a random order of deliveries, timers and restarts.
+    - `steps`: the number of runs with a random order of deliveries, timers and restarts. 0 also skips the probes.
     - `schedules`: the number of systematic Twins tests, and of random ones. They run one replica as two copies.
 
     Ctrl-C returns the results so far. Raises `ProtocolError` if the protocol ends a worker process.
@@ -154,9 +170,11 @@ def run_campaign(
     # (`fuzz.search`) runs only if `schedules` is positive.
     campaign = Campaign(protocol, seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
-    tasks = enumerate(_interleave_tasks(campaign, schedules, runs, steps))
+    probes = [] if steps == 0 else [Task("probes", campaign.probes.add, play_probes, (protocol,))]
+    tasks = enumerate(chain(probes, _interleave_tasks(campaign, schedules, runs, steps)))
+    cancelled = multiprocessing.RawValue(c_bool)  # unlike an Event, it has no lock that a dying worker could keep
     processes = pool_size(processes)
-    with ProcessPoolExecutor(processes, initializer=_initialise_worker, initargs=(list(sys.path),)) as pool:
+    with ProcessPoolExecutor(processes, initializer=_initialise_worker, initargs=(list(sys.path), cancelled)) as pool:
         pending: dict[Future[object], tuple[int, Task]] = {}
         try:
             while True:
@@ -164,8 +182,8 @@ def run_campaign(
                 while not over and len(pending) < 2 * processes and (numbered := next(tasks, None)) is not None:
                     do, arguments = numbered[1].do, numbered[1].arguments
                     with shield_children_from_ctrl_c():
-                        pending[pool.submit(do, *arguments)] = numbered
-                if not pending:
+                        pending[pool.submit(_do_unless_cancelled, do, *arguments)] = numbered
+                if not any(campaign.awaits(*each) for each in pending.values()):
                     return campaign
                 done, _ = wait(pending, return_when=FIRST_COMPLETED)
                 for future in done:
@@ -174,13 +192,17 @@ def run_campaign(
                 if progress is not None:
                     progress(campaign)
         except KeyboardInterrupt:
-            # Wait for what is under way: processes that are left behind would never end.
-            pool.shutdown(cancel_futures=True)
             campaign.interrupted = True
             return campaign
         except BrokenProcessPool:
             sentence = f"{protocol}: a process of the campaign has ended; the protocol ended it, or used up all memory"
             raise ProtocolError(sentence) from None
+        finally:
+            cancelled.value = True  # leaving the pool then waits only for each worker's current run
+
+
+def _do_unless_cancelled(do: Callable[..., object], *arguments: object) -> object:
+    return None if is_cancelled() else do(*arguments)
 
 
 def find_hidden_randomness(protocol: str, seed: int) -> str | None:
@@ -299,7 +321,8 @@ def _attempt_drawn(protocol: str, seed: int, number: int) -> Trial:
     return attempt(draw_for_campaign(protocol, seed, number))
 
 
-def _initialise_worker(path: list[str]) -> None:
+def _initialise_worker(path: list[str], cancelled: c_bool) -> None:
     """Initialise a worker process with the parent's `sys.path`, so that it can import the user's protocols."""
     begin_worker()
+    cancel_on(cancelled)
     sys.path[:] = path

@@ -24,6 +24,7 @@ from quorbit.consensus.byzantine.message_assembler import Habit
 from quorbit.consensus.messages import Block
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
+from quorbit.fuzz.cancellation import until_cancelled
 from quorbit.fuzz.draw import Tables, is_within_fault_bound
 from quorbit.fuzz.trial import Trial, attempt
 from quorbit.node.protocol_registry import load_protocol
@@ -118,7 +119,7 @@ def play_search(name: str, seed: int, begin: int, end: int) -> Search:
         tables["consensus"]["protocol"] = name  # JSON keeps only the text of a program's name
         return _play(tables, protocol)
 
-    for number in range(begin, end):
+    for number in until_cancelled(range(begin, end)):
         fresh = len(pool) < POOL or rng.random() < NEW
         tables = (
             _draw_scenario(rng, name, protocol)

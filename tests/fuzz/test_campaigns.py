@@ -12,7 +12,9 @@ import tomllib
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager, suppress
+from ctypes import c_bool
 from itertools import count
+from multiprocessing import RawValue
 from pathlib import Path
 from types import SimpleNamespace
 from typing import TextIO
@@ -248,7 +250,7 @@ def test_ctrl_c_cuts_no_scenario_of_a_campaign_short() -> None:
     """It would look like a protocol that has come to a stop."""
     with ProcessPoolExecutor(1) as pool:
         assert pool.submit(cut_short).result()
-    with ProcessPoolExecutor(1, initializer=_initialise_worker, initargs=(list(sys.path),)) as pool:
+    with ProcessPoolExecutor(1, initializer=_initialise_worker, initargs=(list(sys.path), RawValue(c_bool))) as pool:
         assert not pool.submit(cut_short).result()
 
 

@@ -30,10 +30,11 @@ from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, byzantine_member_
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Persist, Send, Settled
 from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.messages import GENESIS, Block, Message, Payload
-from quorbit.consensus.replica import NOTHING, Dag, Recovered, Seat, StateMachine, leader_schedule
+from quorbit.consensus.replica import NOTHING, Dag, ProtocolFacts, Recovered, Seat, StateMachine, leader_schedule
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
 from quorbit.fuzz.steps.certificates import certificate_fields
+from quorbit.fuzz.steps.probe_checks import Ancestry, NothingFinal
 from quorbit.fuzz.steps.script import Script
 from quorbit.measure.dag_as_chain import as_child_of
 from quorbit.network.arrays import IntArray
@@ -73,7 +74,7 @@ def check_script(script: Script) -> None:
     """
     protocol = load_protocol(script.protocol)
     try:
-        msgspec.convert(script.parameters, protocol.Parameters)
+        parameters = msgspec.convert(script.parameters, protocol.Parameters)
     except msgspec.ValidationError as error:
         raise ValueError(f"parameters: {error}") from None
     if unknown := [name for name in script.behaviours if name not in ADVERSARIES]:
@@ -91,6 +92,18 @@ def check_script(script: Script) -> None:
         raise ValueError("only the Byzantine replica can rewind; name it in byzantine, or use restart")
     if len({script.byzantine, *(step.replica for step in script.steps if step.verb == "stop")} - {None}) > 1:
         raise ValueError("at most one replica may be Byzantine or stop; remove a stop step")
+    if script.absent:
+        _check_absent(script, protocol.facts_with(parameters))
+
+
+def _check_absent(script: Script, facts: ProtocolFacts) -> None:
+    committee = committee_of(scenario_tables(script), facts)
+    if facts.reverts or committee.planes:
+        raise ValueError("absent: needs a protocol with one quorum of all replicas; remove it")
+    if script.byzantine is not None or any(step.verb == "stop" for step in script.steps):
+        raise ValueError("absent: cannot be combined with byzantine or a stop step; remove one of them")
+    if not 0 < script.replicas - len(set(script.absent)) < committee.quorum:
+        raise ValueError(f"absent: must leave at least one replica, and fewer than the quorum of {committee.quorum}")
 
 
 class Cluster:
@@ -114,6 +127,7 @@ class Cluster:
         """Messages that were sent, each with its receiver."""
         self.notary = Notary(Modelled(self.n, b"steps"), b"steps")
         self.decisions = Decisions()
+        self.ancestry = Ancestry()
         self.checks = self._make_checks()
         self.progress = Progress(self.n, self.checks, isinstance(self.facts.shape, Dag))
         self.trace = Trace([self.progress, *observers])
@@ -125,6 +139,7 @@ class Cluster:
         facts, committee, name = self.facts, self.committee, self.view_name
         faulty = frozenset({self.script.byzantine} & set(range(self.n)))
         honest = frozenset(range(self.n)) - faulty
+        absent = set(self.script.absent)
         order: list[Check] = [Agreement(cast(frozenset[int], faulty)), CommitOrder(self.n)]
         if facts.reverts:
             order = [Confirmations(self.n, getattr(self.parameters, "confirmations", 1))]
@@ -135,6 +150,8 @@ class Cluster:
         return [
             *order,
             self.decisions,
+            self.ancestry,
+            *([NothingFinal(self.n - len(absent), self.n, committee.quorum)] if absent else []),
             Validity(facts, committee, self.notary, cast(Pool, _AnyPayload()), entitled, name),
             NoDoubleVote(facts, honest, name),
             CertificateSoundness(facts, committee, self.notary, honest, name),
@@ -290,6 +307,8 @@ class Node:
         for effect in effects:
             if type(effect) is Persist and (decision := cluster.protocol.decision_in(effect.value)):
                 cluster.decisions.add(cluster.now_ns, self.me, *decision)
+            if type(effect) is Persist and isinstance(effect.value, Block):
+                cluster.ancestry.add(self.me, effect.value)  # a restart recovers it without another report
         # A commit is reported before it is durable, so a crash in between would look like a second commit.
         if self.crashing and not any(type(effect) in (Committed, Settled) for effect in effects):
             for index, effect in enumerate(effects):

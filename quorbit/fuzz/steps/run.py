@@ -94,7 +94,7 @@ class Run(Cluster):
                 for me in range(self.n):
                     self._restart(me, "start")
                 self._collect()
-                for step in steps:
+                for step in chain((Step("stop", me) for me in self.script.absent), steps):
                     self._take(step)
                     if self._is_unsafe():
                         break
@@ -144,6 +144,11 @@ class Run(Cluster):
         if self.nodes[me].down and not self._is_unsafe():
             self._restart(me, "crash right after sending, restart")
         self._collect()
+
+    def delivery_of(self, link: Link, envelope: Envelope) -> Step:
+        """Return the step that delivers `envelope`, which must be in transit on `link`."""
+        age = next(age for age, each in enumerate(reversed(self.in_transit[link])) if each is envelope)
+        return Step("deliver", link[1], link[2], link[0], age)
 
     def _carry(self, step: Step) -> None:
         """Deliver the message in transit that `step` selects. The step's verb decides how:
@@ -285,7 +290,7 @@ class Run(Cluster):
         self._announce(-1, f"the network is fair from here on; messages in transit are {script.in_transit}")
         if script.in_transit == "delivered":
             self.outbox += [(to, each) for (_, to, _), waiting in self.in_transit.items() for each in waiting]
-        must = must_recover(scenario_tables(script), self.facts, faulty)
+        must = not script.absent and must_recover(scenario_tables(script), self.facts, faulty)
         longest_ns = max(node.longest_timer_ns for node in self.nodes)
         timeout_ns = DELTA_NS * self.facts.timeout_deltas if self.facts.timeout_deltas else max(DELTA_NS, longest_ns)
         if isinstance(self.facts.shape, Checkpoints):

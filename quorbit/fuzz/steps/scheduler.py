@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from quorbit.consensus.messages import Ancestors, Fetch, Message, Vote, votes_in
 from quorbit.consensus.replica import Chained, Dag
+from quorbit.fuzz.cancellation import until_cancelled
 from quorbit.fuzz.draw import draw_parameters
 from quorbit.fuzz.steps.certificates import certificate_fields
 from quorbit.fuzz.steps.cluster import ADVERSARIES, DELTA_NS
@@ -83,7 +84,7 @@ class StepResults:
 def play_steps(protocol: str, seed: int, begin: int, end: int) -> StepResults:
     """Fuzz with random orders of deliveries, timers and restarts: runs `begin` to `end` - 1, until one fails."""
     results = StepResults()
-    for number in range(begin, end):
+    for number in until_cancelled(range(begin, end)):
         kind, stream = _kind_of_run(number)
         rng = python_random(seed, stream)
         script = draw_script(rng, protocol, ambush=kind is not Scheduler)
@@ -284,8 +285,7 @@ class Scheduler:
             step = Step("fire", owner if rng.random() < 0.7 else rng.randrange(run.n))
         else:
             link, envelope = self._free.pop(at_random=rng.random() < self._reorders)
-            age = next(age for age, each in enumerate(reversed(run.in_transit[link])) if each is envelope)
-            step = Step("deliver", link[1], link[2], link[0], age)
+            step = run.delivery_of(link, envelope)
             yield from self._before(step, envelope.message)
             if self._liar is not None and rng.random() < self._echoes:
                 yield from self._liar.echo(step, envelope.message)

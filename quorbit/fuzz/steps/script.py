@@ -87,6 +87,8 @@ class Script(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     byzantine: int | None = None
     behaviours: tuple[str, ...] = ()
     """The built-in behaviours that the Byzantine replica has in addition to the steps."""
+    absent: tuple[int, ...] = ()
+    """Replicas that never take part. The rest must be fewer than a quorum, and so may commit nothing."""
     in_transit: Literal["lost", "delivered"] = "lost"
     """Whether the messages still in transit after the last step are lost or delivered."""
     repeats: bool = False
@@ -115,7 +117,11 @@ def read_script(file: Path) -> Script:
         )
     except msgspec.MsgspecError as error:
         raise ValueError(str(error)) from None
-    named = [script.byzantine or 0, *(each for step in script.steps for each in (step.replica, step.sender))]
+    named = [
+        script.byzantine or 0,
+        *script.absent,
+        *(each for step in script.steps for each in (step.replica, step.sender)),
+    ]
     if strangers := [each for each in named if not 0 <= each < script.replicas]:
         raise ValueError(f"there is no replica {strangers[0]}: use 0 to {script.replicas - 1}, or raise replicas")
     return script

@@ -15,6 +15,7 @@ from itertools import islice
 
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import Committee
+from quorbit.fuzz.cancellation import until_cancelled
 from quorbit.fuzz.twins.arena import Arena
 from quorbit.fuzz.twins.checks import Outcome
 from quorbit.fuzz.twins.play import play_all
@@ -106,7 +107,7 @@ def play_aimed(name: str, seed: int, begin: int, end: int) -> Enumeration:
 def _count(outcomes: Iterable[Outcome], begin: int) -> Enumeration:
     seen = Enumeration()
     with wakeable(), _Watchdog(patience_s(os.environ)) as watchdog, gc_disabled():
-        for number, outcome in enumerate(outcomes, begin):
+        for number, outcome in until_cancelled(enumerate(outcomes, begin)):
             watchdog.renew()
             seen.schedules += 1
             seen.features.update(outcome.features)

@@ -1,0 +1,160 @@
+"""Probes: a few fixed step schedules that test rules which nearly every protocol has.
+
+Random schedules seldom reach these situations, so a campaign plays the probes first.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice, product
+from typing import Final
+
+from msgspec.structs import replace
+
+from quorbit.consensus.messages import Message
+from quorbit.fuzz.cancellation import until_cancelled
+from quorbit.fuzz.draw import committee_of
+from quorbit.fuzz.steps.cluster import scenario_tables
+from quorbit.fuzz.steps.mutations import fields_of
+from quorbit.fuzz.steps.run import Link, Run
+from quorbit.fuzz.steps.scheduler import StepResults
+from quorbit.fuzz.steps.script import Script, Step
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.node.wire import Envelope
+
+PROBES = RIVAL, GAP, NO_QUORUM = ("a rival after a crash", "a missed ancestor", "no quorum")
+MOST_STEPS: Final = 600
+"""The number of steps for which a probe waits for its situation."""
+STEPS_AFTER: Final = 60
+"""The number of steps in which a replica can react to the situation, before the fair phase."""
+
+
+class Probe:
+    """Chooses the steps of one run: messages arrive in the order of their sending, except for one disturbance."""
+
+    def __init__(self, run: Run) -> None:
+        self.reached: set[str] = set()
+        """The name of the probe, once its situation has arisen."""
+        self._run = run
+        self._queue: deque[tuple[Link, Envelope]] = deque()
+
+    def show_rival(self, victim: int, skipped: int, verb: str) -> Iterator[Step]:
+        """Restart `victim` once it has answered a proposal, and then send it another block for the same place.
+
+        The Byzantine replica's first `skipped` proposals pass. The `verb` "crash" also loses what `victim` would have
+        persisted after its answer, and "restart" does not.
+        """
+        run = self._run
+        for step, message in self._timely(MOST_STEPS):
+            if message and message.proposes() and (step.sender, step.replica) == (run.script.byzantine, victim):
+                if not skipped:
+                    break
+                skipped -= 1
+            yield step
+        else:
+            return
+        if verb == "crash":
+            yield Step("crash", victim)
+        yield step
+        waiting = self._timely(MOST_STEPS)
+        while not any(link[0] == victim for link, _ in run.fresh):
+            if (following := next(waiting, None)) is None:
+                return
+            yield following[0]
+        if verb == "restart":
+            yield Step("restart", victim)
+        if (rival := self._rival_of(step, message)) is not None:
+            self.reached.add(RIVAL)
+            yield rival
+            yield from (step for step, _ in self._timely(STEPS_AFTER))
+
+    def _rival_of(self, delivery: Step, proposal: Message) -> Step | None:
+        """Return the step that sends `proposal` again without its transactions, or None if that cannot be forged."""
+        known = [*reversed(self._run.known[delivery.sender, delivery.kind])]
+        paths = [".".join(path) for path, _, value in fields_of(proposal) if value == proposal.proposes()]
+        if proposal not in known or not paths:
+            return None
+        step = delivery._replace(verb="forge", age=known.index(proposal), field=paths[0], change="shorter")
+        forged = self._run.forge(step)
+        return step if forged is not None and forged.message.proposes() != proposal.proposes() else None
+
+    def hide_ancestor(self, victim: int, height: int) -> Iterator[Step]:
+        """Lose the proposals of `height` on their way to `victim`, until it is sent a higher block."""
+        lost = False
+        for step, message in self._timely(MOST_STEPS):
+            block = message.proposes() if message and step.replica == victim else None
+            if block is not None and block.height == height:
+                lost = True
+                continue
+            yield step
+            if lost and block is not None and block.height > height:
+                self.reached.add(GAP)
+                break
+        yield from (step for step, _ in self._timely(STEPS_AFTER))
+
+    def repeat_messages(self) -> Iterator[Step]:
+        """Deliver the first messages twice, so that a replica which counts a vote twice finds a quorum."""
+        self.reached.add(NO_QUORUM)
+        for step, message in self._timely(STEPS_AFTER):
+            if message is not None:
+                yield step._replace(verb="duplicate")
+            yield step
+
+    def _timely(self, count: int) -> Iterator[tuple[Step, Message | None]]:
+        return islice(iter(self._next_step, None), count)
+
+    def _next_step(self) -> tuple[Step, Message | None] | None:
+        """Return a timer that is due, else the oldest message, else the next timer; None if nothing is left."""
+        run = self._run
+        self._queue.extend(each for each in run.fresh if run.stopped.isdisjoint(each[0][:2]))
+        run.fresh.clear()
+        timer = run.first_timer()
+        if timer is not None and (timer[0] <= run.now_ns or not self._queue):
+            return Step("fire", timer[1]), None
+        if not self._queue:
+            return None
+        link, envelope = self._queue.popleft()
+        return run.delivery_of(link, envelope), envelope.message
+
+
+def _plans(protocol: str) -> Iterator[tuple[Script, Callable[[Probe], Iterator[Step]]]]:
+    """Yield the settings and the steps of each probe that applies to `protocol`."""
+    facts = load_protocol(protocol).facts
+    n = facts.resilience + 1
+    script = Script(protocol=protocol, replicas=n, in_transit="delivered", commits=1)
+    if not (facts.crashes_only or facts.reverts):
+        # Replica 0 or 1 leads first. The victim does not lead next, or its vote might stay with itself.
+        for byzantine, skipped, verb in product((0, 1), (0, 1), ("crash", "restart")):
+            steps = partial(Probe.show_rival, victim=(byzantine - 1) % n, skipped=skipped, verb=verb)
+            yield replace(script, byzantine=byzantine), steps
+    for victim, height in product((0, n - 1), (1, 2)):
+        yield script, partial(Probe.hide_ancestor, victim=victim, height=height)
+    if not facts.reverts:
+        # A wrong formula for the quorum may be right for some sizes.
+        for size, first in product(range(n, n + facts.resilience + 1), (0, 1)):
+            larger = replace(script, replicas=size)
+            present = range(first, first + committee_of(scenario_tables(larger), facts).quorum - 1)
+            yield replace(larger, absent=tuple(me for me in range(size) if me not in present)), Probe.repeat_messages
+
+
+def play_probes(protocol: str) -> StepResults:
+    """Play the probes until one fails. `features` counts those whose situation arose."""
+    results = StepResults()
+    for number, (script, choose) in until_cancelled(enumerate(_plans(protocol))):
+        run = Run(script)
+        probe = Probe(run)
+        taken: list[Step] = []
+        trial = run.play(_recorded(choose(probe), taken))
+        results.add(StepResults(1, trial.deliveries, Counter(probe.reached)))
+        if trial.failed:
+            results.failures[number] = replace(script, steps=tuple(taken)), trial
+            break
+    return results
+
+
+def _recorded(steps: Iterator[Step], taken: list[Step]) -> Iterator[Step]:
+    for step in steps:
+        taken.append(step)
+        yield step

@@ -1,0 +1,109 @@
+"""The probes pass on correct protocols, find the mistakes that they are for, and end a campaign at once."""
+
+import json
+import time
+from itertools import count
+
+import pytest
+
+from quorbit.cli import main
+from quorbit.consensus.protocols.longest_chain import LongestChain
+from quorbit.fuzz import campaign as campaigns
+from quorbit.fuzz.cancellation import until_cancelled
+from quorbit.fuzz.steps.probes import GAP, NO_QUORUM, RIVAL, play_probes
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.protocol import Adopted, Persist, Tally
+from quorbit.starter.my_protocol import MyProtocol
+from tests.cases import quickly
+
+
+class ForgetsItsVote(MyProtocol):
+    def on_start(self, recovered):
+        super().on_start({key: value for key, value in recovered.items() if key != "voted"})
+
+
+class PersistsAfterSending(MyProtocol):
+    def _drain(self):
+        return sorted(super()._drain(), key=lambda effect: type(effect) is Persist)
+
+
+class MinesOnHeaders(LongestChain):
+    def _on_mined(self, sender, message):
+        super()._on_mined(sender, message)
+        if message.block.height > self.tip.height:
+            self.tip = message.block
+            self.emit(Adopted(message.block))
+
+
+class QuorumOfTwoFPlusOne(MyProtocol):
+    """Commits on 2f + 1 votes where those are fewer than a quorum."""
+
+    def __init__(self, seat):
+        super().__init__(seat)
+        self.few_votes = Tally(2 * seat.committee.f + 1)
+
+    def on_vote(self, sender, vote):
+        super().on_vote(sender, vote)
+        if self.committee.n % 3 != 1 and self.few_votes.add(sender, vote):
+            self.commit(self.tree.get(vote.block, vote.height))
+
+
+@pytest.mark.parametrize("protocol", quickly(BUILT_IN, lambda name: name == "simplex"))
+def test_a_correct_protocol_meets_each_situation_that_applies_and_passes(protocol):
+    facts, results = load_protocol(protocol).facts, play_probes(protocol)
+    assert not results.failures
+    assert results.features[GAP]
+    assert bool(results.features[RIVAL]) != (facts.crashes_only or facts.reverts)
+    assert bool(results.features[NO_QUORUM]) != facts.reverts
+
+
+@pytest.mark.parametrize(
+    ("mutant", "check"),
+    [
+        (ForgetsItsVote, "no double vote"),
+        (PersistsAfterSending, "no double vote"),
+        (MinesOnHeaders, "ancestors"),
+        (QuorumOfTwoFPlusOne, "quorum"),
+    ],
+)
+@pytest.mark.validate
+def test_a_probe_finds_its_mistake_first_and_its_file_repeats_it(mutant, check, tmp_path, capsys):
+    assert main(["fuzz", f"{__name__}:{mutant.__name__}", "--json", "--out", str(tmp_path)]) == 1
+    failure = json.loads(capsys.readouterr().out)["failure"]
+    assert "-probe-" in failure["scenario"]
+    assert failure["checks"] == [check]
+    assert main(["run", failure["scenario"]]) == 1
+    assert f"{check}: replica" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("protocol", "keys", "sentence"),
+    [
+        ("pbft", "absent = [3]", "fewer than the quorum of 3"),
+        ("pbft", "absent = [0, 1, 2, 3]", "at least one replica"),
+        ("pbft", "absent = [3, 4]", "there is no replica 4"),
+        ("pbft", "absent = [2, 3]\nbyzantine = 0", "cannot be combined"),
+        ("longest_chain", "absent = [2, 3]", "needs a protocol with one quorum"),
+    ],
+)
+def test_mistakes_in_absent(protocol, keys, sentence, tmp_path, capsys):
+    file = tmp_path / "wrong.steps.toml"
+    file.write_text(f'protocol = "{protocol}"\nreplicas = 4\n{keys}\n')
+    assert main(["run", str(file)]) == 2
+    assert sentence in capsys.readouterr().err
+
+
+def endless_batch():
+    for _ in until_cancelled(count()):
+        time.sleep(0.01)
+
+
+@pytest.mark.validate
+def test_a_failure_does_not_wait_for_long_batches(monkeypatch):
+    def tasks(campaign, *_):
+        endless = campaigns.Task("search", campaign.search.add, endless_batch, ())
+        failing = campaigns.Task("steps", campaign.steps.add, play_probes, (f"{__name__}:ForgetsItsVote",))
+        return [endless, failing, endless, endless]
+
+    monkeypatch.setattr(campaigns, "_interleave_tasks", tasks)
+    assert campaigns.run_campaign("pbft", seed=1, runs=1, processes=2).first_task == 1
