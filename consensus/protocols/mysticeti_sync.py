@@ -300,8 +300,7 @@ class DagReplica(Replica):
         rounds, self._rounds_fetcher = self._rounds_fetcher, None
         if rounds is not None and not rounds.in_flight:
             for wanted in self._wanted.values():
-                if not wanted.fetcher.has_asked:
-                    wanted.fetcher = rounds.fork()
+                wanted.fetcher = rounds.fork()
 
     def _on_vertices(self, sender: ReplicaId, answer: Vertices) -> None:
         """Add the fetched vertices to the DAG. If any was new, request what is still missing at once."""

@@ -30,11 +30,11 @@ from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
 from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery, overrides
 from quorbit.consensus.types import Leaders, View
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import DW13, NEITHER, OR_INF, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, percentile
-from quorbit.network.arrays import BoolArray, FloatArray, IntArray
+from quorbit.network.arrays import UNREACHABLE, BoolArray, FloatArray, IntArray
 from quorbit.scenario.features import Feature
 from quorbit.world.run_settings import Setup, epoch_length_ns, protocol_parameters
 
@@ -220,12 +220,30 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
     missed: BoolArray = np.zeros(len(rows), dtype=np.bool_)
     if rounds is not None:
         missed = (proposals.up & (rounds.made_ns[numbers] >= FAR)).any(axis=1)
+    fetched = _any_between(ledger.fetches_ns, begin_ns, final_ns)
+    if rounds is not None and fetched.any():  # in a DAG, fetches are too common to exempt all
+        fetched &= _any_between(_overtakings_ns(setup, ledger), begin_ns, final_ns)
     return BlockBounds(
         rows,
         np.minimum(bound_ns, FAR),
         measured_ns,
-        _incidents(setup, ledger, rows, proposals, begin_ns, final_ns, missed),
+        _incidents(setup, ledger, rows, proposals, final_ns, missed, fetched),
     )
+
+
+def _any_between(times_ns: Sequence[int], begin_ns: IntArray, end_ns: IntArray) -> BoolArray:
+    ascending = np.sort(np.array(times_ns, dtype=np.int64))
+    return np.searchsorted(ascending, begin_ns) < np.searchsorted(ascending, end_ns, side="right")
+
+
+def _overtakings_ns(setup: Setup, ledger: Ledger) -> list[int]:
+    """Return the times at which a replica received a block sooner than the route from its proposer allows."""
+    found: list[int] = []
+    for block, proposed_ns, held_ns in zip(ledger.blocks, ledger.proposed_ns.tolist(), ledger.held_ns, strict=True):
+        direct_ns = setup.world.plan.at(proposed_ns).delay_ns[block.proposer]
+        sooner = (direct_ns == UNREACHABLE) | (held_ns - proposed_ns < direct_ns)
+        found += held_ns[sooner & (held_ns != NOT_YET)].tolist()
+    return found
 
 
 def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
@@ -281,14 +299,14 @@ def _incidents(
     ledger: Ledger,
     rows: IntArray,
     proposals: Proposals,
-    begin_ns: IntArray,
     final_ns: IntArray,
     missed: BoolArray,
+    fetched: BoolArray,
 ) -> list[str]:
     """Return the reason why each block is exempt from the check against its lower bound on finality, or "".
 
     A reason is an event that the bound does not model, such as "a view change". For DAG protocols, the mask `missed`
-    marks the blocks whose round some replica skipped, and fetches count from `begin_ns`, the round's first proposal.
+    marks the blocks whose round some replica skipped. `fetched` marks those that a fetch may have sped up.
     """
     # Only events between a block's proposal and its finality count.
     start_ns = ledger.proposed_ns[rows]
@@ -298,8 +316,6 @@ def _incidents(
             continue
         end_ns = FAR if adversary.end_ns is None else adversary.end_ns
         misbehaving |= (adversary.begin_ns <= final_ns) & (start_ns < end_ns)
-    fetches_ns = np.sort(np.array(ledger.fetches_ns, dtype=np.int64))
-    fetched = np.searchsorted(fetches_ns, begin_ns) < np.searchsorted(fetches_ns, final_ns, side="right")
     # Not every protocol reports a view change when it skips a leader that is down.
     led = proposals.up[np.arange(len(rows))[:, None], proposals.leaders].all(axis=1)
     happened = {

@@ -535,6 +535,7 @@ def test_mysticeti_is_never_faster_than_its_bound_on_any_matrix(delay_ns: IntArr
     block."""
     result = run_few_blocks("mysticeti", delay_ns)
     assume(result.bound.blocks)  # with one far replica, whom all wait for, the run may end too soon
+    assume(result.bound.unchecked.get("a fetched ancestor") != result.bound.blocks)  # fetches overtake a slow route
     assert result.bound.ok is True
     assert result.ok
 

@@ -124,7 +124,7 @@ def test_a_replica_that_never_catches_up_is_named_with_gossip_too():
 
 
 def test_a_request_that_a_fault_lost_may_wait_for_the_longest_timeout():
-    """Losses raise replica 0's timeout to 32Δ, and the last of them hits its request at 1.87 s."""
+    """Losses raise replica 0's timeout to 32Δ, and the last of them hits a request shortly before 1.9 s."""
 
     def fault(kind, window_s, replicas, **more):
         return {"kind": kind, "window_s": window_s, "target": [f"replica/{each}" for each in replicas], **more}
@@ -139,7 +139,7 @@ def test_a_request_that_a_fault_lost_may_wait_for_the_longest_timeout():
         fault("loss", [0.15, 1.415], [3, 5], rate=0.5),
         parameters={"block_interval_ms": 10},
         delta_ms=20,
-        seed=86,
+        seed=10,
         compute={"signatures": "modelled", "sign_us": 500, "verify_us": 0},
         workload={"transactions_per_s": 50},
     )
