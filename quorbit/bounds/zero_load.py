@@ -34,7 +34,7 @@ FAR: Final = np.int64(AFTER_ANY_RUN_NS)
 int64."""
 MAX_BATCH_ENTRIES: Final = 1 << 22
 """Maximum number of (block, sender, receiver) entries processed at once: 32 MB per array."""
-MAX_IDLE_STEPS: Final = 2
+MAX_IDLE_STEPS: Final = 4
 """A gap of more than this many delay steps without a block starts a new batch."""
 
 MAX_VIEWS: Final = 30_000
