@@ -123,8 +123,7 @@ def test_running_solana_names_its_protocol():
         load_scenario("solana")
 
 
-def test_the_scenarios_of_the_manual_load(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def test_the_scenarios_of_the_manual_load(tmp_path):
     (tmp_path / "validators.csv").write_text("lat,lon,stake\n1,2,3\n4,5,6\n7,8,9\n9,8,7")
     page = (Path(__file__).parents[2] / "docs/real-chains.md").read_text("utf-8")
     shown = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)

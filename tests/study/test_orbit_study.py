@@ -13,6 +13,7 @@ from quorbit.study.row import Row
 from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, PROPAGATION, STILL
 from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
 from quorbit.study.worlds.network_variants import worlds_of
+from quorbit.study.worlds.orbit_study import note_move
 from quorbit.world.build import build_world
 
 SMALL = ("committee.0.count=10", "duration_blocks=12")
@@ -102,3 +103,11 @@ def test_one_command_gives_the_verdict_the_losses_the_gateways_and_a_page(tmp_pa
         assert part in text
     assert "no effect" not in printed.err
     assert "<svg" in (tmp_path / "report.html").read_text()
+
+
+@pytest.mark.parametrize(
+    ("setting", "still"),
+    [("seed=2", True), ("network.update_interval_s=1", False), ("network.reconfiguration_interval_s=inf", True)],
+)
+def test_satellites_that_stand_still_are_named(setting, still):
+    assert (STILL in [note.kind for note in note_move(load_scenario("cardano", [*SMALL, setting]), None)]) == still

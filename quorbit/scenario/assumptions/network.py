@@ -381,6 +381,8 @@ def _describe_queues(scenario: Scenario) -> str:
         return "Messages queue at every link on their route."
     if network.isl_busy:
         return f"Messages wait only for other traffic, which occupies links {100 * network.isl_busy:g} % of the time."
+    if network.limits_hosts and network.terrestrial_rate_of == "connection":
+        return "The connections of one sender share only its uplink, if it has one. Messages do not queue at links."
     if network.transport.kind != "none":
         return "The connections of one sender share its link rate. Messages do not queue at later links."
     return "Messages do not queue at links, so several messages can each use a link's full rate."

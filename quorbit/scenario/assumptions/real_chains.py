@@ -32,7 +32,7 @@ def hosts(scenario: Scenario) -> Assumption | None:
         gossip, power = scenario.network.rules(GossipRules), log(total + added) / log(total)
         settings += [f"network.gossip.{key}={round(getattr(gossip, key) ** power)}" for key in ("peers", "push")]
     more = Alternative("more hosts", settings, "Half as many again in the largest table, and the peers that fit them.")
-    text = f"{total:,} hosts stand for the {real.nodes:,} nodes of {real.name}."
+    text = f"The hosts stand for the {real.nodes:,} nodes of {real.name}."
     return Assumption(text, "committee.count", [more]) if total < real.nodes else None
 
 

@@ -120,7 +120,7 @@ def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
     if gateways := gateways_of(scenario, share):
         text += f" Gateways in {join_words([each.city_name for each in gateways])} join the satellites to the fibre."
     yield Caveat(MOVE, [], "", text, marked=False)
-    if stands_still(scenario):
+    if stands_still(scenario) or scenario.network.reconfiguration_interval_s == inf:
         text = (
             "Satellites stand still during a run, so there are no handovers. That makes the filed model up to"
             f" {100 * STILL_BIAS:g} % too fast; --set network.update_interval_s=1 lets them move."
