@@ -83,6 +83,7 @@ _PATTERNS: Final = {
     r"propagation\.by_place\.(.+)\.t(\d+)_ms": r"propagation to \2 % (\1)",
     r"consensus\.by_committee\.(.+)\.stale_rate": r"stale rate of committee table \1",
     r"consensus\.by_committee\.(.+)\.final_share": r"final blocks of committee table \1",
+    r"consensus\.heads\.wrong_vote_share": "share of wrong votes",
     r"consensus\.by_committee\.(.+)\.power_share": r"power of committee table \1",
     r"faults\.(.+)\.effect\.count": r"effects of fault \1",
     r"faults\.(.+)\.recovery\.committed_blocks": r"blocks committed during fault \1",
