@@ -68,9 +68,10 @@ _STARLINK: Final = NamedConstellation(
     ((550, 53.0, 72, 22), (540, 53.2, 72, 22), (570, 70.0, 36, 20), (560, 97.6, 6, 58), (560, 97.6, 4, 43)),
 )
 STARLINK_2026: Final = NamedConstellation(
-    "the element sets of 22 August 2026 (U.S. Space Command, through Space-Track.org and CelesTrak); four lasers per"
+    "circular orbits from the element sets of 22 August 2026"
+    " (U.S. Space Command, through Space-Track.org and CelesTrak); four lasers per"
     " satellite are assumed, and 0.9 ms per laser hop are fitted to Starlink's round trips of November 2026",
-    element_file="starlink_2026_08.tle",
+    element_file="starlink_2026.csv",
     start=datetime(2026, 8, 22, 12, tzinfo=UTC),
     network={"isl_delay_us": 900},
 )
