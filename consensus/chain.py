@@ -29,7 +29,7 @@ from quorbit.consensus.bounded_dict import BoundedDict
 from quorbit.consensus.effects import Committed, Held, Persist, Reason, Send, SetTimer
 from quorbit.consensus.fetcher import Fetcher, block_bytes
 from quorbit.consensus.fetching import AnswerQuota
-from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, Tip
+from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, PeerTip
 from quorbit.consensus.replica import Recovered, Replica, Seat
 from quorbit.consensus.types import BlockId, Height, ReplicaId
 
@@ -344,7 +344,7 @@ class ChainReplica(Replica):
             if each is not None:
                 pending.extend(self._orphans.pop(child.id, None) for child in each.children)
 
-    def _on_tip(self, sender: ReplicaId, tip: Tip) -> None:
+    def _on_tip(self, sender: ReplicaId, tip: PeerTip) -> None:
         """Fetch a peer's head without waiting for Δ, since the block is not in transit."""
         if tip.height <= self.tree.final.height or self.tree.get(tip.block, tip.height) is not None:
             return

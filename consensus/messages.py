@@ -394,7 +394,7 @@ MIN_ANSWER_BYTES = 32_000
 """The size of the first answer that a replica asks a peer for: 26 ms on a link of 10 Mbit/s."""
 
 
-class Tip(Message, frozen=True, array_like=True, tag=True):
+class PeerTip(Message, frozen=True, array_like=True, tag=True):
     """The head that a replica has last `Adopted`. Its host tells a gossip peer when the two connect."""
 
     block: BlockId

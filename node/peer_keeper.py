@@ -1,6 +1,6 @@
 """Applies changes of the gossip graph, and lets peers that connect tell each other their tips.
 
-Only protocols that list `Tip` among their messages take part in that exchange.
+Only protocols that list `PeerTip` among their messages take part in that exchange.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from quorbit.consensus.messages import Ancestors, Block, Tip
+from quorbit.consensus.messages import Ancestors, Block, PeerTip
 from quorbit.consensus.replica import Replica
 from quorbit.network.clock import Clock
 from quorbit.network.spreading.gossip import Gossip
@@ -36,7 +36,7 @@ class PeerKeeper:
         self._clock = clock
         gossip.peers = self._peers = list(gossip.peers)
         self._heads: dict[int, Block] = {}
-        if Tip in protocol.messages:
+        if PeerTip in protocol.messages:
             for number, host in hosts.items():
                 host.on_adopted = partial(self._on_adopted, number)
 
@@ -64,4 +64,4 @@ class PeerKeeper:
     def _tell_tip(self, told: tuple[int, Sequence[int]], now_ns: int) -> None:
         host, peers = told
         if peers and (head := self._heads.get(host)) is not None:
-            self._hosts[host].tell(peers, Tip(head.id, head.height), now_ns)
+            self._hosts[host].tell(peers, PeerTip(head.id, head.height), now_ns)

@@ -34,7 +34,7 @@ from quorbit.consensus.chain import ChainReplica, blocks_in
 from quorbit.consensus.checkpoints import ATTESTATION, Attestation
 from quorbit.consensus.effects import Adopted, Broadcast, Persist, Reason, SetTimer
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Needs, Refines, Varied
-from quorbit.consensus.messages import GENESIS, Ancestors, Block, Fetch, Message, Tip, body_of, with_body
+from quorbit.consensus.messages import GENESIS, Ancestors, Block, Fetch, Message, PeerTip, body_of, with_body
 from quorbit.consensus.protocols.gasper_duties import shared_duties
 from quorbit.consensus.protocols.gasper_finality import CountedVote
 from quorbit.consensus.protocols.gasper_fork_choice import ChainTip, ChoiceRules, ForkChoice
@@ -138,7 +138,7 @@ class Gasper(ChainReplica):
     )
     Parameters = GasperParameters
     parameters: GasperParameters
-    messages = (BeaconBlock, Attestation, Aggregates, Fetch, SignedAncestors, Tip)
+    messages = (BeaconBlock, Attestation, Aggregates, Fetch, SignedAncestors, PeerTip)
 
     @classmethod
     def facts_with(cls, parameters: Any) -> ProtocolFacts:
@@ -223,7 +223,7 @@ class Gasper(ChainReplica):
                 self._on_votes(sender, Aggregates((votes,)), votes)
         elif type(message) is SignedAncestors:
             self._on_signed_ancestors(sender, message)
-        elif type(message) is Tip:
+        elif type(message) is PeerTip:
             self._on_tip(sender, message)
         else:
             super().on_message(sender, message)

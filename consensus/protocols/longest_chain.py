@@ -31,7 +31,7 @@ import msgspec
 from quorbit.consensus.chain import ChainReplica, blocks_in
 from quorbit.consensus.effects import Adopted, Broadcast, Committed, Proposed, Reason, SetTimer
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Varied
-from quorbit.consensus.messages import GENESIS, Ancestors, AnyPayload, Block, Fetch, Message, Tip
+from quorbit.consensus.messages import GENESIS, Ancestors, AnyPayload, Block, Fetch, Message, PeerTip
 from quorbit.consensus.replica import Lottery, ProtocolFacts, Recovered, Seat
 from quorbit.consensus.types import Height, ReplicaId, View
 
@@ -105,7 +105,7 @@ class LongestChain(ChainReplica):
     )
     Parameters = LongestChainParameters
     parameters: LongestChainParameters
-    messages = (Mined, Fetch, Ancestors, Tip)
+    messages = (Mined, Fetch, Ancestors, PeerTip)
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -137,7 +137,7 @@ class LongestChain(ChainReplica):
     def on_message(self, sender: ReplicaId, message: Message) -> None:
         if type(message) is Mined:
             self._on_mined(sender, message)
-        elif type(message) is Tip:
+        elif type(message) is PeerTip:
             if message.height >= self.tip.height:
                 self._on_tip(sender, message)
         else:

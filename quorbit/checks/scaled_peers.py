@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from functools import cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorbit.example_menu import Example, chain_names
 from quorbit.network.spreading.gossip import Gossip, GossipRules
@@ -35,7 +35,7 @@ def preset_scales() -> dict[str, PresetScale]:
     """Return the sizes of each preset, by its `real_chain.name`."""
     scales = {}
     for name in chain_names():
-        tables = Example(name).tables
+        tables: dict[str, Any] = Example(name).tables
         real, hosts = tables["real_chain"], sum(table["count"] for table in tables["committee"])
         peers = tables["network"]["gossip"]["peers"]
         scales[real["name"]] = PresetScale(hosts, peers, real["nodes"], real.get("mesh_peers"))

@@ -99,7 +99,7 @@ def _included_share(main: list[Block], votes: HeadVotes, hosts: BoolArray) -> fl
     if len(main) < 2 or not any(votes.included.values()):
         return None
     included = {vote for block in main for vote in votes.included.get(block.id, ())}
-    replicas = np.flatnonzero(hosts).tolist()
+    replicas = [ReplicaId(host) for host in np.flatnonzero(hosts).tolist()]
     duties = done = 0
     for slot in range(main[-2].view):
         for replica in replicas:

@@ -205,7 +205,7 @@ def _send_samples(
     if intermittent.any() and (mesh := machine.messaging.mesh) is not None:
         # Sample blocks form no chain, so no tip announces them when their miner reconnects.
         usual_s = np.median(delay_s[~intermittent[miner]], axis=0)
-        for sample in np.flatnonzero(intermittent[miner]):
+        for sample in np.flatnonzero(intermittent[miner]).tolist():
             sent = planned[sample]
             if wait_s := _wait_for_contact_s(mesh.reachability, sent, mines & ~intermittent, end_ns):
                 delay_s[sample] = np.minimum(delay_s[sample], wait_s + usual_s)

@@ -99,7 +99,7 @@ async def test_replaced_peers_and_their_tips_give_the_results_of_virtual_time(ki
     tables = {"chain": "cardano", "duration_blocks": 20, "fault": [fault]}
     made = make_scenario(tables, ["committee.count=6", "network.gossip.peers=3"])
     real, ideal = InstantNodes(made, GROUPS).run(), simulate(made)
-    assert real.network.by_kind["tip"].messages == ideal.network.by_kind["tip"].messages > 0
+    assert real.network.by_kind["peertip"].messages == ideal.network.by_kind["peertip"].messages > 0
     assert (real.consensus, real.propagation) == (ideal.consensus, ideal.propagation)
 
 

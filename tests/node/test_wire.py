@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from quorbit.consensus.checkpoints import ORIGIN, Attestation
-from quorbit.consensus.messages import TimeoutVote, with_body
+from quorbit.consensus.messages import PeerTip, TimeoutVote, with_body
 from quorbit.consensus.notarizing import Chain, Notarized, Nullification, Nullify, Propose
 from quorbit.consensus.protocols.alpenglow import (
     Certificates,
@@ -114,6 +114,7 @@ SAMPLES: dict[type[Message], tuple[Message, int, int]] = {
     Vote: (Vote("vote", View(3), Height(1), BLOCK.id, signature=b"s" * 64), 0, 1),
     Proposal: (Proposal(CHILD, CERTIFICATE, GAVE_UP, signature=b"s" * 64), 512, 7),
     Timeout: (Timeout(View(4), CERTIFICATE, None, signature=b"s" * 64), 0, 4),
+    PeerTip: (PeerTip(BLOCK.id, Height(1)), 0, 1),
     Fetch: (Fetch(BLOCK.id, Height(1), Height(0)), 0, 1),
     Ancestors: (Ancestors((CHILD, BLOCK)), 2560, 1),
     PrePrepare: (PrePrepare(View(3), BLOCK), 2048, 1),
