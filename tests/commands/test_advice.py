@@ -47,6 +47,7 @@ ELSEWHERE = {
         "world/bookings.py",
     ),  # below
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
+    "study/worlds/orbit_study.py",  # test_orbit_study.py follows its advice
     "virtual/cost_advice.py",  # test_cost_forecast.py runs its command
     *(
         "study/study_options.py",

@@ -49,9 +49,10 @@ def _fault(keys, target="replica/0"):
 _USES = (
     (r"committee\.0\.offset", [(ORBIT,), (ORBIT, "committee.0.select=random")]),
     (
-        r"committee\.0\.weight",
+        r"committee\.0\.(weight|uplink_mbps)",
         [(LABORATORY, "committee.0.count=1", "committee.1={on='laboratory',count=4}", *more) for more in ((), _MINED)],
     ),
+    (r"real_chain\.mesh_peers", [(LABORATORY, "real_chain={name='Mine',nodes=100}")]),
     (r"real_chain\.nodes", [(LABORATORY, "real_chain.name=Mine")]),
     (r"shell\.0\.isl_per_satellite", [(ORBIT, "shell.0.isl=nearest")]),
     (r"shell\.0\..*strides?", [(ORBIT, "shell.0.isl=strides", "shell.0.altitude_km=[3000,3100]")]),

@@ -181,7 +181,7 @@ def test_a_station_table_needs_its_columns(tmp_path):
 
 @pytest.mark.parametrize(
     ("name", "why"),
-    [("cities.csv", "needs columns called name, latitude_deg, longitude_deg"), ("none.csv", "no such file")],
+    [("cities.csv", "needs columns called latitude_deg, longitude_deg"), ("none.csv", "no such file")],
 )
 def test_stations_that_cannot_be_read_are_one_mistake(tmp_path, name, why):
     """What needs stations says nothing of its own."""

@@ -29,6 +29,8 @@ FREE = {
     "consensus.parameters.parallel_slots", "consensus.parameters.standstill_deltas",
     # These are only compared with, or not used in virtual time.
     "fault.0.protons_per_cm2_s", "expect.reversals_at_most", "mqtt.time_scale", "real_chain.nodes",
+    # These only change how long messages take.
+    "committee.0.uplink_mbps", "ground_station.0.uplink_mbps", "real_chain.mesh_peers",
 }  # fmt: skip
 """Other keys that accept `HUGE`, because a run takes no more time or memory for it. The extreme runs show that."""
 

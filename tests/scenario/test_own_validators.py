@@ -22,6 +22,7 @@ def world_of(folder, text, chain="cardano", **settings):
     [
         ("city,lat,lon\nUlm,48,10\nUlm,48,10\nUlm-2,48,10", ["Ulm", "Ulm-3", "Ulm-2"], (1, 1, 1)),
         ("uuid,latitude,longitude,stake_weight\na,1,2,30\nb,1,2,25", ["host 1", "host 2"], (30, 25)),
+        ("uuid,lat,lon,stake\na,1,2,30\nb,3,5,25\nTotal,4,7,55", ["host 1", "host 2"], (30, 25)),
         ("name,weight,long,lat\npool,60,8,50\nrelay,0,4,52", ["pool", "relay"], (60, 0)),
         ("moniker,lat,lon,Voting Power\nx,1,2,7\n,3,4,9", ["x", "host 2"], (7, 9)),
         ("name,city,lat,lon,stake\nx,Ulm,1,2,7\n,Rom,3,4,9", ["x", "Rom"], (7, 9)),

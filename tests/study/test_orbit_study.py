@@ -13,7 +13,7 @@ from quorbit.study.row import Row
 from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, PROPAGATION, STILL
 from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
 from quorbit.study.worlds.network_variants import worlds_of
-from quorbit.study.worlds.orbit_study import note_move
+from quorbit.study.worlds.orbit_study import check_movable, note_move
 from quorbit.world.build import build_world
 
 SMALL = ("committee.0.count=10", "duration_blocks=12")
@@ -111,3 +111,11 @@ def test_one_command_gives_the_verdict_the_losses_the_gateways_and_a_page(tmp_pa
 )
 def test_satellites_that_stand_still_are_named(setting, still):
     assert (STILL in [note.kind for note in note_move(load_scenario("cardano", [*SMALL, setting]), None)]) == still
+
+
+def test_gateways_need_round_trips_or_modelled_fibre(tmp_path):
+    (file := tmp_path / "trips.csv").write_text("source,target,rtt_ms\nParis,Tokyo,250")
+    settings = [*SMALL, "committee.0.cities={Paris=1,Tokyo=1}", f"network.terrestrial='{file}'"]
+    with pytest.raises(ValueError, match="gateways in New York") as refusal:
+        check_movable(load_scenario("cardano", settings), 0.3)
+    check_movable(load_scenario("cardano", [*settings, str(refusal.value).partition("--set ")[2]]), 0.3)

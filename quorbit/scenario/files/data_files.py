@@ -8,7 +8,7 @@ import math
 import re
 from array import array
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -247,7 +247,7 @@ def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
         stations.append((line, {**found, "gsl_rate_mbps": rates} if rates else {**found}))
     if not stations:
         raise TableError(path, header.line, "has no rows under its header")
-    if _is_total(stations):
+    if _is_total(stations, has_name="name" in rows[-1][1]):
         table.warnings.append(f"{path}:{stations.pop()[0]}: summarises the rows above it, and is not read as a station")
     for line, filled in rows[: len(stations)]:
         for name, place in header.places.items():
@@ -287,14 +287,17 @@ def _number_duplicate_names(path: Path, stations: Sequence[tuple[int, dict[str, 
         yield f"{path}: several stations have the same name: {', '.join(renamed[:3])}{more}"
 
 
-def _is_total(stations: Sequence[tuple[int, dict[str, object]]]) -> bool:
+def _is_total(stations: Sequence[tuple[int, dict[str, object]]], *, has_name: bool) -> bool:
     """Return True if the last row is a spreadsheet's total or average of the other rows."""
-    *above, last = [station.get("latitude_deg") for _, station in stations]
-    numbers = [latitude for latitude in above if isinstance(latitude, float)]
-    if len(above) < 2 or len(numbers) < len(above) or not isinstance(last, float):
-        return False
-    named = place_key(str(stations[-1][1].get("name"))) in SUMMARY_LABELS
-    return named and any(math.isclose(last, each, abs_tol=1e-6) for each in (sum(numbers), sum(numbers) / len(above)))
+
+    def repeats(key: str, summarise: Callable[[list[float]], float]) -> bool:
+        numbers = [value for _, station in stations if isinstance(value := station.get(key), float)]
+        return len(numbers) == len(stations) > 2 and math.isclose(numbers[-1], summarise(numbers[:-1]), abs_tol=1e-6)
+
+    if not has_name:  # an average could be one more host in the same place
+        return repeats("latitude_deg", sum) and repeats("longitude_deg", sum)
+    named = place_key(str(stations[-1][1]["name"])) in SUMMARY_LABELS
+    return named and (repeats("latitude_deg", sum) or repeats("latitude_deg", lambda above: sum(above) / len(above)))
 
 
 def _station_value(table: TableFile, line: int, column: Column, cell: str, signs: Mapping[str, int]) -> str | float:
