@@ -17,10 +17,14 @@ from quorbit.world.run_settings import scenario_pace
 PACES: Final = "paces"
 
 
-def note_paces(scenarios: Collection[Scenario]) -> list[Caveat]:
-    """Return a note if the protocols' paces differ, or if a real chain's pace slows some of them more than others."""
+def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) -> list[Caveat]:
+    """Return a note if the protocols' paces differ, or if a real chain's pace slows some of them more than others.
+
+    `varied` has the keys that the variants set. A pace among them differs on purpose.
+    """
     paces = [(each, scenario_pace(each, load_scenario_protocol(each))) for each in scenarios]
     keys = [pace.key for each, pace in paces if pace.key and each.consensus.parameters.get(pace.key)]
+    keys = [key for key in keys if {"consensus.parameters", f"consensus.parameters.{key}"}.isdisjoint(varied)]
     intervals_s: dict[str, set[float]] = {}
     for each, pace in paces:
         name = label_of("consensus.protocol").value(each.consensus.protocol)

@@ -89,7 +89,7 @@ class Plan:
         aliases = {name: key for name, key in study.aliases.items() if name not in columns}
         notes = [*note_programs(sweep.variants.values()), *self.notes]
         if not self.changes:  # a sensitivity study changes the pace on purpose
-            notes += note_paces(sweep.variants.values())
+            notes += note_paces(sweep.variants.values(), {key for each in self.design.values.values() for key in each})
         scenarios = {variant: scenario.toml() for variant, scenario in sweep.variants.items()}
         assumed = {} if self.changes else {job.variant: job.scenario for job in sweep.jobs(1)}
         tables = (table for scenario in sweep.variants.values() for table in scenario.committee)

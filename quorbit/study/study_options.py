@@ -88,9 +88,12 @@ class MergedStudy:
             key = _key(setting.key, self._tables)
             inside = any(key[:length] in varied for length in range(1, len(key)))
             (after if inside and not self._gives(variant, key) else before).append(setting)
-        if ("consensus", "protocol") in varied:  # it replaces the study's other protocols, whose parameters then go
-            before += self._protocols
-        settings = [*before, *variant.settings, *after]
+        settings = before
+        for setting in variant.settings:
+            if setting.key == "consensus.protocol":  # it replaces the study's other protocols, whose parameters then go
+                settings += self._protocols
+            settings.append(setting)
+        settings += after
         settings += [Setting.read(each, "with")._replace(is_quiet=True) for each in changes]
         return self._load(settings)
 

@@ -41,13 +41,16 @@ ADVISING = {
 """For each module that has an error with `--set`, a command that gets this error."""
 ELSEWHERE = {
     *(
-        "scenario/leftovers.py",
+        "scenario/merge/protocol_swap.py",
         "checks/stall_warnings.py",
         "study/worlds/network_variants.py",
         "world/bookings.py",
     ),  # below
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     "study/worlds/orbit_study.py",  # test_orbit_study.py follows its advice
+    "scenario/checks/committee.py",  # test_merge.py follows its advice
+    "scenario/load.py",  # test_layers.py follows its advice
+    "commands/forecasts.py",  # test_cost_forecast.py follows its advice
     "virtual/cost_advice.py",  # test_cost_forecast.py runs its command
     *(
         "study/study_options.py",
