@@ -132,8 +132,8 @@ def test_a_pass_that_two_exports_share_is_booked_once(tmp_path):
 
 
 def test_a_mistake_in_a_folder_that_an_override_names_says_which_file_has_it(tmp_path):
-    write(tmp_path, stk_csv("S0") | {"passes/old/notes.txt": "station,satellite\nKiruna,S0\n"})
-    with pytest.raises(ScenarioError, match=r"line 1 of old/notes\.txt needs columns"):
+    write(tmp_path, stk_csv("S0") | {"passes/old/monday.txt": "station,satellite\nKiruna,S0\n"})
+    with pytest.raises(ScenarioError, match=r"line 1 of old/monday\.txt needs columns"):
         fleet(tmp_path, **{"network.bookings": "passes"})
 
 
