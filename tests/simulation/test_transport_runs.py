@@ -41,7 +41,7 @@ def run(protocol="simplex", *, n=4, duration_s=6, block_bytes=0, delta_ms=2000, 
         "consensus": {"protocol": protocol, "delta_ms": delta_ms},
         "committee": [{"on": "laboratory", "count": n}],
         "network": {"model": "fixed", "delay_ms": 80, "transport": transport, **dict(network)},
-        "workload": {"transactions_per_s": 1e5 if block_bytes else 0, "block_max_bytes": block_bytes or 1000},
+        "workload": {"transactions_per_s": 1e5 if block_bytes else 0, "block_max_bytes": block_bytes or 10**6},
         "compute": FREE,
         "fault": list(fault),
     }
