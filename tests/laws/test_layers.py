@@ -9,6 +9,7 @@ import tomli_w
 from quorbit import ScenarioError, load_scenario
 from quorbit.example_menu import FOLDER, Example, chain_names
 from quorbit.node.protocol_registry import BUILT_IN
+from quorbit.scenario.checks.protocol import parameters_of
 from quorbit.scenario.load import load_warnings
 from quorbit.study.study_file import read_study
 from quorbit.study.study_options import MergedStudy
@@ -63,7 +64,11 @@ def ways_to_change(name, change, folder):
     }
     if "ground_stations" in change and "ground_stations" in Example(name).tables:  # as the warning advises
         ways["stored"] = lambda: load_scenario(folder / "stored.toml", [*options, "ground_station=[]"])
-    if name in chain_names():  # only a preset can lie under a file
+    # Only a preset can lie under a file. A file is one layer, so it cannot set a parameter and then swap the protocol.
+    old_parameters = {
+        f"consensus.parameters.{key}" for key in parameters_of(Example(name).tables["consensus"]["protocol"])
+    }
+    if name in chain_names() and not ("consensus.protocol" in change and next(iter(change)) in old_parameters):
         (folder / "file.toml").write_text(tomli_w.dumps(as_file(name, change)))
         ways["file"] = lambda: load_scenario(folder / "file.toml")
     return ways

@@ -37,7 +37,9 @@ MAY_IDLE = {
     "it stands for other keys, which are tried": "chain constellation",
     "a timeout need not expire": "consensus.delta_ms consensus.timeout_ms *.timeout_pre*_ms *.timeout_growth_ms",
     "a limit need not be reached": "workload.block_max_bytes *buffer_mb *.initial_window network.gsl_terminals"
-    " *.gossip.lazy *.shreds.fanout *.transport.control network.mtu_bytes network.terrestrial_rate_of *.block_interval_ms",
+    " *.gossip.lazy *.shreds.fanout *.transport.control network.mtu_bytes network.terrestrial_rate_of"
+    " *.block_interval_ms *.transport.restart_after_idle",
+    "a list may be in order already": "committee.0.keep_order",
     "only the slowest link of a route counts": "*.isl_rate_gbps *.gsl_rate_mbps.down",
     "messages need not meet on a connection": "*.transport.lanes *.transport.nagle",
     "links need not change": "network.isl_acquisition_s network.vanished_links",
