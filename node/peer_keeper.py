@@ -11,9 +11,9 @@ from functools import partial
 from quorbit.consensus.messages import Ancestors, Block, PeerTip
 from quorbit.consensus.replica import Replica
 from quorbit.network.clock import Clock
+from quorbit.network.delivery.channel_stack import ChannelStack
 from quorbit.network.spreading.gossip import Gossip
 from quorbit.network.spreading.peer_mesh import PeerChange
-from quorbit.network.transport.connections import Connections
 from quorbit.node.host import Event, Host
 from quorbit.node.wire import Envelope
 
@@ -26,13 +26,14 @@ class PeerKeeper:
         hosts: Mapping[int, Host],
         protocol: type[Replica],
         gossip: Gossip,
-        connections: Connections | None,
+        stack: ChannelStack,
         clock: Clock,
     ) -> None:
         self._relays_tips = False
         """True once any host's peers have changed. Until then, gossip has offered every block to every host."""
         self._hosts = hosts
-        self._connections = connections
+        self._connections = stack.connections
+        self._faults = stack.faults
         self._clock = clock
         gossip.peers = self._peers = list(gossip.peers)
         self._heads: dict[int, Block] = {}
@@ -44,11 +45,21 @@ class PeerKeeper:
         self._relays_tips = True
         if change.host not in self._hosts:
             return
+        self._count_lost_pings(change)
         self._peers[change.host] = change.peers
         if self._connections is not None:
             self._connections.reopen(change.host, change.reopened)
         # An event of its own, since the host may be in a handler now, or restart at this instant.
         self._clock.at(now_ns, self._tell_tip, (change.host, change.connected))
+
+    def _count_lost_pings(self, change: PeerChange) -> None:
+        """Count one message for each peer that a fault has cost. Gossip avoids the fault, which would seem harmless."""
+        host = change.host
+        dropped = sorted({*self._peers[host]} - {*change.peers})
+        for fault in self._faults.values():
+            for each in fault.impairments(change.at_ns):
+                if each.loss >= 1:
+                    fault.affected += int(each.touched[host][dropped].sum())
 
     def _on_adopted(self, host: int, head: Block, cause: Event) -> None:
         self._heads[host] = head

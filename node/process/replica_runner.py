@@ -128,8 +128,7 @@ class ReplicaRunner:
         self._counters = counters
         self._delays = RollingTimetable(config.timetable())
         stack = channels(config.run.conditions, self._delays if config.rpc else self._delays.current, self._rng)
-        self._network_faults = stack.faults
-        self._connections = stack.connections
+        self._stack = stack
         self._peer_keeper: PeerKeeper | None = None
         self._peers_known_ns = -1
         """The time of the last change of peers that has been scheduled."""
@@ -239,7 +238,7 @@ class ReplicaRunner:
             gossip.account = self._counters.gossip
             self._bus.gossip_handlers = gossip.handlers
             self._handlers += (handlers[self.me] for handlers in gossip.handlers)
-            self._peer_keeper = PeerKeeper({self.me: host}, shared.protocol, gossip, self._connections, clock)
+            self._peer_keeper = PeerKeeper({self.me: host}, shared.protocol, gossip, self._stack, clock)
             self._schedule_peer_changes()
         bus = VirtualBus(self._forwarding, receivers, gossip)
         host.attach(bus, bus)
@@ -290,7 +289,7 @@ class ReplicaRunner:
             counters.work = self._host.processor.work(min(self._clock.passed_ns, self._clock.end_ns))
         counters.resent = self.stream.resent
         counters.affected = self._misbehaviours | {
-            number: fault.affected for number, fault in self._network_faults.items()
+            number: fault.affected for number, fault in self._stack.faults.items()
         }
 
     def schedule(self, delivery: Delivery, due_ns: int) -> None:

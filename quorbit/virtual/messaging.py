@@ -149,7 +149,7 @@ def build_messaging(
     dissemination = method(medium, *chosen)
     mesh = peer_mesh_of(setup, setup.config.duration_ns)
     if isinstance(dissemination, Gossip) and mesh is not None:
-        keeper = PeerKeeper(dict(enumerate(hosts)), setup.protocol, dissemination, stack.connections, clock)
+        keeper = PeerKeeper(dict(enumerate(hosts)), setup.protocol, dissemination, stack, clock)
         dissemination.refresh_peers = PeerUpdates(mesh, keeper, clock).refresh
     bus = ProposalMeter(VirtualBus(between, receivers, dissemination), dissemination, compact)
     transport = None if stack.connections is None else stack.connections.account

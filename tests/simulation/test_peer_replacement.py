@@ -79,6 +79,13 @@ def test_a_block_that_was_mined_in_a_gap_reaches_all_hosts_after_it():
     assert 1440 < 60 + block_times(result).held_ms[-1].max() / 1e3 < 1443
 
 
+@pytest.mark.parametrize("kind", ["partition", "one_way_partition"])
+def test_a_fault_that_gossip_avoids_is_not_called_harmless(kind):
+    result = run([{"kind": kind, "target": "replica/1", "window_s": [40, 440]}], {0: [310]})
+    assert block_times(result).held_ms[0, 1] > 130_000
+    assert not any("changed nothing" in each for each in result.warnings)
+
+
 def test_nothing_changes_while_no_peer_is_lost():
     faults = [{"kind": "partition", "target": "replica/1", "window_s": [50, 70]}]
     assert len({run(faults, {0: [10, 60, 310]}, replace_ms=each).digest for each in (0, 30_000)}) == 1
