@@ -38,7 +38,7 @@ _TABLES: Final = """\
 ## The tables
 
 A run's folder has a Parquet file for each table. In Python each table is an attribute of the `Result`, such as
-`result.blocks`, and is a pyarrow table. After `pip install "quorbit[notebook]"` its `to_pandas()` works as well.
+`result.blocks`, and is a pyarrow table. After `pip install pandas` its `to_pandas()` works as well.
 Times are integer nanoseconds since the start of the run. The metadata of each file has the run's title, question,
 expectation and digest, the format of the run's folder (`schema`) and the release that wrote it (`quorbit`).
 """

@@ -64,7 +64,7 @@ def _run() -> Diagnosis:
         with TemporaryDirectory() as folder, redirect_stdout(StringIO()), redirect_stderr(said):
             code = run(Example(EXAMPLE).file, out=Path(folder, "run"))
     except ImportError as error:
-        return Diagnosis(about, False, f"{error}: pip install --upgrade quorbit brings the packages that it needs")
+        return Diagnosis(about, False, f"{error}: pip install . in Quorbit's checkout brings what it needs")
     if code != DONE:
         why = (said.getvalue().splitlines() or ["it says nothing"])[0]
         return Diagnosis(about, False, f"the example {EXAMPLE} ends with exit code {code}: {why}")
@@ -75,9 +75,9 @@ def _others() -> Iterator[Diagnosis]:
     """Check each optional feature and package, such as MQTT brokers, and yield a diagnosis for each."""
     yield _brokers()
     yield _emulation()
-    for package, (extra, use) in EXTRAS.items():
+    for package, (_, use) in EXTRAS.items():
         there = find_spec(package) is not None
-        yield Diagnosis(package, there, use if there else f'{use}: pip install "quorbit[{extra}]"')
+        yield Diagnosis(package, there, use if there else f"{use}: pip install {package}")
     chromium = shutil.which("chromium")
     use = "for pictures and tests of pages, which are in Quorbit's repository"
     remedy = "" if chromium else ": on Debian and Ubuntu, apt install chromium"

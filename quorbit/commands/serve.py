@@ -53,7 +53,7 @@ def serve(
     if (why := why_no_nodes()) is not None:
         raise typer.BadParameter(why)
     if find_spec("aiohttp") is None:
-        raise typer.BadParameter('serving needs the package aiohttp: pip install "quorbit[serve]"')
+        raise typer.BadParameter("serving needs the package aiohttp: pip install aiohttp")
     from quorbit.launch.access import broker_named
     from quorbit.launch.launcher import ENDED_BY_ERROR, Options
     from quorbit.launch.supported_on_nodes import check_for_nodes

@@ -189,6 +189,6 @@ def report_scheduler_errors() -> Iterator[None]:
     try:
         yield
     except ModuleNotFoundError:
-        raise typer.BadParameter('needs Dask: pip install "quorbit[cluster]"', param_hint="--scheduler") from None
+        raise typer.BadParameter("needs Dask: pip install distributed", param_hint="--scheduler") from None
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--scheduler") from None

@@ -78,7 +78,7 @@ def test_options_that_cannot_work_are_refused(arguments, expected, capsys):
 def test_without_dask_the_extra_is_named(capsys, monkeypatch):
     monkeypatch.setitem(sys.modules, "distributed", None)
     monkeypatch.delitem(sys.modules, "quorbit.launch.cluster", raising=False)
-    assert 'pip install "quorbit[cluster]"' in refusal(capsys, "--bus=mqtt", "--scheduler=tcp://127.0.0.1:1")
+    assert "pip install distributed" in refusal(capsys, "--bus=mqtt", "--scheduler=tcp://127.0.0.1:1")
 
 
 def version_on_worker(name):

@@ -10,10 +10,11 @@ import numpy as np
 import pytest
 
 from quorbit.bounds.contact_arrivals import ContactArrivals
-from quorbit.bounds.contact_timeouts import PACES, TIMEOUT_MARGIN, _search_longest_ns
+from quorbit.bounds.contact_timeouts import TIMEOUT_MARGIN, _search_longest_ns
 from quorbit.bounds.prediction import scenario_bound
 from quorbit.bounds.run_setup import setup_of
 from quorbit.bounds.zero_load import FAR, Proposals, block_bounds, rank
+from quorbit.consensus.pace import USUAL_NAMES
 from quorbit.consensus.types import Committee
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.contacts import Contact, ContactFinder, ContactPlan
@@ -129,7 +130,7 @@ def test_every_protocol_pauses_between_blocks(protocol: str) -> None:
     elif protocol == "gasper":  # its slots follow from Δ
         assert (paced.parameters, paced.delta_ms > 480_000) == ({}, True)
     else:
-        assert [paced.parameters[pace] for pace in PACES if pace in paced.parameters] == [480_000]
+        assert [paced.parameters[pace] for pace in USUAL_NAMES if pace in paced.parameters] == [480_000]
 
 
 @pytest.mark.validate
