@@ -189,6 +189,7 @@ class InEachEpoch(Check):
         """
         super().__init__()
         self.name, self.subject = example.name, example.subject
+        self.kind = example.kind
         self._numbered = numbered
         self._running: dict[int, tuple[Check, Sequence[ReplicaId]]] = {}
         self._first_verdict: Verdict | None = None

@@ -6,7 +6,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import Final
 
-from quorbit.checks.invariants import Check, Verdict
+from quorbit.checks.invariants import Check, Verdict, not_applicable
 from quorbit.consensus.messages import Block, blocks_in
 from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import BlockId, ReplicaId
@@ -43,6 +43,7 @@ class FetchedBytes(Check):
     # restart resets both counts.
 
     name = "fetched bytes"
+    kind = "liveness"
     subject = "answers with transactions"
 
     def __init__(self, setup: Setup) -> None:
@@ -95,10 +96,11 @@ class FetchedBytes(Check):
         if not reason and self._all.missed > self._blocks * self._bytes_per_delta:
             reason = "the slowest link takes longer than Δ for one block"
         if reason:
-            return Verdict(self.name, True, f"not applicable: {reason}", applies=False)
+            return not_applicable(self.name, self.kind, reason)
         if not self.seen:
             return super().verdict()
-        return Verdict(self.name, not self.broken, _describe_account(self._all), tuple(self.violations), self.first)
+        detail = _describe_account(self._all)
+        return Verdict(self.name, self.kind, not self.broken, detail, tuple(self.violations), self.first)
 
 
 def _describe_account(account: _Account) -> str:

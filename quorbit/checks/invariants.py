@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, Literal
 
 from quorbit.checks.proposers import ProposerRule
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, blocks_in, votes_in
@@ -31,6 +31,9 @@ _INVALID_TRANSACTIONS = "carries transactions that were not submitted by then or
 _FOREIGN_TRANSACTIONS = "carries transactions that another replica has to propose"
 _MAX_MESSAGES = 5
 
+CheckKind = Literal["safety", "liveness", "model", "advisory"]
+"""What the failure of a check means; see `CheckOutcome.kind`."""
+
 
 class Violation(ReportPart, frozen=True, kw_only=True):
     """A violation that a check found, with its time, replicas and blocks. `quorbit trace` shows what led to it."""
@@ -50,6 +53,7 @@ class Violation(ReportPart, frozen=True, kw_only=True):
 @dataclass(frozen=True)
 class Verdict:
     name: str
+    kind: CheckKind
     ok: bool
     """True if the check found nothing wrong, also because it does not apply."""
     detail: str
@@ -60,8 +64,8 @@ class Verdict:
     """False if the check does not apply to the run; `detail` then gives the reason."""
 
 
-def _not_applicable(name: str, why: str) -> Verdict:
-    return Verdict(name, True, f"not applicable: {why}", applies=False)
+def not_applicable(name: str, kind: CheckKind, why: str) -> Verdict:
+    return Verdict(name, kind, True, f"not applicable: {why}", applies=False)
 
 
 class Check(Observer):
@@ -71,6 +75,7 @@ class Check(Observer):
     """
 
     name = ""
+    kind: CheckKind = "safety"
 
     def __init__(self) -> None:
         self.seen = 0
@@ -99,10 +104,10 @@ class Check(Observer):
     def verdict(self) -> Verdict:
         """Return the check's outcome. Call this at the end of the run."""
         if not self.seen and not self.broken:
-            return _not_applicable(self.name, f"the run had no {self.subject}")
+            return not_applicable(self.name, self.kind, f"the run had no {self.subject}")
         detail = f"{self.broken:,} violations in {self.seen:,} {self.subject}" if self.broken else ""
         detail = detail or f"{self.seen:,} {self.subject}"
-        return Verdict(self.name, not self.broken, detail, tuple(self.violations), self.first)
+        return Verdict(self.name, self.kind, not self.broken, detail, tuple(self.violations), self.first)
 
     subject = "events"
 
@@ -355,7 +360,7 @@ class Validity(Check):
 
     def verdict(self) -> Verdict:
         if self.seen == len(self._proposed):  # a proposal is judged only when it is committed
-            return _not_applicable(self.name, "the run had no commits")
+            return not_applicable(self.name, self.kind, "the run had no commits")
         return super().verdict()
 
 
@@ -472,16 +477,18 @@ def progress_verdict(
     # A run that was stopped before its first expected commit gets "not applicable".
     word = "commits" if commits != 1 else "commit"
     if expected and not commits and stopped_early:
-        return _not_applicable("progress", "the run was stopped before anything was committed")
+        return not_applicable("progress", "liveness", "the run was stopped before anything was committed")
     if expected and not commits:
         sentence = "nothing was committed"
         if in_groups:
             sentence += "; only groups settled blocks, and Quorbit measures one chain, not shards"
-        return Verdict("progress", False, "0 commits", (sentence,), _violation("progress", sentence, None, replicas))
+        return Verdict(
+            "progress", "liveness", False, "0 commits", (sentence,), _violation("progress", sentence, None, replicas)
+        )
     if expected:
-        return Verdict("progress", True, f"{commits:,} {word}")
+        return Verdict("progress", "liveness", True, f"{commits:,} {word}")
     violations = () if not commits else (f"{commits} {word} where the scenario expects none",)
-    return Verdict("progress", not commits, f"{commits} {word}, none expected", violations)
+    return Verdict("progress", "liveness", not commits, f"{commits} {word}, none expected", violations)
 
 
 def reversals_verdict(
@@ -493,12 +500,12 @@ def reversals_verdict(
     """
     detail = f"{reversed_blocks:,} of {committed:,} committed blocks were reversed"
     if at_most is None:
-        return _not_applicable("reversals", f"{detail}, and expect.reversals_at_most sets no limit")
+        return not_applicable("reversals", "safety", f"{detail}, and expect.reversals_at_most sets no limit")
     if not committed:
-        return _not_applicable("reversals", "no block was committed")
+        return not_applicable("reversals", "safety", "no block was committed")
     detail = f"{detail}, {at_most} may be"
     ok = reversed_blocks <= at_most
-    return Verdict("reversals", ok, detail, () if ok else (detail,), None if ok else first)
+    return Verdict("reversals", "safety", ok, detail, () if ok else (detail,), None if ok else first)
 
 
 def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: int) -> Verdict:
@@ -509,14 +516,14 @@ def recovery_verdict(last_commits_ns: Mapping[int, int], after_ns: int, end_ns: 
     """
     after = format_duration(after_ns / 1e9)
     if after_ns >= end_ns:
-        return _not_applicable("recovery", f"the run ends before {after}")
+        return not_applicable("recovery", "liveness", f"the run ends before {after}")
     if not last_commits_ns:
-        return _not_applicable("recovery", "no honest replica is up at the end of the run")
+        return not_applicable("recovery", "liveness", "no honest replica is up at the end of the run")
     stuck = sorted(replica for replica, at_ns in last_commits_ns.items() if at_ns < after_ns)
     violations = tuple(f"replica {replica} has committed nothing after {after}" for replica in stuck[:_MAX_MESSAGES])
     detail = f"{len(last_commits_ns) - len(stuck)} of {len(last_commits_ns)} replicas went on after {after}"
     first = _violation("recovery", violations[0], None, stuck) if stuck else None
-    return Verdict("recovery", not stuck, detail, violations, first)
+    return Verdict("recovery", "liveness", not stuck, detail, violations, first)
 
 
 def something_happened_verdict(
@@ -533,20 +540,22 @@ def something_happened_verdict(
     if n > 1 and not deliveries and not stopped_early:
         violations.append("no message was delivered")
     if not violations and not deliveries and not faults:
-        return _not_applicable("something happened", "the run had no messages and no faults")
+        return not_applicable("something happened", "model", "the run had no messages and no faults")
     noun = "fault" if len(faults) == 1 else "faults"
     detail = f"{deliveries:,} deliveries, {len(faults)} {noun}"
-    return Verdict("something happened", not violations, detail, tuple(violations))
+    return Verdict("something happened", "model", not violations, detail, tuple(violations))
 
 
 def conservation_verdict(copies: CopyCounts) -> Verdict:
     """Check that each sent copy of a message was delivered, dropped with a reason, or still in flight at the end."""
     missing = copies.sent - copies.delivered - copies.dropped - copies.under_way
     if not copies.sent and not missing:
-        return _not_applicable("conservation", "no message was sent")
+        return not_applicable("conservation", "model", "no message was sent")
     fates = f"{copies.delivered:,} delivered, {copies.dropped:,} dropped, {copies.under_way:,} under way"
     sentence = f"{abs(missing)} copies are {'unaccounted for' if missing > 0 else 'accounted for twice'}"
-    return Verdict("conservation", not missing, f"{copies.sent:,} copies: {fates}", (sentence,) if missing else ())
+    return Verdict(
+        "conservation", "model", not missing, f"{copies.sent:,} copies: {fates}", (sentence,) if missing else ()
+    )
 
 
 def bound_verdict(ok: bool | None, check: str) -> Verdict:
@@ -555,4 +564,4 @@ def bound_verdict(ok: bool | None, check: str) -> Verdict:
     `ok` says whether the check passed, and is None if it does not apply. `check` is the text to show.
     """
     violations = (check.removeprefix("FAILED: "),) if ok is False else ()
-    return Verdict("zero-load bound", ok is not False, check, violations, applies=ok is not None)
+    return Verdict("zero-load bound", "model", ok is not False, check, violations, applies=ok is not None)

@@ -25,7 +25,7 @@ from quorbit.report.number_format import (
     named_replicas,
     time_text,
 )
-from quorbit.result.outcome import OF_LIVENESS, STOPPED, UNEVEN, UNSAFE
+from quorbit.result.outcome import STOPPED, UNEVEN, UNSAFE
 from quorbit.scenario.assumptions.replicas import describe_relaying
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.time_units import format_duration, format_timestamps, three_digits
@@ -114,7 +114,8 @@ def _describe_run(result: Result) -> Answer:
     if outcome.kind == UNSAFE and (first is None or first.sentence != outcome.detail):
         return Answer("", "Safety failed", f": {outcome.detail}.")
     explained = outcome.kind == STOPPED and (outcome.detail or outcome.at_s is not None)
-    if first is not None and not (explained and first.check in OF_LIVENESS):
+    # A violation without a time is something that never happened, which the stop explains.
+    if first is not None and not (explained and first.at_s is None):
         return _describe_violation(first)
     if result.invalid:
         return Answer("This run is ", "invalid", f": {result.invalid}.")

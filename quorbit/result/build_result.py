@@ -415,19 +415,18 @@ def _safety_report(
         vital.append(_check_recovery(setup, watch, account, seconds(expect.progress_after_s)))
     safe = all(verdict.ok for verdict in safety)
     verdicts = [*safety, *vital]
-    violations = [
-        f"{verdict.name}: {sentence}" for verdict in verdicts if not verdict.ok for sentence in verdict.violations
-    ]
+    failed = sorted((each for each in verdicts if not each.ok), key=lambda each: each.kind != "safety")
+    violations = [f"{verdict.name}: {sentence}" for verdict in failed for sentence in verdict.violations]
     if not expect.safety and safe:
         violations.append("the scenario expects a safety violation, but there was none")
     return SafetyReport(
         ok=safe == expect.safety and all(verdict.ok for verdict in vital),
         checks=[
-            CheckOutcome(name=verdict.name, ok=verdict.ok, applies=verdict.applies, detail=verdict.detail)
-            for verdict in verdicts
+            CheckOutcome(name=each.name, kind=each.kind, ok=each.ok, applies=each.applies, detail=each.detail)
+            for each in verdicts
         ],
         violations=violations,
-        first_violation=next((verdict.first for verdict in verdicts if verdict.first is not None), None),
+        first_violation=next((verdict.first for verdict in failed if verdict.first is not None), None),
     )
 
 

@@ -123,7 +123,7 @@ def _with_outcome(found: dict[str, Any]) -> dict[str, Any]:
     blocks, replicas, consensus = _table(found, "blocks"), _table(found, "replicas"), {**found["consensus"]}
     if not set(blocks["proposer"].unique().to_pylist()) <= set(range(len(replicas))):
         raise ValueError("a block has no proposer")  # the tables are checked only after the migrations
-    outcome = decide_outcome(found["safety"], _read_stop(found), blocks, replicas, ())
+    outcome = decide_outcome(_with_check_kinds(found)["safety"], _read_stop(found), blocks, replicas, ())
     interval_s = found["scenario"]["consensus"].get("parameters", {}).get("block_interval_s")
     if "reversals" in consensus and isinstance(interval_s, int | float):
         consensus["mining_interval_ms"] = 1e3 * interval_s
@@ -151,6 +151,14 @@ def _read_stop(found: Mapping[str, Any]) -> Stop | None:
     return Stop((end_ns - last_ns) / 1e9, cause) if stopped else None
 
 
+def _with_check_kinds(found: dict[str, Any]) -> dict[str, Any]:
+    """Give each check of a result in format 7 or earlier its kind."""
+    kinds = dict.fromkeys(("progress", "recovery", "fetched bytes"), "liveness")
+    kinds |= dict.fromkeys(("something happened", "zero-load bound", "conservation"), "model")
+    checks = [{"kind": kinds.get(check["name"], "safety"), **check} for check in found["safety"]["checks"]]
+    return {**found, "safety": {**found["safety"], "checks": checks}}
+
+
 MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
@@ -158,5 +166,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     4: _without_future_arrivals,
     5: _with_cpu_times,
     6: _with_outcome,
+    7: _with_check_kinds,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

@@ -13,7 +13,7 @@ import msgspec
 
 from quorbit.bounds.compare import BoundComparison
 from quorbit.checks.caveats import RunCaveat
-from quorbit.checks.invariants import Violation
+from quorbit.checks.invariants import CheckKind, Violation
 from quorbit.checks.timers import TimerWait
 from quorbit.measure.application import ApplicationMetrics
 from quorbit.measure.cpu_load import ComputeMetrics
@@ -44,7 +44,7 @@ else:
 
 TABLES: Final = tuple(COLUMNS)
 """Names of a result's tables. Each is stored as NAME.parquet, not in `result.json`."""
-FILES: Final = RunFiles("result.json", StoredFormat("result", 7, MIGRATIONS), TABLES, "quorbit run")
+FILES: Final = RunFiles("result.json", StoredFormat("result", 8, MIGRATIONS), TABLES, "quorbit run")
 SCHEMA: Final = FILES.format.name
 
 
@@ -141,6 +141,9 @@ class CheckOutcome(ReportPart, frozen=True, kw_only=True):
     """False if the check does not apply to this run. Such a check does not count as passed."""
     detail: str
     """Scope of the check, or the reason why it does not apply."""
+    kind: CheckKind = "safety"
+    """What a failure means. safety: the outcome is unsafe. liveness: the protocol made no progress, or wasted traffic.
+    model: the scenario or the simulation is in doubt. advisory: the run warns, and its exit code does not change."""
 
 
 class SafetyReport(ReportPart, frozen=True, kw_only=True):

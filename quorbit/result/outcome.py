@@ -23,9 +23,6 @@ UNSAFE: Final = "unsafe"
 STOPPED: Final = "stopped"
 UNEVEN: Final = "uneven"
 HEALTHY: Final = "healthy"
-OF_THE_MODEL: Final = ("something happened", "zero-load bound", "conservation")
-"""Checks whose failure casts doubt on the scenario or the simulation, and says nothing about the protocol."""
-OF_LIVENESS: Final = ("progress", "recovery")
 
 
 class Outcome(ReportPart, frozen=True, kw_only=True):
@@ -56,8 +53,7 @@ def decide_outcome(
 
     `safety` is that part of `result.json`. `tables` has the number of each host's `[[committee]]` table, if known.
     """
-    failed = [each["name"] for each in safety["checks"] if not each["ok"]]
-    if unsafe := [name for name in failed if name not in (*OF_THE_MODEL, *OF_LIVENESS)]:
+    if unsafe := [each["name"] for each in safety["checks"] if each["kind"] == "safety" and not each["ok"]]:
         first = safety.get("first_violation")
         if first is not None and first["check"] in unsafe:
             return Outcome(kind=UNSAFE, at_s=first["at_s"], replicas=first["replicas"], detail=first["sentence"])

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from quorbit.measure.statistics import wilson
 from quorbit.result.model import Result
-from quorbit.result.outcome import OF_THE_MODEL, STOPPED
+from quorbit.result.outcome import STOPPED
 from quorbit.study.ranking import Contender, Estimate
 
 
@@ -16,12 +16,12 @@ def judge_success(result: Result) -> float | None:
 
     `expect.safety` and `expect.progress` do not matter: an attack that works as expected is no success of the protocol.
     """
-    failed = {check.name for check in result.safety.checks if not check.ok} - {"progress"}
+    failed = {check.kind for check in result.safety.checks if not check.ok and check.name != "progress"}
     if result.partial or result.invalid:
         return None
-    if result.outcome.kind == STOPPED or failed.difference(OF_THE_MODEL):
+    if result.outcome.kind == STOPPED or failed & {"safety", "liveness"}:
         return 0.0
-    return None if failed else 1.0
+    return None if "model" in failed else 1.0
 
 
 def estimate_success(successes: float, count: int) -> Estimate:
