@@ -27,7 +27,7 @@ def may_stand_still(world: World) -> bool:
     if orbits is None or orbits.constant or len(orbits.topology.constellation) < _MANY_SATELLITES:
         return False
     drifts = scenario.consensus.epochs or any(table.select == "compact" for table in scenario.committee)
-    return not (drifts or scenario.active_faults or scenario.network.store_and_forward or scenario.network.bookings)
+    return not (drifts or scenario.active_faults or world.network.contacts or scenario.network.bookings)
 
 
 def describe_cost(cost: Cost) -> str:

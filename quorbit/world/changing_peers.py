@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def reachability_of(setup: Setup, end_ns: int) -> Reachability:
     config, world = setup.config, setup.world
     faults = [spec.fault(len(world.whole_plan.endpoints), config.rng) for spec in config.conditions.faults]
-    plan = world.plan if config.conditions.storage is None else None
+    plan = world.plan if world.network.contacts is None else None
     return Reachability(plan, faults, setup.down, end_ns)
 
 

@@ -16,6 +16,7 @@ REFUSED = [
     "sweep smoke --until",
     "compare smoke five_satellites --repeat",
     "compare smoke five_satellites --until",
+    "compare cardano --worlds --share",
     "run smoke --seed",
     "bound smoke --seed",
     "sky smoke --seed",

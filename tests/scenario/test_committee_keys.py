@@ -101,7 +101,7 @@ def test_one_validator_waits_longer_for_a_proposal_than_the_others():
         (MINING, {"cities": {"Tokyo": 1}}, 'needs on = "terrestrial"'),
         (MINING, {"on": "terrestrial", "cities": {"Tokio": 1}}, 'did you mean "tokyo"'),
         (MINING, {"on": "terrestrial", "cities": {"Tokyo": -1}}, "numbers above 0"),
-        (MINING, {"on": "terrestrial", "cities": {"Tokyo": 1}, "count": 10**9}, "at most 100,000"),
+        (MINING, {"on": "terrestrial", "cities": {"Tokyo": 1}, "count": 10**9}, "at most 50,000"),
     ],
 )
 def test_mistakes_say_what_to_do(consensus, table, text):
