@@ -58,6 +58,12 @@ def pace_keys(protocol: type[Replica]) -> list[str]:
     ]
 
 
+def own_waits_s(protocol: type[Replica], parameters: Any) -> float:
+    """Return the sum of the pauses and timeouts that a protocol's own parameters set."""
+    timeouts = [each.name for each in list_parameters(protocol.Parameters) if each.role == Varied("Timeouts")]
+    return sum(_positive(getattr(parameters, key)) / units_per_s(key) for key in (*pace_keys(protocol), *timeouts))
+
+
 def units_per_s(key: str) -> int:
     """Return 1,000 for a name that ends in `_ms`, and so on. A name without a unit counts in seconds."""
     return _PER_S.get(key.rpartition("_")[2], 1)

@@ -13,6 +13,13 @@ class OverdueError(BaseException):
     """Raised inside a handler that does not return. As a `BaseException`, it bypasses `except Exception`."""
 
 
+def is_overdue(error: BaseException | None) -> bool:
+    """Return True if `error` arose because a handler, or a replica's program, did not answer in time."""
+    while error is not None and not isinstance(error, OverdueError | TimeoutError):
+        error = error.__cause__ or error.__context__
+    return error is not None
+
+
 def patience_s(environment: Mapping[str, str]) -> float:
     """Return one handler's wall-clock limit, `QUORBIT_PATIENCE_S`. Raises `ValueError` unless it is positive."""
     text = environment.get(TIMEOUT_VARIABLE, str(HANDLER_TIMEOUT_S))

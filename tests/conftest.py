@@ -64,14 +64,13 @@ def _hosts_catch_up(request: pytest.FixtureRequest) -> Generator[None]:
     if request.node.get_closest_marker("falls_behind") or request.path.parent.name in ("fuzz", "mutants"):
         yield
         return
-    from quorbit.checks.catching_up import catching_up_failures
     from quorbit.virtual import simulation
 
     build_result, sentences = simulation.build_result, []
 
     def build_and_judge(*parts):
         result = build_result(*parts)
-        sentences.extend(catching_up_failures(result.warnings).values())
+        sentences.extend(check.detail for check in result.safety.checks if check.kind == "advisory" and not check.ok)
         return result
 
     with pytest.MonkeyPatch.context() as patch:

@@ -1,18 +1,18 @@
 """Checks that an honest host which is up and connected catches up with the final chain.
 
 A host that does not is a warning in a run, and a failure under `quorbit fuzz`. The check reads the recorded commits
-after the run. It is silent if the run cannot tell: if it ends too soon, if the host's links or CPU are too slow for the
-chain, or if the protocol promises nothing.
+after the run. It does not apply if something other than the protocol can explain a lag, and then says what.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorbit.checks.invariants import Verdict, not_applicable
 from quorbit.checks.observers import Watch
 from quorbit.consensus.fetcher import MAX_ANSWER_BYTES, Timing, block_bytes
 from quorbit.consensus.membership import epoch_of
@@ -23,14 +23,14 @@ from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.network_load import NetworkMetrics
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
-from quorbit.network.delivery.faults import NETWORK_FAULTS
+from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate
 from quorbit.node.cpu import Work
 from quorbit.scenario.quantities import milliseconds
 from quorbit.time_units import format_duration
-from quorbit.world.run_settings import Setup, protocol_parameters, retry_ns_of
+from quorbit.world.fault_windows import Episode
+from quorbit.world.run_settings import Setup, retry_ns_of
 
 CATCHING_UP: Final = "catching up"
-"""The name of the check, with which its warning begins."""
 RETRIES: Final = 3
 """Time that a host gets to notice and fetch a small gap, in units of the time in which a healthy chain grows."""
 FEW_BLOCKS: Final = 4
@@ -44,7 +44,7 @@ TRIPS_PER_HOP: Final = 3
 MAX_LOSS: Final = 0.05
 """Probability of loss above which retries, and not the protocol, decide how long catching up takes."""
 ROUTE_SAMPLES: Final = 32
-EXAMINED: Final = 8
+EXAMINED: Final = 16
 """Number of backlogs whose routes are examined, if there are more."""
 
 
@@ -60,6 +60,8 @@ class _Backlog(NamedTuple):
     """The time at which the host committed the last of them, or at which the run ended."""
     lacking: int
     """The number of them that the host never committed."""
+    avoided: frozenset[int] = frozenset()
+    """Peers under a network fault, without which the host is expected to catch up."""
 
 
 class _Routes(NamedTuple):
@@ -70,35 +72,89 @@ class _Routes(NamedTuple):
     ns_per_byte: float
 
 
-def catching_up_failures(warnings: Sequence[str]) -> dict[str, str]:
-    """Return the check's name with its sentence if it is among a result's `warnings`, and else an empty dictionary."""
-    found = [each for each in warnings if each.startswith(f"{CATCHING_UP}: ")]
-    return {CATCHING_UP: found[0]} if found else {}
-
-
-def catching_up_warning(
+def catching_up_verdict(
     setup: Setup, watch: Watch, metrics: BlockMetrics, work: Sequence[Work], network: NetworkMetrics
-) -> Iterator[str]:
-    """Yield a warning if a host of a safe run stayed behind for longer than its peers and its links explain."""
-    is_reliable = setup.world.network.contacts is None and setup.scenario.network.loss <= MAX_LOSS
-    if not is_reliable or network.drops.get("buffer_full") or any(check.broken for check in watch.checks):
-        return
+) -> Verdict:
+    """Check that no host of a safe run stayed behind for longer than its peers and its links explain."""
+    if reason := _why_not_applicable(setup, watch, network):
+        return not_applicable(CATCHING_UP, "advisory", reason)
     retry_ns = retry_ns_of(setup.scenario, setup.protocol) + _gossip_ns(setup)
     # The routes below are those of an idle network, but a burst of other messages can hold up a request or its answer.
     queued_ns = 0 if network.delays_ms is None else milliseconds(network.delays_ms.longest_queueing)
-    busy = {host for host, each in enumerate(work) if each.queued_max_ns > retry_ns}
-    suspects = (
-        (backlog, begin_ns)
-        for backlog in _backlogs(setup, watch, metrics, retry_ns)
-        if backlog.host not in busy
-        and (begin_ns := _undisturbed_since_ns(setup, backlog, retry_ns)) + RETRIES * retry_ns < backlog.until_ns
-    )
-    for backlog, begin_ns in islice(suspects, EXAMINED):
-        routes = _routes_since(setup, backlog.host, _sources(setup, backlog), begin_ns, backlog.until_ns)
-        since_ns = begin_ns if routes.since_ns == begin_ns else _told_ns(setup, backlog, routes.since_ns, retry_ns)
-        if since_ns + _allowed_ns(setup, backlog, routes, retry_ns) + queued_ns < backlog.until_ns:
-            yield _describe(setup, backlog, since_ns)
-            return
+    judge = _Judge(setup, watch.ledger, work, retry_ns, queued_ns)
+    caught_up = set[int]()
+    for backlog in _backlogs(setup, watch, metrics, retry_ns):
+        if _up_since_ns(setup, backlog.host, backlog.until_ns) >= backlog.until_ns:
+            continue
+        for avoided in dict.fromkeys((frozenset[int](), _avoidable_peers(setup, backlog))):
+            since_ns, excuse = judge.examine(backlog._replace(avoided=avoided))
+            if not excuse:
+                sentence = _describe(setup, backlog, since_ns)
+                return Verdict(CATCHING_UP, "advisory", False, sentence, (sentence,))
+        if backlog.until_ns < metrics.duration_ns:
+            caught_up.add(backlog.host)
+        else:
+            reason = reason or f"{_name(backlog)} is still behind, but {excuse}"
+    if reason or not caught_up:
+        return not_applicable(CATCHING_UP, "advisory", reason or "no live replica was far behind for long")
+    return Verdict(CATCHING_UP, "advisory", True, f"{len(caught_up):,} of the hosts fell behind and caught up")
+
+
+def _why_not_applicable(setup: Setup, watch: Watch, network: NetworkMetrics) -> str:
+    if setup.world.network.contacts is not None:
+        return "messages wait for contacts"
+    if setup.scenario.network.loss > MAX_LOSS:
+        return f"network.loss is above {100 * MAX_LOSS:g} %"
+    if network.drops.get("buffer_full"):
+        return "a full buffer has dropped messages"
+    return "a safety check failed" if any(check.broken and check.kind == "safety" for check in watch.checks) else ""
+
+
+@dataclass
+class _Judge:
+    """Looks for what explains a backlog, other than the protocol."""
+
+    setup: Setup
+    ledger: Ledger
+    work: Sequence[Work]
+    retry_ns: int
+    queued_ns: int
+    examined: int = 0
+
+    def examine(self, backlog: _Backlog) -> tuple[int, str]:
+        """Return the time from which the host could have caught up, and its excuse, which is "" if it has none."""
+        setup, retry_ns, until_ns = self.setup, self.retry_ns, backlog.until_ns
+        if backlog.host < len(self.work) and self.work[backlog.host].queued_max_ns > retry_ns:
+            return until_ns, "its processor is overloaded"
+        if (calm_ns := _calm_since_ns(setup, backlog)) >= until_ns:
+            return until_ns, "a fault may have lost or delayed its messages"
+        sources = _sources(setup, backlog)
+        if setup.committee.votes(list(sources)) < setup.committee.quorum:
+            return until_ns, "faults leave it no quorum to ask"
+        up_ns = max(_up_since_ns(setup, host, until_ns) for host in (backlog.host, *sources.values()))
+        begin_ns = self._told_ns(backlog, max(int(backlog.first_ns[0]), up_ns, calm_ns))
+        if begin_ns + RETRIES * retry_ns >= until_ns:
+            return until_ns, "the run ends before a new block has given it time to notice"
+        self.examined += 1
+        if self.examined > EXAMINED:
+            return until_ns, f"only {EXAMINED} lags are examined"
+        routes = _routes_since(setup, backlog.host, sources, begin_ns, until_ns)
+        if routes.since_ns >= until_ns:
+            return until_ns, "a route to a peer is missing, or takes longer than Δ"
+        since_ns = begin_ns if routes.since_ns == begin_ns else self._told_ns(backlog, routes.since_ns)
+        if since_ns + _allowed_ns(setup, backlog, routes, retry_ns) + self.queued_ns < until_ns:
+            return since_ns, ""
+        return since_ns, "its links and peers may need longer than the run lasts"
+
+    def _told_ns(self, backlog: _Backlog, since_ns: int) -> int:
+        """Return the time of the next block after `since_ns`. Nothing else is sure to tell a host that it is behind."""
+        if not self.setup.facts.has_leaders:  # a block on a shorter branch tells nothing
+            return int(backlog.first_ns[backlog.first_ns > since_ns + self.retry_ns].min(initial=backlog.until_ns))
+        for block in backlog.blocks:
+            proposed_ns = int(self.ledger.proposed_ns[self.ledger.row(block.id)])
+            if proposed_ns >= since_ns and _voters(self.setup, epoch_of(block))[block.proposer] not in backlog.avoided:
+                return proposed_ns
+        return backlog.until_ns
 
 
 def _gossip_ns(setup: Setup) -> int:
@@ -187,34 +243,8 @@ def _sources(setup: Setup, backlog: _Backlog) -> dict[ReplicaId, int]:
     return {
         ReplicaId(seat): host
         for seat, host in enumerate(voters)
-        if host in setup.honest and _up_since_ns(setup, host, until_ns) < until_ns
+        if host in setup.honest and host not in backlog.avoided and _up_since_ns(setup, host, until_ns) < until_ns
     }
-
-
-def _undisturbed_since_ns(setup: Setup, backlog: _Backlog, retry_ns: int) -> int:
-    """Return the time from which the host and a quorum were up, and no fault kept it from learning of its backlog."""
-    first_ns, until_ns = backlog.first_ns, backlog.until_ns
-    if calm_ns := _calm_since_ns(setup, until_ns):
-        # A fetch cannot tell lost answers from slow ones, so its last request may have the longest timeout.
-        calm_ns += Timing.of(setup.config.delta_ns).turn_ns
-    since_ns = max(int(first_ns[0]), _up_since_ns(setup, backlog.host, until_ns), calm_ns)
-    if since_ns >= until_ns:
-        return until_ns
-    sources = _sources(setup, backlog)
-    if setup.committee.votes(list(sources)) < setup.committee.quorum:
-        return until_ns
-    since_ns = max(since_ns, *(_up_since_ns(setup, host, until_ns) for host in sources.values()))
-    return _told_ns(setup, backlog, since_ns, retry_ns)
-
-
-def _told_ns(setup: Setup, backlog: _Backlog, since_ns: int, retry_ns: int) -> int:
-    """Return the time from which a host that is up and connected from `since_ns` can know of its backlog."""
-    first_ns, until_ns = backlog.first_ns, backlog.until_ns
-    parameters = protocol_parameters(setup.scenario, setup.protocol)
-    if not setup.facts.has_leaders or not getattr(parameters, "propose_empty", True):
-        # These protocols send nothing between blocks, so only a later block tells a host that it is behind.
-        return int(first_ns[first_ns > since_ns + retry_ns].min(initial=until_ns))
-    return since_ns
 
 
 def _up_since_ns(setup: Setup, host: int, end_ns: int) -> int:
@@ -223,15 +253,38 @@ def _up_since_ns(setup: Setup, host: int, end_ns: int) -> int:
     return max((NEVER_NS if each is None else each for each in restarts_ns), default=0)
 
 
-def _calm_since_ns(setup: Setup, end_ns: int) -> int:
-    """Return the time from which no fault loses or delays messages. Outages show in the routes instead."""
-    windows = (
-        episode.window
-        for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True)
-        if fault.kind in NETWORK_FAULTS
-        for episode in episodes
+def _disturbances(setup: Setup, end_ns: int) -> Iterator[tuple[Episode, frozenset[int] | None]]:
+    """Yield the episodes before `end_ns` that lose or delay messages. Outages show in the routes instead.
+
+    Each comes with the hosts that it strikes, or with None if it strikes relays or links, which any host may use.
+    """
+    for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True):
+        kind = NETWORK_FAULTS.get(fault.kind)
+        if kind is not None and kind is not Duplicate:
+            for each in episodes:
+                if each.window.begin_ns < end_ns:
+                    yield each, None if kind.harms == "relays" or each.target.links else each.target.replicas
+
+
+def _avoidable_peers(setup: Setup, backlog: _Backlog) -> frozenset[int]:
+    """Return the other hosts that network faults strike, unless this host may depend on them for its blocks."""
+    # Peers may relay all of a host's blocks, or be alone with the longest branch.
+    if setup.facts.forks or setup.scenario.network.dissemination != "unicast":
+        return frozenset()
+    struck = (hosts for _, hosts in _disturbances(setup, backlog.until_ns) if hosts and backlog.host not in hosts)
+    return frozenset[int]().union(*struck)
+
+
+def _calm_since_ns(setup: Setup, backlog: _Backlog) -> int:
+    """Return the time from which no fault affects the host, or the peers that it does not avoid."""
+    # A fetch cannot tell lost answers from slow ones, so its last request may have the longest timeout.
+    turn_ns = Timing.of(setup.config.delta_ns).turn_ns
+    ends_ns = (
+        (each.window.end_ns or backlog.until_ns) + turn_ns
+        for each, hosts in _disturbances(setup, backlog.until_ns)
+        if hosts is None or not hosts <= backlog.avoided
     )
-    return max((each.end_ns or end_ns for each in windows if each.begin_ns < end_ns), default=0)
+    return max(ends_ns, default=0)
 
 
 def _routes_since(setup: Setup, host: int, sources: Mapping[ReplicaId, int], begin_ns: int, end_ns: int) -> _Routes:
@@ -258,7 +311,7 @@ def _routes_since(setup: Setup, host: int, sources: Mapping[ReplicaId, int], beg
 
 def _allowed_ns(setup: Setup, backlog: _Backlog, routes: _Routes, retry_ns: int) -> int:
     """Return the time that a host may need to notice its backlog, to ask every useless voter, and for the transfer."""
-    sync, byzantine = setup.config.sync, setup.hosts - len(setup.honest)
+    sync, byzantine = setup.config.sync, setup.hosts - len(setup.honest - backlog.avoided)
     timings = [Timing.of(setup.config.delta_ns), *(() if sync is None else (sync.timing,))]
     down = max(0, setup.committee.n - len(_sources(setup, backlog)) - byzantine)
     # A peer that is down costs its own timeout, and that of a return to a peer that named the block.
@@ -273,13 +326,16 @@ def _allowed_ns(setup: Setup, backlog: _Backlog, routes: _Routes, retry_ns: int)
     return RETRIES * retry_ns + asking_ns + round(max(sending_ns, round_trips * routes.round_trip_ns))
 
 
+def _name(backlog: _Backlog) -> str:
+    return f"{'replica' if backlog.is_voter else 'follower'} {backlog.host}"
+
+
 def _describe(setup: Setup, backlog: _Backlog, since_ns: int) -> str:
     begin, end = (format_duration(round(each / 1e9, 1)) for each in (since_ns, backlog.until_ns))
     outcome = (
         f"lacks {backlog.lacking:,} final blocks" if backlog.lacking else f"was {len(backlog.blocks):,} blocks late"
     )
     return (
-        f"{CATCHING_UP}: {'replica' if backlog.is_voter else 'follower'} {backlog.host} at"
-        f" {setup.world.hosts[backlog.host]} stayed behind from {begin} to {end} and {outcome}, although it was up and"
-        " connected, and its links are fast enough for the chain"
+        f"{_name(backlog)} at {setup.world.hosts[backlog.host]} stayed behind from {begin} to {end} and {outcome},"
+        " although it was up and connected, and its links are fast enough for the chain"
     )

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
+from math import ceil
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import numpy as np
+
 from quorbit.consensus.membership import epoch_of
+from quorbit.consensus.pace import own_waits_s
 from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
 from quorbit.consensus.types import Committee, ReplicaId, View
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
@@ -18,12 +22,15 @@ from quorbit.world.stakes import format_stake
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
+    from quorbit.world.fault_windows import Episode
     from quorbit.world.run_settings import Setup
 
 LOCKSTEP_LEADERS: Final = 3
 """Streamlet needs notarised blocks in three consecutive epochs (Chan and Shi, AFT 2020)."""
 MISSED_EPOCHS: Final = 2
 """Checkpoints become final once per epoch, so a pause of this many epochs is enough if faults leave too few votes."""
+MISSED_BLOCKS: Final = 12
+"""Miners find no block in this many mean intervals with a probability of exp(-12), or 6 in a million."""
 
 
 class Cause(NamedTuple):
@@ -38,6 +45,8 @@ class Stop(NamedTuple):
     """Time of the last commit of a new block; None if there was none."""
     cause: Cause = Cause()
     lacks_votes: bool = False
+    needed_s: float | None = None
+    """If the chain may yet go on, a duration of the run that should tell."""
 
 
 def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share: float) -> Stop | None:
@@ -53,18 +62,85 @@ def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share
         return None
     # A fault that began long after the last commit is not what stopped the chain.
     by_ns = min(round(at_ns + unusual_ns + timeout_ns), metrics.duration_ns)
-    gone = _crashed(setup, by_ns) | _cut_off(setup, by_ns) | _silent(setup, by_ns)
-    if (cause := _too_few_votes(setup, metrics, gone)) is not None:
-        return Stop(at_s, cause, lacks_votes=True)
-    if (cause := _divided(setup, gone, by_ns)) is not None:
-        return Stop(at_s, cause)
+    if (stop := _without_quorum(setup, metrics, at_s, by_ns)) is not None:
+        return stop
     if before_ns and (may_idle or last_ns <= unusual_ns + timeout_ns):  # a timeout may still end the pause
         return None
-    cause = _too_few_leaders(setup, metrics, gone) or _too_few_routes(setup, metrics)
+    cause = _too_few_leaders(setup, metrics, _gone(setup, by_ns)) or _too_few_routes(setup, metrics)
     if cause is None and before_ns and busy_share > at_ns / metrics.duration_ns:
         busy = f"the median replica's processor was busy for {100 * busy_share:.0f} % of the run"
         cause = Cause(busy, "lower the load or the block size, or use faster processors")
-    return Stop(at_s, cause or Cause())
+    if cause is not None:
+        return Stop(at_s, cause)
+    patience_ns = _patience_ns(setup, metrics, at_ns, by_ns)
+    if patience_ns is None or last_ns > unusual_ns + patience_ns:
+        return Stop(at_s)
+    if last_ns <= max(before_ns, default=-1):  # the chain has come through such a pause before
+        return None
+    needed_s = ceil(max(at_ns + unusual_ns + patience_ns + 1, 2 * metrics.duration_ns) / 1e9)
+    return Stop(at_s, Cause(remedy=f"try --set duration_s={needed_s}"), needed_s=float(needed_s))
+
+
+def _without_quorum(setup: Setup, metrics: BlockMetrics, at_s: float | None, by_ns: int) -> Stop | None:
+    gone = _gone(setup, by_ns)
+    if (cause := _too_few_votes(setup, metrics, gone)) is not None:
+        return Stop(at_s, cause, lacks_votes=True)
+    cause = _divided(setup, gone, by_ns)
+    return None if cause is None else Stop(at_s, cause)
+
+
+def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) -> float | None:
+    """Return how long a correct protocol may pause from `at_ns`, or None if too few hosts are left at the end."""
+    end_ns = metrics.duration_ns
+    voters = _committees(setup)[_last_epoch(setup, metrics)]
+    absent = _absent(setup, voters, max(0, end_ns - 1))
+    weights = setup.committee.weights
+    live_share = sum(weights[seat] for seat, host in enumerate(voters) if host not in absent) / sum(weights)
+    if not live_share or _count_votes(setup, voters, absent) is not None:
+        return None
+    interval_ns = 1e9 * setup.pace.interval_s
+    first_blocks = 0 if metrics.ledger.commits else STALL_FACTOR * setup.pace.finality_blocks
+    # Timeouts may have grown during a fault, until they were as long as the fault itself.
+    windows = (each.window for episodes in setup.world.episodes for each in episodes if each.window.begin_ns <= by_ns)
+    ends_ns = (each.end_ns for each in windows if each.end_ns is not None and at_ns < each.end_ns < end_ns)
+    disturbed_ns = 2 * (max(ends_ns, default=at_ns) - at_ns)
+    if setup.facts.reverts:
+        return disturbed_ns + (first_blocks + MISSED_BLOCKS) * interval_ns / live_share
+    turns = 1 + sum(host in absent or host not in setup.honest for host in voters)
+    return disturbed_ns + first_blocks * interval_ns + _timeouts_ns(setup, metrics, at_ns, turns)
+
+
+def _timeouts_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, turns: int) -> int:
+    """Return ample time for so many leaders' turns to time out. One failed leader can cost several views."""
+    # Timeouts may grow from view to view. Later views do not count, or a livelock could pass for ever.
+    changes_ns = sorted(each for each in metrics.ledger.view_changes_ns.values() if each > at_ns)[: turns - 1]
+    hosts = {table: host for host, table in enumerate(setup.world.groups)}.values() or [0]  # one of each table
+    own_s = max(own_waits_s(setup.protocol, setup.config.parameters_of(host, setup.protocol)) for host in hosts)
+    view_ns = view_ns_of(setup.scenario, setup.facts) + 2 * setup.config.delta_ns + round(own_s * 1e9)
+    usual_ns = view_ns * setup.facts.views_per_turn
+    return STALL_FACTOR * turns * int(np.diff([at_ns, *changes_ns]).max(initial=usual_ns))
+
+
+def _absent(setup: Setup, voters: Sequence[int], at_ns: int) -> set[int]:
+    """Return the voters that are down or silent at `at_ns`, or outside the connected group with the most weight."""
+    gone = _silent(setup, at_ns)
+    gone |= {host for host in voters for begin, end in setup.down[host] if begin <= at_ns < (end or NEVER_NS)}
+    if setup.facts.reverts or setup.world.network.contacts is not None:  # these need no route at any one time
+        return gone
+    joined = setup.world.whole_plan.at(at_ns).reachable[np.ix_(voters, voters)] & ~np.isin(voters, list(gone))
+    for episode in partitions_at(setup, at_ns):
+        side = np.isin(voters, list(episode.target.replicas))
+        joined &= side[:, None] == side
+    votes = np.array(setup.committee.stakes or [1] * len(voters), dtype=np.float64)
+    largest = max(joined, key=lambda row: votes[row].sum())
+    return {host for host, is_joined in zip(voters, largest, strict=True) if not is_joined}
+
+
+def partitions_at(setup: Setup, at_ns: int) -> Iterator[Episode]:
+    """Yield the episodes of the partitions that block both directions at `at_ns`."""
+    for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True):
+        if fault.kind == "partition":
+            yield from (each for each in episodes if at_ns in each.window)
 
 
 def _misses_checkpoints(setup: Setup, pause_ns: int) -> bool:
@@ -87,15 +163,19 @@ def lost_quorum_warning(setup: Setup) -> Iterator[str]:
             return
 
 
+def _last_epoch(setup: Setup, metrics: BlockMetrics) -> int:
+    """Return the epoch whose committee has to commit the next block."""
+    membership, rows = setup.config.membership, metrics.chain.rows
+    if membership is None or setup.scenario.consensus.epochs is None or not len(rows):
+        return 0
+    last = metrics.ledger.blocks[rows[-1]]
+    return min(epoch_of(last) + membership.closes_epoch(last), len(membership.committees) - 1)
+
+
 def _too_few_votes(setup: Setup, metrics: BlockMetrics, gone: Collection[int]) -> Cause | None:
-    committees, membership, rows = _committees(setup), setup.config.membership, metrics.chain.rows
-    epoch, when = 0, ""
-    if membership is not None and setup.scenario.consensus.epochs is not None:
-        if len(rows):
-            last = metrics.ledger.blocks[rows[-1]]
-            epoch = min(epoch_of(last) + membership.closes_epoch(last), len(committees) - 1)
-        when = f"in epoch {epoch}, "
-    if (votes := _count_votes(setup, committees[epoch], gone)) is None:
+    epoch = _last_epoch(setup, metrics)
+    when = "" if setup.scenario.consensus.epochs is None else f"in epoch {epoch}, "
+    if (votes := _count_votes(setup, _committees(setup)[epoch], gone)) is None:
         return None
     left, total, quorum = votes
     return Cause(
@@ -170,6 +250,10 @@ def _too_few_routes(setup: Setup, metrics: BlockMetrics) -> Cause | None:
 def _committees(setup: Setup) -> Sequence[Sequence[int]]:
     membership = setup.config.membership
     return [range(setup.committee.n)] if membership is None else membership.committees
+
+
+def _gone(setup: Setup, by_ns: int) -> set[int]:
+    return _crashed(setup, by_ns) | _cut_off(setup, by_ns) | _silent(setup, by_ns)
 
 
 def _crashed(setup: Setup, by_ns: int) -> set[int]:

@@ -86,9 +86,7 @@ def _script_failure(campaign: Campaign, results: StepResults, kind: str, what: s
     script, first = results.failures[number]
     print(f"{what} {number} fails; making it smaller …", file=sys.stderr)
     # Each replay of a handler that does not return would wait for the watchdog.
-    script, trial = (
-        (script, first) if "has not returned" in first.sentences[0] else shrink_script(script, first.failed[0])
-    )
+    script, trial = (script, first) if first.overdue else shrink_script(script, first.failed[0])
     sentences = trial.sentences or first.sentences
     file = out / f"fuzz-{campaign.protocol.rpartition(':')[2]}-{kind}-{number}{SUFFIX}"
     file.parent.mkdir(parents=True, exist_ok=True)

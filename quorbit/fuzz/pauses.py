@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from quorbit.checks.catching_up import catching_up_failures
 from quorbit.consensus.messages import Block
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import BlockId, ReplicaId
@@ -83,8 +82,5 @@ def _play(tables: Tables, protocol: type[Replica]) -> tuple[float, dict[str, str
         raise
     except Exception as error:  # any exception of a protocol is a finding
         return 0.0, {f"error: {type(error).__name__}": f"{type(error).__name__}: {error}"}
-    safety = result.safety
-    names = [check.name for check in safety.checks if not check.ok and check.name != IDLE]
-    failed = {name: next((each for each in safety.violations if each.startswith(name)), name) for name in names}
-    failed |= catching_up_failures(result.warnings)
+    failed = {name: sentence for name, sentence in result.safety.failures().items() if name != IDLE}
     return max(pause.longest_ns / 1e9, scenario.duration_s - pause.last_ns / 1e9), failed

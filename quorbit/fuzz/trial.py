@@ -6,7 +6,7 @@ import os
 from collections import Counter
 from dataclasses import dataclass, field
 
-from quorbit.checks.catching_up import catching_up_failures
+from quorbit.checks.catching_up import CATCHING_UP
 from quorbit.checks.stranded_transactions import ALLOWED_INTERVALS
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import Block, Message, Vote, votes_in
@@ -130,6 +130,8 @@ class Trial:
     deliveries: int = 0
     blocks: int = 0
     digest: str = ""
+    overdue: bool = False
+    """True if a handler of a step schedule did not return in time."""
 
 
 def attempt(tables: Tables, protocol: type[Replica] | None = None) -> Trial:
@@ -172,13 +174,13 @@ def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
         ignored.add("progress")
     if result.partial and isinstance(observed, EpochFeatures):
         ignored.add("recovery")  # the run ended early because it had recovered, perhaps before every seat had
-    failed = tuple(check.name for check in result.safety.checks if not check.ok and check.name not in ignored)
+    failed = {name: sentence for name, sentence in result.safety.failures().items() if name not in ignored}
     behaviours = frozenset(
         table["behaviour"]
         for table, fault in zip(tables["fault"], result.faults, strict=True)
         if table["kind"] == "byzantine" and fault.effect.count
     )
-    if isinstance(observed, EpochFeatures) and observed.is_stuck and not failed:
+    if isinstance(observed, EpochFeatures) and observed.is_stuck and failed.keys() <= {CATCHING_UP}:
         sentence = "recovery: no epoch that began after the faults had ended was committed by its honest voters"
         return Trial(("recovery",), (sentence,), deliveries=result.engine.deliveries, digest=result.digest)
     happened = {
@@ -191,11 +193,9 @@ def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
         "adversaries": bool(behaviours),
         "orbits": "shell" in tables,
     }
-    behind = catching_up_failures(result.warnings)
-    sentences = (next((each for each in result.safety.violations if each.startswith(name)), name) for name in failed)
     return Trial(
-        (*failed, *behind),
-        (*sentences, *behind.values()),
+        tuple(failed),
+        tuple(failed.values()),
         frozenset(name for name, seen in happened.items() if seen),
         behaviours,
         result.engine.deliveries,

@@ -6,7 +6,6 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
-from msgspec.structs import replace
 
 from quorbit.consensus.pace import USUAL_NAMES
 from quorbit.measure import pauses
@@ -18,14 +17,14 @@ from quorbit.report.head_sentences import describe_heads
 from quorbit.report.number_format import (
     counted,
     describe_interval,
-    describe_rate,
     format_percent,
     format_seconds,
     format_time_range,
     named_replicas,
+    rate_parts,
     time_text,
 )
-from quorbit.result.outcome import STOPPED, UNEVEN, UNSAFE
+from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.scenario.assumptions.replicas import describe_relaying
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.time_units import format_duration, format_timestamps, three_digits
@@ -113,10 +112,10 @@ def _describe_run(result: Result) -> Answer:
     outcome, first = result.outcome, result.safety.first_violation
     if outcome.kind == UNSAFE and (first is None or first.sentence != outcome.detail):
         return Answer("", "Safety failed", f": {outcome.detail}.")
-    explained = outcome.kind == STOPPED and (outcome.detail or outcome.at_s is not None)
+    explained = outcome.is_interrupted and (outcome.detail or outcome.at_s is not None)
     # A violation without a time is something that never happened, which the stop explains.
     if first is not None and not (explained and first.at_s is None):
-        return _describe_violation(first)
+        return _describe_violation(first).with_details(_describe_short_start(result))
     if result.invalid:
         return Answer("This run is ", "invalid", f": {result.invalid}.")
     if explained:
@@ -130,6 +129,12 @@ def _describe_run(result: Result) -> Answer:
     details = (each for each in found.details if not each.startswith(_NOTHING_NEW))
     paused = Answer("Finality ", f"paused for {time_text(_pauses_ns(result).max() / MS)}", ".")
     return paused.with_details(losses.headline, found.headline, *details)
+
+
+def _describe_short_start(result: Result) -> str:
+    if result.outcome.kind != UNDECIDED or result.outcome.at_s is not None:
+        return ""
+    return f"The run is too short to tell whether the chain starts; {result.outcome.remedy}."
 
 
 def _has_paused(result: Result) -> bool:
@@ -148,8 +153,15 @@ def _describe_stop(result: Result) -> Answer:
     if outcome.at_s is None:
         return Answer(subject, "never started", f": {why}.")
     rest = format_duration(round(result.engine.virtual_s - outcome.at_s, 2))
-    why = why or f"nothing new was committed in the last {rest} of the run"
-    found = Answer(subject, f"stopped after {format_duration(round(outcome.at_s, 2))}", f": {why}.")
+    after = format_duration(round(outcome.at_s, 2))
+    if outcome.kind == SPLIT:
+        return Answer(subject, f"split after {after}" if outcome.at_s else "split at the start", f": {why}.")
+    if outcome.kind == UNDECIDED:
+        pause = f"nothing new was committed after {after}, but enough replicas are left"
+        found = Answer("This run is ", "too short to tell", f" whether the chain goes on: {pause}; {why}.")
+    else:
+        why = why or f"nothing new was committed in the last {rest} of the run"
+        found = Answer(subject, f"stopped after {after}", f": {why}.")
     return found.with_details(
         "" if finality_ms is None else f"Until then, a block was final after {time_text(finality_ms.p50)}.",
         _describe_unfinished(result, also_in_flight=False),
@@ -220,7 +232,7 @@ def describe_propagation(result: Result) -> str:
     silent = result.safety.first_violation is not None or result.invalid or consensus.finality_ms is None
     if silent or consensus.reversals is not None or received_ms is None or len(result.replicas) == 1:
         return ""
-    if result.outcome.kind == STOPPED or 2 * received_ms.count <= consensus.proposed_blocks:
+    if result.outcome.is_interrupted or 2 * received_ms.count <= consensus.proposed_blocks:
         return ""
     satellites_ms = result.propagation.satellites_ms
     others = "" if satellites_ms is None else f", and every satellite could have it after {time_text(satellites_ms)}"
@@ -249,14 +261,14 @@ def has_stalled(result: Result) -> bool:
     consensus, workload = result.consensus, result.workload
     if consensus.finality_ms is None or (workload.submitted and consensus.transaction_latency_ms is None):
         return True
-    if workload.stable is False or result.outcome.kind == STOPPED or describe_long_stall(result):
+    if workload.stable is False or result.outcome.is_interrupted or describe_long_stall(result):
         return True
     return bool(result.active_faults) and _longest_stall_s(result) is not None
 
 
 def describe_long_stall(result: Result) -> str:
     """Return a sentence on the longest gap between commits if it lasted an hour or more, and otherwise ""."""
-    pause_ms = 0.0 if result.outcome.kind == STOPPED else result.consensus.longest_pause_ms or 0.0
+    pause_ms = 0.0 if result.outcome.ends_in_pause else result.consensus.longest_pause_ms or 0.0
     # The gaps between mined blocks are random, and several times their mean now and then.
     interval_ms, mined = result.consensus.block_interval_ms, result.consensus.reversals is not None
     if pause_ms < max(LONG_STALL_MS, 10 * interval_ms.mean if mined and interval_ms is not None else 0.0):
@@ -421,6 +433,5 @@ def _describe_longest_chain(result: Result) -> Answer:
 
 def _split_rate(rate: Rate, of: str) -> tuple[str, str]:
     """Return a rate as a percentage, and a sentence with its counts and its interval."""
-    figure, _, counts = describe_rate(replace(rate, predicted=None), of).partition(" (")
-    count, _, interval = counts.removesuffix(")").partition("; ")
+    figure, count, interval = rate_parts(rate, of)
     return figure, f"That is {count}{f' ({interval})' if interval else ''}."

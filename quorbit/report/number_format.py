@@ -128,18 +128,25 @@ def describe_rate(found: Rate, of: str) -> str:
 
     `of` is the noun for the counted things, here "blocks". A predicted rate is appended if there is one.
     """
-    # A rate of 0 or 100 % is given as a one-sided limit, such as "below 3 %".
+    figure, counts, interval = rate_parts(found, of)
+    if not counts:
+        return figure
+    theory = "" if found.predicted is None else f"; predicted {_format_prediction(found.predicted)}"
+    return f"{figure} ({'; '.join(filter(None, (counts, interval)))}){theory}"
+
+
+def rate_parts(found: Rate, of: str) -> tuple[str, str, str]:
+    """Format a rate's percentage, counts and interval. One of 0 or 100 % is a one-sided limit, such as "below 3 %"."""
     if found.value is None or found.low is None or found.high is None:
-        return "–"
+        return "–", "", ""
     width = 100 * (found.high - found.low)
     value, low, high = (_percent(share, width) for share in (found.value, found.low, found.high))
     counts = f"{number(found.count)} of {number(found.of)} {of}"
-    theory = "" if found.predicted is None else f"; predicted {_format_prediction(found.predicted)}"
     if not found.count:
-        return f"below {high} % ({counts}){theory}"
+        return f"below {high} %", counts, ""
     if found.count == found.of:
-        return f"above {low} % ({counts}){theory}"
-    return f"{value} % ({counts}; 95 % interval {low} to {high} %){theory}"
+        return f"above {low} %", counts, ""
+    return f"{value} %", counts, f"95 % interval {low} to {high} %"
 
 
 def describe_interval(consensus: ConsensusMetrics) -> str:

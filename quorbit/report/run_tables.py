@@ -33,7 +33,7 @@ from quorbit.report.number_format import (
     number,
     time_text,
 )
-from quorbit.result.outcome import STOPPED, count_blocks
+from quorbit.result.outcome import count_blocks
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, unit_of
 
 if TYPE_CHECKING:
@@ -148,7 +148,7 @@ def times_table(result: Result) -> Table:
 
 def is_overloaded(result: Result) -> bool:
     """Return True if the backlog of transactions grew although the chain went on."""
-    return result.workload.stable is False and result.outcome.kind != STOPPED
+    return result.workload.stable is False and not result.outcome.ends_in_pause
 
 
 def describe_pending(result: Result) -> str:

@@ -26,7 +26,7 @@ from quorbit.report.run_tables import (
     times_table,
 )
 from quorbit.report.stake_rows import stake_rows
-from quorbit.result.outcome import STOPPED
+from quorbit.result.outcome import SPLIT
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
@@ -120,8 +120,10 @@ def count_checks(result: Result) -> str:
     passed = sum(check.ok for check in applied)
     if not applied:
         return "No check applies."
-    if passed == len(applied) > 1 and result.outcome.kind == STOPPED and result.outcome.at_s is not None:
+    if passed == len(applied) > 1 and result.outcome.ends_in_pause and result.outcome.at_s is not None:
         return f"All {passed} checks passed, but none of them demands progress to the end."
+    if passed == len(applied) > 1 and result.outcome.kind == SPLIT:
+        return f"All {passed} checks passed, but none of them demands that the two sides agree."
     if passed == len(applied) > 1:
         return f"All {passed} checks passed."
     return f"{passed} of {counted(len(applied), 'check')} passed."
@@ -130,7 +132,7 @@ def count_checks(result: Result) -> str:
 def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
     safety, stall = result.safety, describe_long_stall(result)
     if not verbose:
-        went_on = not stall and result.outcome.kind != STOPPED
+        went_on = not stall and not result.outcome.is_interrupted
         style = "green" if all(check.ok for check in safety.checks) and went_on else ""
         yield Text.assemble(
             (count_checks(result), style),
@@ -140,8 +142,12 @@ def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
     else:
         if passed := [check.name for check in safety.checks if check.ok and check.applies]:
             yield Text.assemble(("checks passed", "green"), f": {', '.join(passed)}")
-        if idle := [check.name for check in safety.checks if not check.applies]:
+        if idle := [check.name for check in safety.checks if not check.applies and check.kind != "advisory"]:
             yield Text.assemble(("not applicable", "dim"), f": {', '.join(idle)}")
+        # The reason matters here, because the lack of a warning could be taken for a pass.
+        for check in safety.checks:
+            if not check.applies and check.kind == "advisory":
+                yield Text.assemble((check.name, "dim"), f": {check.detail}")
         if stall:
             yield Text(stall, "yellow")
     for violation in safety.violations:

@@ -15,7 +15,7 @@ from quorbit.analysis.block_propagation import everywhere_ms
 from quorbit.analysis.handover_counts import estimate_counts, lasers_at_start, turns_until
 from quorbit.bounds.compare import BoundComparison, compare
 from quorbit.bounds.ignored_faults import ignored_faults
-from quorbit.checks.catching_up import catching_up_warning
+from quorbit.checks.catching_up import catching_up_verdict
 from quorbit.checks.caveats import find_run_caveats
 from quorbit.checks.invariants import (
     Confirmations,
@@ -28,6 +28,7 @@ from quorbit.checks.invariants import (
     something_happened_verdict,
 )
 from quorbit.checks.observers import Watch, setup_warnings
+from quorbit.checks.splits import find_split
 from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.checks.stop_causes import Stop, find_stop, lost_quorum_warning
 from quorbit.checks.timers import find_timer_wait
@@ -126,7 +127,8 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
     messages, recorded = watch.recorder.messages()
     workload = _workload_metrics(setup, metrics, mempool, account, network)
     caveats = find_run_caveats(setup, metrics, account.carried)
-    safety = _safety_report(setup, watch, metrics, account, bound)
+    catching_up = catching_up_verdict(setup, watch, metrics, account.work, network)
+    safety = _safety_report(setup, watch, metrics, account, bound, catching_up)
     compute, propagation = compute_metrics(account.work, account.reached_ns), _propagation_metrics(setup, metrics)
     blocks = blocks_table(metrics, block_bounds, recorded)
     replicas = replicas_table(setup, metrics, account.carried, account.work)
@@ -140,7 +142,15 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         seed=scenario.seed,
         digest=watch.digest.hexdigest(),
         partial=account.partial,
-        outcome=decide_outcome(safety.to_dict(), stop, blocks, replicas, setup.world.groups, consensus.main_chain),
+        outcome=decide_outcome(
+            safety.to_dict(),
+            stop,
+            blocks,
+            replicas,
+            setup.world.groups,
+            consensus.main_chain,
+            find_split(setup, metrics),
+        ),
         engine=_engine_metrics(account),
         safety=safety,
         consensus=consensus,
@@ -163,7 +173,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
             *_warn_of_idle_faults(setup, account),
             *refusal_warnings(workload.dropped, workload.submitted),
             *([NO_TRANSACTIONS] if scenario.application and not scenario.client and not workload.submitted else []),
-            *catching_up_warning(setup, watch, metrics, account.work, network),
+            *(f"{catching_up.name}: {sentence}" for sentence in catching_up.violations),
             *(() if stop is not None and stop.lacks_votes else lost_quorum_warning(setup)),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects, stopped=stop is not None),
         ],
@@ -385,7 +395,7 @@ def _with_shares(
 
 
 def _safety_report(
-    setup: Setup, watch: Watch, metrics: BlockMetrics, account: EngineReport, bound: BoundComparison
+    setup: Setup, watch: Watch, metrics: BlockMetrics, account: EngineReport, bound: BoundComparison, advisory: Verdict
 ) -> SafetyReport:
     expect = setup.scenario.expect
     safety = [check.verdict() for check in watch.checks]
@@ -423,7 +433,7 @@ def _safety_report(
         ok=safe == expect.safety and all(verdict.ok for verdict in vital),
         checks=[
             CheckOutcome(name=each.name, kind=each.kind, ok=each.ok, applies=each.applies, detail=each.detail)
-            for each in verdicts
+            for each in (*verdicts, advisory)
         ],
         violations=violations,
         first_violation=next((verdict.first for verdict in failed if verdict.first is not None), None),

@@ -150,13 +150,23 @@ class SafetyReport(ReportPart, frozen=True, kw_only=True):
     """Outcome of all checks, compared with the scenario's expectations."""
 
     ok: bool
-    """True if every check found what the scenario expects."""
+    """True if every check found what the scenario expects. Advisory checks do not count."""
     checks: Sequence[CheckOutcome]
     """Outcome of each check."""
     violations: Sequence[str]
     """Descriptions of the first few violations of each check."""
     first_violation: Violation | None = None
     """The first violation of the first check that failed. Only if the violation can be located in the run."""
+
+    def failures(self) -> dict[str, str]:
+        """Return the name of each failed check, advisory ones too, with its first violation."""
+        return {
+            check.name: next(
+                (each for each in self.violations if each.startswith(check.name)), f"{check.name}: {check.detail}"
+            )
+            for check in self.checks
+            if not check.ok
+        }
 
 
 class EffectCount(ReportPart, frozen=True, kw_only=True):

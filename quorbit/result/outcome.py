@@ -9,18 +9,21 @@ import numpy as np
 
 from quorbit.checks.stop_causes import Stop
 from quorbit.measure.metrics import is_stale
-from quorbit.measure.result_structs import ReportPart, Unit
+from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
 from quorbit.measure.stale_shares import BlockCounts, find_losers
 from quorbit.scenario.quantities import in_short
 
 if TYPE_CHECKING:
     from pyarrow import Table
 
+    from quorbit.checks.splits import Split
     from quorbit.measure.head_results import MainChain
     from quorbit.network.arrays import BoolArray
 
 UNSAFE: Final = "unsafe"
+SPLIT: Final = "split"
 STOPPED: Final = "stopped"
+UNDECIDED: Final = "undecided"
 UNEVEN: Final = "uneven"
 HEALTHY: Final = "healthy"
 
@@ -29,16 +32,28 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
     """What happened to the chain, whatever the scenario expects."""
 
     kind: str
-    """The first that applies of: unsafe (a safety check failed), stopped (nothing was committed, or the run ends in an
-    unusually long pause), uneven (some honest replicas lose far more blocks than the others) and healthy."""
+    """The first that applies of: unsafe (a safety check failed), split (each side builds a chain),
+    stopped (the run ends in a pause that timeouts cannot explain), undecided (it ends in a long pause that may still
+    end), uneven (some honest replicas lose far more blocks than the others) and healthy."""
     at_s: Annotated[float | None, Unit("s")] = None
-    """Time of the first violation, or of a stopped chain's last commit. Only if there is one."""
+    """Time of the first violation, of the split, or of the last commit before the pause. Only if there is one."""
     replicas: Sequence[int] = ()
-    """The replicas that disagree, or that bear the loss."""
+    """The replicas that disagree, that form the smaller side of a split, or that bear the loss."""
     detail: str = ""
-    """The violation, the cause of the stop or the losses, as a clause. It is empty if the run shows no cause."""
+    """The violation, the cause of the split or stop, or the losses, as a clause. It is empty if the run shows no cause."""
     remedy: str = ""
-    """What would let a stopped chain go on; empty if that is not known."""
+    """What would let the chain go on, or decide the run; empty if that is not known."""
+    needed_s: Annotated[float | None, Unit("s"), NEITHER] = None
+    """A duration that should tell whether the chain goes on. Only if the run is undecided."""
+
+    @property
+    def ends_in_pause(self) -> bool:
+        return self.kind in (STOPPED, UNDECIDED)
+
+    @property
+    def is_interrupted(self) -> bool:
+        """True if the chain split, or did not go on to the end of the run."""
+        return self.kind == SPLIT or self.ends_in_pause
 
 
 def decide_outcome(
@@ -48,6 +63,7 @@ def decide_outcome(
     replicas: Table,
     tables: Sequence[int],
     main: MainChain | None = None,
+    split: Split | None = None,
 ) -> Outcome:
     """Decide the outcome of a run, or of one that an earlier release stored.
 
@@ -58,6 +74,11 @@ def decide_outcome(
         if first is not None and first["check"] in unsafe:
             return Outcome(kind=UNSAFE, at_s=first["at_s"], replicas=first["replicas"], detail=first["sentence"])
         return Outcome(kind=UNSAFE, detail=next(iter(safety["violations"]), unsafe[0]))
+    if split is not None:
+        detail, remedy = split.cause
+        return Outcome(kind=SPLIT, at_s=split.at_s, replicas=split.replicas, detail=detail, remedy=remedy)
+    if stop is not None and stop.needed_s is not None:
+        return Outcome(kind=UNDECIDED, at_s=stop.at_s, remedy=stop.cause.remedy, needed_s=stop.needed_s)
     if stop is not None:
         return Outcome(kind=STOPPED, at_s=stop.at_s, detail=stop.cause.text, remedy=stop.cause.remedy)
     counts = count_blocks(blocks, len(replicas), main)

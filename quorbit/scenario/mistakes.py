@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import date
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
@@ -18,12 +19,14 @@ ABSENT: Final = object()
 class ScenarioError(Exception):
     """Raised for an invalid scenario.
 
-    `problems` has one message per mistake, in file order. `keys` has the paths of the keys concerned.
+    `problems` has one message per mistake, in file order. `keys` has the paths of the keys concerned. `reasons`
+    has the messages without the remedies that their mistakes state separately.
     """
 
-    def __init__(self, problems: Iterable[str], keys: Iterable[KeyPath] = ()) -> None:
+    def __init__(self, problems: Iterable[str], keys: Iterable[KeyPath] = (), reasons: Iterable[str] = ()) -> None:
         self.problems = tuple(map(printable_text, problems))
         self.keys = tuple(keys)
+        self.reasons = tuple(map(printable_text, reasons)) or self.problems
         super().__init__("\n".join(self.problems))
 
 
@@ -34,6 +37,8 @@ class Mistake:
     path: KeyPath
     text: str
     value: object = ABSENT
+    remedy: str = ""
+    """Advice to follow `text` in an error, if it suits only a user who has written the key."""
 
     @property
     def subject(self) -> str:
@@ -78,7 +83,10 @@ class Sources:
     def error(self, mistakes: Iterable[Mistake], sentences: Iterable[str] = ()) -> ScenarioError:
         """Build a ScenarioError that lists the `mistakes` in file order, and then the extra messages `sentences`."""
         ordered = sorted(mistakes, key=self.order)
-        return ScenarioError([*map(self.sentence, ordered), *sentences], [mistake.path for mistake in ordered])
+        reasons = [*map(self.sentence, ordered), *sentences]
+        pairs = zip_longest(reasons, (mistake.remedy for mistake in ordered))
+        problems = ["; ".join(filter(None, pair)) for pair in pairs]
+        return ScenarioError(problems, [mistake.path for mistake in ordered], reasons)
 
     def sentence(self, mistake: Mistake) -> str:
         """Format a mistake with its origin: `x.toml:12: shell[0].inclination_deg = 190: must be between 0 and 180

@@ -16,7 +16,7 @@ from typing import Final
 from quorbit.checks.caveats import CLUSTERED, RunCaveat
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import named_replicas
-from quorbit.result.outcome import STOPPED
+from quorbit.result.outcome import STOPPED, UNDECIDED
 from quorbit.scenario.labels import Label
 from quorbit.study.design import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning
@@ -64,6 +64,8 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
     if len(unranked) == len(runs):  # none has an advantage from stopping
         unranked = {}
     found = [*_describe_stopped(stopped), *(() if metric.is_success else _find_partitions(runs))]
+    if metric.is_success:
+        found += _describe_open_rates(metric, runs)
     for key, among in metric.among:
         went_on = {name: rows for name, rows in valid.items() if name not in stopped}
         progress = {name: each for name, rows in went_on.items() if (each := _measure_progress(rows, key, among))}
@@ -73,6 +75,8 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
                 unranked[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
+    if metric.among:
+        found += _describe_undecided(valid)
     found += [*_collect_run_caveats(runs), *_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
     if len(runs) > 1:
         clustered = (name for caveat in found if caveat.kind == CLUSTERED for name in caveat.variants)
@@ -166,10 +170,11 @@ def _has_stopped(row: Row, furthest: float) -> bool:
 
     `furthest` is the latest time at which any run finalised a block, as a fraction of that run's duration.
     """
-    # Another variant must have finalised a block in the second half of this run's final stall.
+    if row.outcome:
+        return row.outcome == STOPPED and not _is_busy(row)
+    # Rows of 1.0.0 and earlier have no outcome. Another variant must then have finalised a block in the second half of
+    # this run's final stall.
     silence = 1 - _last_final_share(row)
-    if row.outcome == STOPPED and not _is_busy(row):
-        return True
     usual_s = max(STILL_UNDER_WAY * _slowest_block_s(row), _pace_s(row))
     if _is_busy(row) or silence * row.numbers["engine.virtual_s"] < usual_s:
         return False
@@ -202,6 +207,38 @@ def _describe_stopped(stopped: Mapping[str, float]) -> Iterator[Caveat]:
         after = format_times(stopped.values())
         text = f"Stopped after {after}: times cover only the blocks before that."
         yield Caveat("stopped", list(stopped), f"the chain stopped after {after}", text)
+
+
+def _describe_undecided(runs: Runs) -> Iterator[Caveat]:
+    paused = {
+        name: [row for row in rows if row.outcome == UNDECIDED and row.last_final_s] for name, rows in runs.items()
+    }
+    if names := [name for name, rows in paused.items() if rows]:
+        advice = advise_duration(chain.from_iterable(paused.values()))
+        text = f"Undecided: runs end in a long pause, and times cover only the blocks before it; {advice}."
+        yield Caveat(UNDECIDED, names, "runs end in a long pause", text, comparable=True)
+
+
+def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
+    """Yield the range of success rates that a variant's undecided runs leave open: all of them may fail, or none."""
+    found: dict[str, list[str]] = {}
+    for name, rows in runs.items():
+        if undecided := sum(_is_open(row, metric) for row in rows):
+            values = [row.numbers[metric.key] for row in rows if metric.key in row.numbers]
+            total = len(values) + undecided
+            low, high = (100 * (sum(values) + more) / total for more in (0, undecided))
+            clause = f"undecided in {undecided} of {total} runs, so {low:.3g} to {high:.3g} % of them succeed"
+            found.setdefault(clause, []).append(name)
+    for clause, names in found.items():
+        yield Caveat(UNDECIDED, names, clause, f"U{clause[1:]}. The rate counts only decided runs.")
+
+
+def _is_open(row: Row, metric: Metric) -> bool:
+    return metric.is_success and row.outcome == UNDECIDED and metric.key not in row.numbers
+
+
+def advise_duration(undecided: Iterable[Row]) -> str:
+    return f"try --set duration_s={max(row.numbers['outcome.needed_s'] for row in undecided):.0f}"
 
 
 # Other reasons to doubt a value
@@ -241,7 +278,7 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     reasons: dict[str, dict[str, int]] = {}
     repetitions = len({row.repetition for rows in runs.values() for row in rows})
     for name, rows in runs.items():
-        lacking = [row for row in rows if metric.value(row.numbers, ok=row.ok) is None]
+        lacking = [row for row in rows if metric.value(row.numbers, ok=row.ok) is None and not _is_open(row, metric)]
         if count := len(lacking) + repetitions - len(rows):
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
             similar = next((other for other in reasons if _normalise_warning(other) == _normalise_warning(why)), why)

@@ -151,8 +151,13 @@ class Design(msgspec.Struct, frozen=True):
             for factor, key in keys.items()
         )
 
-    def describe(self, variants: Collection[str]) -> str:
+    def describe(self, variants: Collection[str], plural: str = "variants") -> str:
         """Describe a set of variants briefly, such as "no ISLs", or return "" if it holds them all."""
+        named = self.name_briefly(variants)
+        return f"{len(self.variants.keys() & variants)} of {len(self.variants)} {plural}" if named is None else named
+
+    def name_briefly(self, variants: Collection[str]) -> str | None:
+        """Name a set of variants as `describe` does, or return None if they are too many."""
         names = [name for name in self.variants if name in variants]
         used = [sorted({self.variants[name][index] for name in names}) for index in range(len(self.factors))]
         if all(name in variants for name, levels in self.variants.items() if all(map(list.__contains__, used, levels))):
@@ -160,7 +165,7 @@ class Design(msgspec.Struct, frozen=True):
             return ", ".join(list_levels(*part) for part in parts if len(part[1]) < len(part[0].levels))
         if len(names) * max(2, sum(len(some) > 1 for some in used)) <= 2 * MOST_NAMED:  # more keys make longer names
             return "; ".join(map(self.label, names))
-        return f"{len(names)} of {len(self.variants)} variants"
+        return None
 
     def capitalise(self, text: str) -> str:
         """Capitalise the first letter of `text`, unless the text begins with a variant name that the user chose."""

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from quorbit.measure.statistics import wilson
 from quorbit.result.model import Result
-from quorbit.result.outcome import STOPPED
+from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
 from quorbit.study.ranking import Contender, Estimate
 
 
@@ -19,9 +19,9 @@ def judge_success(result: Result) -> float | None:
     failed = {check.kind for check in result.safety.checks if not check.ok and check.name != "progress"}
     if result.partial or result.invalid:
         return None
-    if result.outcome.kind == STOPPED or failed & {"safety", "liveness"}:
+    if result.outcome.kind in (SPLIT, STOPPED) or failed & {"safety", "liveness"}:
         return 0.0
-    return None if "model" in failed else 1.0
+    return None if "model" in failed or result.outcome.kind == UNDECIDED else 1.0
 
 
 def estimate_success(successes: float, count: int) -> Estimate:

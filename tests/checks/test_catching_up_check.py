@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.checks.catching_up import CATCHING_UP, catching_up_failures
+from quorbit.checks.catching_up import CATCHING_UP
 from quorbit.consensus.epochs.chain_server import ChainServer
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.pbft import Pbft
@@ -42,7 +42,9 @@ def tables(**changes):
 def warning(protocol, **changes):
     result = simulate(make_scenario(tables(**changes)), protocol=protocol)
     assert result.ok, "it is only a warning"
-    return catching_up_failures(result.warnings).get(CATCHING_UP)
+    found = result.safety.failures().get(CATCHING_UP)
+    assert found is None or found in result.warnings
+    return found
 
 
 def test_a_replica_that_never_catches_up_is_named():
@@ -60,8 +62,41 @@ def test_a_follower_that_never_catches_up_is_named(monkeypatch):
     assert "follower 4 at lab/4" in warning(Pbft, **changes)
 
 
-def test_a_replica_that_catches_up_is_not_named():
-    assert warning(Pbft) is None
+def listed(protocol, **changes):
+    result = simulate(make_scenario(tables(**changes)), protocol=protocol)
+    return next(check for check in result.safety.checks if check.name == CATCHING_UP)
+
+
+def test_a_replica_that_catches_up_passes():
+    check = listed(Pbft, fault=[crash(3, 0.2, 2)])
+    assert (check.ok, check.applies) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("faults", "reason"),
+    [
+        ([], "no live replica was far behind"),
+        ([partition([3], 0.2)], "replica 3 is still behind, but a fault may have lost"),
+        ([crash(3, 0.2, 3.8)], "the run ends before"),
+        ([{"kind": "outage", "target": "replica/3"}], "a route to a peer is missing"),
+    ],
+)
+def test_the_check_says_why_it_does_not_apply(faults, reason):
+    check = listed(serving_from(9), fault=faults)
+    assert not check.applies
+    assert reason in check.detail
+
+
+@pytest.mark.parametrize("kind", ["duplicate", "loss"])
+def test_a_fault_of_another_replica_excuses_nothing(kind):
+    faults = [crash(3, 0.2, 1), {"kind": kind, "target": "replica/2", "rate": 0.001}]
+    assert "replica 3" in warning(serving_from(9), fault=faults, duration_s=6)
+
+
+def test_the_clock_starts_at_the_next_block_whatever_sets_the_pace():
+    committee = [{"on": "laboratory", "count": 5, "parameters": {"timeout_commit_ms": 5000}}]
+    consensus = {"protocol": "tendermint", "delta_ms": 100}
+    assert warning(None, duration_s=60, consensus=consensus, committee=committee, fault=[crash(3, 5, 21.2)]) is None
 
 
 @pytest.mark.parametrize(
@@ -145,7 +180,7 @@ def test_a_request_that_a_fault_lost_may_wait_for_the_longest_timeout():
     )
     commits = (row for row in result.arrivals.to_pylist() if row["replica"] == 0 and row["committed_ns"])
     assert 2.4e9 < min(row["committed_ns"] for row in commits) < 2.6e9
-    assert not catching_up_failures(result.warnings)
+    assert not result.safety.failures()
 
 
 def withheld_from_a_miner(seed):
@@ -247,4 +282,4 @@ def test_a_replica_that_lags_for_longer_than_the_longest_queue_is_named():
     }
     result = simulate(make_scenario(tables(**changes)), protocol=serving_from(99))
     assert result.network.delays_ms.longest_queueing > 1000
-    assert "replica 3" in catching_up_failures(result.warnings)[CATCHING_UP]
+    assert "replica 3" in result.safety.failures()[CATCHING_UP]

@@ -54,7 +54,50 @@ def uneven():
     """Nothing that the last miner mines reaches the others."""
     tables = [{"on": "laboratory", "count": 3}, {"on": "laboratory", "count": 1}]
     mining = {"consensus__parameters__block_interval_s": 1, "committee": tables}
-    return run("longest_chain", 60, fault("partition", 0, 3), **mining)
+    return run("longest_chain", 60, fault("one_way_partition", 0, 3), **mining)
+
+
+def split(**more):
+    return run("longest_chain", 60, fault("partition", 10, 2, 3, **more), consensus__parameters__block_interval_s=1)
+
+
+def test_a_split_is_told_with_its_time_and_is_no_success():
+    result = split()
+    assert answer(result).headline.startswith("The chain split after 10 s: a partition separates 2 of 4 replicas")
+    row = row_of(result, "", "a", 1)
+    assert (result.ok, row.numbers["success_rate"]) == (True, 0)
+    assert analyse([row], "network.bytes", ()).answer.startswith("The chain split after 10 s")
+    assert split(window_s=[10, 20]).outcome.kind == "healthy"
+
+
+def test_a_run_that_ends_during_timeouts_is_undecided_and_leaves_the_success_rate_open():
+    def crashed(duration_s):
+        return run("pbft", duration_s, fault("crash", 0.2, 0, 1), count=7)
+
+    short = crashed(0.8)
+    assert answer(short).headline.startswith("This run is too short to tell whether the chain goes on")
+    results = [short, crashed(short.outcome.needed_s), stopped(), short]
+    assert [each.outcome.kind for each in results] == ["undecided", "healthy", "stopped", "undecided"]
+    study = analyse([row_of(each, "", "a", number) for number, each in enumerate(results)], "success_rate", ())
+    assert short.outcome.remedy in study.answer
+    assert "Undecided in 2 of 4 runs, so 25 to 75 % of them succeed" in as_markdown(study)
+
+
+def test_a_chain_that_is_silent_long_after_its_timeouts_has_stopped():
+    def outcome(duration_s):
+        return run("pbft", duration_s, fault("loss", 0.2, 0, 1, rate=1)).outcome
+
+    assert outcome(outcome(0.8).needed_s).kind == "stopped"
+
+
+def test_a_run_of_format_7_keeps_its_outcome_and_gets_the_kinds_of_its_checks(tmp_path):
+    (result := split()).write(tmp_path)
+    stored = json.loads((tmp_path / "result.json").read_text())
+    stored["safety"]["checks"] = [each for each in stored["safety"]["checks"] if each.pop("kind") != "advisory"]
+    stored |= {"schema": "quorbit/result/7", "outcome": {"kind": "healthy"}}
+    (tmp_path / "result.json").write_text(json.dumps(stored))
+    old = Result.read(tmp_path)
+    assert (old.outcome.kind, list(old.safety.checks)) == ("healthy", result.safety.checks[:-1])
 
 
 def test_a_stop_is_told_first_and_once_and_not_as_overload():

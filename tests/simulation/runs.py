@@ -31,7 +31,11 @@ def least(protocol: str) -> int:
 
 def failed(result: Result) -> set[str]:
     """The names of the checks that found something."""
-    return {check["name"] for check in result.to_dict()["safety"]["checks"] if not check["ok"]}
+    return {
+        check["name"]
+        for check in result.to_dict()["safety"]["checks"]
+        if not check["ok"] and check["kind"] != "advisory"
+    }
 
 
 def heights(result: Result, until_ns: int = _END_NS) -> list[int]:

@@ -25,6 +25,7 @@ from quorbit.fuzz.steps.mutations import mutate
 from quorbit.fuzz.steps.script import Script, Step
 from quorbit.fuzz.trial import Trial
 from quorbit.node.contract import ProtocolError
+from quorbit.node.handler_timeout import is_overdue
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.node.wire import Envelope, decoder, encode
@@ -101,7 +102,12 @@ class Run(Cluster):
                 else:
                     self._run_fairly(stalled)
         except ProtocolError as error:
-            return Trial(("error: ProtocolError",), (f"ProtocolError: {error}",), deliveries=self.events)
+            return Trial(
+                ("error: ProtocolError",),
+                (f"ProtocolError: {error}",),
+                deliveries=self.events,
+                overdue=is_overdue(error),
+            )
         failed = {check.name: check.violations[0] for check in self.checks if check.broken}
         failed |= {"recovery": self.stall} if self.stall else {}
         sentences = tuple(f"{name}: {sentence}" for name, sentence in failed.items())

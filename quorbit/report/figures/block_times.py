@@ -72,4 +72,4 @@ def times_to_reach_shares(times_ms: FloatArray, base: BoolArray, shares: FloatAr
 def is_mined(result: Result) -> bool:
     """Return True for a longest-chain run, in which blocks are mined at random and finality is probabilistic."""
     # Results in the oldest format have no `reversals`.
-    return result.consensus.reversals is not None or "a longest chain" in result.bound.check
+    return result.consensus.reversals is not None or result.scenario.consensus.protocol == "longest_chain"

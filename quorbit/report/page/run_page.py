@@ -31,7 +31,7 @@ from quorbit.report.page.glossary import Glossary
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stored_report_parts import failure_excerpt, finality_parts_ms
 from quorbit.report.summary import count_checks
-from quorbit.result.outcome import STOPPED, UNEVEN
+from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.alternatives import Assumption
@@ -162,8 +162,8 @@ def _header_context(result: Result) -> dict[str, Any]:
         "tone": "bad" if not result.ok or result.invalid else "neutral" if has_stalled(result) else "good",
         "verdict": _verdict(result),
         "passed": f"{count_checks(result)} {describe_long_stall(result)}".strip(),
-        "long_stall": bool(describe_long_stall(result)) or result.outcome.kind == STOPPED,
-        "uneven": result.outcome.kind == UNEVEN,
+        "long_stall": bool(describe_long_stall(result)) or result.outcome.is_interrupted,
+        "uneven": result.outcome.kind in (SPLIT, UNEVEN),
         "violated": bool(safety.violations),
         "violations": other_violations(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
@@ -178,6 +178,8 @@ def _verdict(result: Result) -> str:
         return "INVALID"
     if result.safety.violations:
         return "As expected"
+    if result.outcome.kind == SPLIT:
+        return "The replicas disagree"
     return "No safety violation, but long waits" if describe_long_stall(result) else "No safety violation"
 
 

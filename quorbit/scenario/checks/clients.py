@@ -70,7 +70,7 @@ def check_batches(places: Places) -> Iterator[Mistake]:
         return
     for key in ("share", "share_interval_ms") if draft.client or draft.application else ():
         if (value := getattr(workload, key)) != Workload.model_fields[key].default:
-            yield Mistake(("workload", key), "cannot be combined with [workload.batches]; remove one", value)
+            yield Mistake(("workload", key), "cannot be combined with [workload.batches]", value, "remove one")
     if workload.block_max_bytes < DIGEST_BYTES:
         text = f"must be at least {DIGEST_BYTES} with [workload.batches], so that a block can name one batch"
         yield Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)

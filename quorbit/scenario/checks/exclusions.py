@@ -30,7 +30,7 @@ def check_exclusions(places: Places) -> Iterator[Mistake]:
     for row in EXCLUSIONS:
         this, that = (next((causes[each] for each in side if each in causes), None) for side in (row.these, row.those))
         if this is not None and that is not None:
-            yield Mistake(this.key, f"cannot be combined with {that.name}: {row.reason}; {row.remedy}", this.value)
+            yield Mistake(this.key, f"cannot be combined with {that.name}: {row.reason}", this.value, row.remedy)
 
 
 def causes_in(places: Places) -> dict[Feature | Trait, Cause]:

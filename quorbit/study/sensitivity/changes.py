@@ -105,8 +105,7 @@ def _load_changed(
         try:
             changed[variant.name] = merged.scenario_of(variant, settings)
         except ScenarioError as error:
-            reason = error.problems[0].removeprefix("with ")
-            return {}, reason.partition("; ")[0] if "cannot be combined" in reason else reason
+            return {}, error.reasons[0].removeprefix("with ")
     return changed, ""
 
 

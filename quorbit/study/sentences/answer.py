@@ -11,8 +11,8 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from quorbit.checks.caveats import CLUSTERED
-from quorbit.result.outcome import STOPPED, UNEVEN, UNSAFE
-from quorbit.study.caveats import format_times
+from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNEVEN, UNSAFE
+from quorbit.study.caveats import advise_duration, format_times
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import PROTOCOL, join_words
 from quorbit.study.findings import WARNED, Caveat
@@ -96,11 +96,11 @@ def _describe_results(writer: Writer) -> list[str]:
 def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
     """Return the sentences on runs that were not healthy: one that opens the verdict, and those that follow later.
 
-    A rare stop or loss does not open it, and nothing does in a study of the success rate, whose result these are. Nor
-    does an expected lack of progress, if the runs have values of the metric.
+    A rare stop or loss does not open it. Nor does an expected lack of progress, if the runs have values of the metric.
+    Only undecided runs open a study of the success rate, because the other outcomes are its result.
     """
     opening, following = list[Sentence](), list[Sentence]()
-    for kind in (UNSAFE, STOPPED, UNEVEN):
+    for kind in (UNSAFE, SPLIT, STOPPED, UNDECIDED, UNEVEN):
         runs = {name: [row for row in rows if row.outcome == kind] for name, rows in writer.comparison.runs.items()}
         if not (runs := {name: rows for name, rows in runs.items() if rows}):
             continue
@@ -108,26 +108,39 @@ def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
         text = _describe_outcome(writer, kind, list(runs), every)
         planned = _expect_no_progress(every) and all(writer.estimates[name].count for name in runs)
         usual = kind == UNSAFE or any(2 * len(rows) >= writer.comparison.repetitions for rows in runs.values())
-        if usual and not planned and not opening and not writer.metric.is_success:
+        # Without forks, a lost block is a leader's lost turn, which any crash of the next leader can cause.
+        minor = kind == UNEVEN and not (writer.metric.counts_forks or any(map(_has_forks, every)))
+        opens = kind == UNDECIDED if writer.metric.is_success else usual and not planned and not minor
+        if opens and not opening:
             opening.append(Sentence(Importance.ESSENTIAL, text))
         else:
             following.append(Sentence(Importance.QUALIFIES if usual else Importance.DETAIL, text))
         if kind != UNEVEN:
-            told = (each for each in writer.caveats if each.kind in ("stopped", "failed"))
+            told = (each for each in writer.caveats if each.kind in ("stopped", "failed", kind))
             writer.named += [each for each in told if runs.keys() >= set(each.variants)]
     return opening, following
 
 
+def _has_forks(row: Row) -> bool:
+    return row.mined or any(key.startswith("consensus.heads.") for key in row.numbers)
+
+
 def _expect_no_progress(rows: Sequence[Row]) -> bool:
     """Return True if runs committed nothing and yet passed their checks, which needs `expect.progress = false`."""
-    return all(row.ok and row.outcome == STOPPED and "outcome.at_s" not in row.numbers for row in rows)
+    return all(row.ok and row.outcome in (STOPPED, UNDECIDED) and "outcome.at_s" not in row.numbers for row in rows)
 
 
 def _describe_outcome(writer: Writer, kind: str, variants: Sequence[str], rows: Sequence[Row]) -> str:
     times_s = [row.numbers["outcome.at_s"] for row in rows if "outcome.at_s" in row.numbers]
     after = f" after {format_times(times_s)}" if len(times_s) == len(rows) else ""
     stopped = f"stopped{after}" if after else "stopped or never started" if times_s else "never started"
-    clause = {UNSAFE: f"safety failed{after}", STOPPED: f"the chain {stopped}", UNEVEN: "losses are uneven"}[kind]
+    clause = {
+        UNSAFE: f"safety failed{after}",
+        SPLIT: f"the chain split{after}",
+        STOPPED: f"the chain {stopped}",
+        UNDECIDED: "it is too early to tell whether the chain goes on",
+        UNEVEN: "losses are uneven",
+    }[kind]
     if _expect_no_progress(rows):
         clause = "as the scenario expects, no block became final"
     if (made := sum(len(writer.comparison.runs[name]) for name in variants)) > 1:
@@ -137,6 +150,8 @@ def _describe_outcome(writer: Writer, kind: str, variants: Sequence[str], rows: 
         clause += f" (in one, {detail})" if details[1:] else f" ({detail})"
     elif kind == STOPPED and times_s:
         clause += " (perhaps a long pause)"
+    elif kind == UNDECIDED and (writer.metric.is_success or not _expect_no_progress(rows)):
+        clause += f"; {advise_duration(rows)}"
     return writer.design.qualify(writer.design.describe(variants), clause)
 
 

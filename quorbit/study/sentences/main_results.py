@@ -105,7 +105,7 @@ def compare_across(writer: Writer, factor: int) -> str:
     if len(alike) != 1:
         return _describe_changing_lead(writer, factor, [each for _, some in alike.values() for each in some])
     ((places, rankings),) = alike.values()
-    where = design.describe(places).replace(" variants", " combinations")
+    where = design.describe(places, "combinations")
     everywhere = " at every point" if len(rankings) > 1 and not where else ""
     clauses = _describe_leader(writer, rankings, [factor], everywhere), _describe_rivals(writer, rankings, [factor])
     return design.qualify(where, "; ".join(filter(None, clauses)))
@@ -129,8 +129,10 @@ def _describe_changing_lead(writer: Writer, factor: int, rankings: Sequence[Sequ
     elif others:
         ((rival, times),) = others
         won = [first.name for _, (first, *tied) in verdicts if not tied and design.label(first.name, [factor]) == rival]
-        places = design.describe([name for group in design.groups(factor) if set(group) & set(won) for name in group])
-        clause += f", and {rival} at {times}" + ("" if places.endswith(" variants") else f" ({places})")
+        places = design.name_briefly(
+            [name for group in design.groups(factor) if set(group) & set(won) for name in group]
+        )
+        clause += f", and {rival} at {times}" + ("" if places is None else f" ({places})")
     if level := len(rankings) - leads.total():
         clause += f"; at {level} there is no significant lead{margin}"
     return design.qualify("", clause)
