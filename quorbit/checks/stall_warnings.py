@@ -69,7 +69,9 @@ def cause_warnings(
     A growing backlog is blamed on overload only if no other cause is found. That of a chain which `stopped` needs no
     warning.
     """
-    yield from _short_run_warning(setup, metrics)
+    if (short := find_short_run(setup, metrics)) is not None:
+        why, needed_s = short
+        yield f"a run of {format_duration(setup.scenario.duration_s)} is {why}; try --set duration_s={needed_s}"
     oversized = list(_oversized_block_warning(setup, metrics))
     timeouts = oversized or list(_slow_transport_warning(setup, metrics))
     yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
@@ -96,28 +98,24 @@ def _describe_withheld(setup: Setup, pool: PartitionedMempool, metrics: BlockMet
     return f"{waiting:,} of them went to Byzantine replicas, and each replica proposes only its own"
 
 
-def _short_run_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
-    """Yield a warning if nothing was committed in a run that lasted only a few block intervals."""
+def find_short_run(setup: Setup, metrics: BlockMetrics) -> tuple[str, int] | None:
+    """Return a clause and a better duration if nothing was committed in a run of only a few block intervals."""
     scenario = setup.scenario
     votes_wait = setup.world.network.contacts is not None and not setup.facts.forks
     if metrics.ledger.commits or not scenario.expect.progress or votes_wait or metrics.ledger.view_changes_ns:
-        return  # waits for passes and timeouts do not follow from the block interval
+        return None  # waits for passes and timeouts do not follow from the block interval
     if isinstance(setup.facts.shape, Checkpoints):
         epoch_s = setup.facts.shape.epoch_s(scenario.consensus.delta_ms)
-        if scenario.duration_s <= FIRST_FINAL_EPOCHS * epoch_s:
-            yield (
-                f"a run of {format_duration(scenario.duration_s)} is too short, because the first block is final after"
-                f" {FIRST_FINAL_EPOCHS} epochs of {format_duration(epoch_s)}; try --set duration_s={ceil(10 * epoch_s)}"
-            )
-        return
+        if scenario.duration_s > FIRST_FINAL_EPOCHS * epoch_s:
+            return None
+        epochs = f"{FIRST_FINAL_EPOCHS} epochs of {format_duration(epoch_s)}"
+        return f"too short, because the first block is final after {epochs}", ceil(10 * epoch_s)
     interval_s = setup.pace.interval_s
     depth = setup.pace.finality_blocks
-    if scenario.duration_s < setup.pace.least_blocks * interval_s:
-        yield (
-            f"a run of {format_duration(scenario.duration_s)} is too short for a block every"
-            f" {format_duration(interval_s)}{f' and {depth} confirmations' if depth > 1 else ''};"
-            f" try --set duration_s={ceil(20 * depth * interval_s)}"
-        )
+    if scenario.duration_s >= setup.pace.least_blocks * interval_s:
+        return None
+    confirmations = f" and {depth} confirmations" if depth > 1 else ""
+    return f"too short for a block every {format_duration(interval_s)}{confirmations}", ceil(20 * depth * interval_s)
 
 
 def _describe_stall(metrics: BlockMetrics) -> str | None:

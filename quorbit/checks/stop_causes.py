@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
+from quorbit.checks.stall_warnings import find_short_run
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.pace import own_waits_s
 from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
@@ -78,6 +79,8 @@ def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share
     if last_ns <= max(before_ns, default=-1):  # the chain has come through such a pause before
         return None
     needed_s = ceil(max(at_ns + unusual_ns + patience_ns + 1, 2 * metrics.duration_ns) / 1e9)
+    if (short := find_short_run(setup, metrics)) is not None:  # its warning gives the same advice
+        _, needed_s = short
     return Stop(at_s, Cause(remedy=f"try --set duration_s={needed_s}"), needed_s=float(needed_s))
 
 

@@ -40,7 +40,7 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
     replicas: Sequence[int] = ()
     """The replicas that disagree, that form the smaller side of a split, or that bear the loss."""
     detail: str = ""
-    """The violation, the cause of the split or stop, or the losses, as a clause. It is empty if the run shows no cause."""
+    """The violation, the cause of the split or stop, or the losses, as a clause; empty if the run shows no cause."""
     remedy: str = ""
     """What would let the chain go on, or decide the run; empty if that is not known."""
     needed_s: Annotated[float | None, Unit("s"), NEITHER] = None

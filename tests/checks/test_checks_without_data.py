@@ -39,6 +39,7 @@ def test_a_run_without_commits_has_not_passed_agreement():
         "transaction uniqueness",
         "certificate soundness",
         "zero-load bound",
+        "catching up",
     }
     assert not_applicable(result) == idle
 
@@ -50,7 +51,9 @@ def test_a_single_replica_has_no_messages_to_check():
 
 def test_the_terminal_lists_such_checks_apart(tmp_path, capsys):
     assert main(["run", "smoke", "--set", "consensus.protocol=raft", "duration_s=2", "-v", "--out", str(tmp_path)]) == 0
-    passed, idle = " ".join(capsys.readouterr().out.split()).split("checks passed: ")[1].split("not applicable: ")
+    printed = " ".join(capsys.readouterr().out.split())
+    passed, idle, reason = printed.split("checks passed: ")[1].split("not applicable: ")
     assert "no double vote" in passed
     assert "certificate soundness" not in passed
-    assert idle == "certificate soundness"
+    assert idle == "certificate soundness catching up: "
+    assert reason == "no live replica was far behind for long"

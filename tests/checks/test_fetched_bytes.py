@@ -51,6 +51,7 @@ def test_asking_every_peer_fails():
     assert not check.ok
     assert not result.ok
     assert result.safety.first_violation.replicas == [2]
+    assert (check.kind, result.outcome.kind) == ("liveness", "healthy")
 
 
 def test_blocks_that_were_committed_before_do_not_count_as_missed():

@@ -19,7 +19,7 @@ LABORATORY = {
     "compute": {"signatures": "modelled"},
 }
 HIJACKED = """
-duration_s = 2
+duration_s = 5
 constellation = "iridium"
 consensus = { protocol = "pbft", delta_ms = 100 }
 committee = [{ on = "orbit", count = 4, select = "random" }]

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from quorbit.report.number_format import counted
-from quorbit.result.outcome import SPLIT, STOPPED, UNSAFE
+from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import MOST_NAMED, join_words
 from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity
@@ -204,9 +204,10 @@ class _Analyst:
         )
         if idle > idle_before:
             return "stops" if idle == len(runs[name]) else f"stops in {idle} of {len(runs[name])} runs"
-        splits, splits_before = (sum(row.outcome == SPLIT for row in runs[each]) for each in (name, written))
-        if splits > splits_before:
-            return f"splits in {splits} of {len(runs[name])} runs"
+        for kind, verb in ((SPLIT, "splits"), (UNDECIDED, "may have stopped")):
+            count, before = (sum(row.outcome == kind for row in runs[each]) for each in (name, written))
+            if count > before:
+                return f"{verb} in {count} of {len(runs[name])} runs"
         stopped = [each.variants for each in self.comparison.caveats.found if each.kind == "stopped"]
         return "stops early" if any(name in names and written not in names for names in stopped) else ""
 
