@@ -51,7 +51,6 @@ from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.measure.stale_shares import committee_shares
 from quorbit.measure.statistics import MS, summary
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
-from quorbit.network.arrays import BoolArray
 from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.cpu import Work
 from quorbit.node.transactions.client_mempools import Lanes
@@ -117,9 +116,8 @@ class EngineReport:
 
 def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineReport) -> Result:
     """Compute all metrics, checks, warnings and tables of a finished run, and return them as a `Result`."""
-    scenario = setup.scenario
+    tables = setup.world.groups
     metrics, by_epoch = _block_metrics(setup, watch, account.reached_ns)
-    honest = metrics.honest_at_end
     watch.digest.add(account.carried.digest)
     bound, block_bounds = compare(setup, metrics, by_epoch)
     turns = turns_until(setup.world.network, account.reached_ns)
@@ -133,24 +131,16 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
     blocks = blocks_table(metrics, block_bounds, recorded)
     replicas = replicas_table(setup, metrics, account.carried, account.work)
     stop = _find_stop(setup, metrics, workload, compute)
-    consensus = _with_shares(
-        _consensus_metrics(setup, metrics, mempool, bound), setup, watch, metrics, blocks, replicas
-    )
+    split = find_split(setup, metrics)
+    consensus = _consensus_metrics(setup, metrics, mempool, bound)
+    consensus = _with_shares(consensus, setup, watch, metrics, blocks, replicas)
     return Result(
         quorbit=installed_version(),
-        scenario=scenario,
-        seed=scenario.seed,
+        scenario=setup.scenario,
+        seed=setup.scenario.seed,
         digest=watch.digest.hexdigest(),
         partial=account.partial,
-        outcome=decide_outcome(
-            safety.to_dict(),
-            stop,
-            blocks,
-            replicas,
-            setup.world.groups,
-            consensus.main_chain,
-            find_split(setup, metrics),
-        ),
+        outcome=decide_outcome(safety.to_dict(), stop, blocks, replicas, tables, consensus.main_chain, split),
         engine=_engine_metrics(account),
         safety=safety,
         consensus=consensus,
@@ -162,19 +152,13 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         application=None if watch.executions is None else watch.executions.metrics(),
         epochs=_epoch_metrics(setup, watch, metrics),
         followers=None if watch.followers is None else watch.followers.metrics(metrics, setup.honest),
-        bound=replace(
-            bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None
-        ),
-        faults=[fault_report(effect, _measure_recovery(effect, metrics, honest)) for effect in account.effects],
+        bound=_with_ignored_faults(bound, setup, account),
+        faults=[fault_report(effect, _measure_recovery(effect, metrics)) for effect in account.effects],
         warnings=[
             *_unless_told(setup_warnings(setup), stop),
             *account.warnings,
             *(caveat.warning for caveat in caveats),
-            *_warn_of_idle_faults(setup, account),
-            *refusal_warnings(workload.dropped, workload.submitted),
-            *([NO_TRANSACTIONS] if scenario.application and not scenario.client and not workload.submitted else []),
-            *(f"{catching_up.name}: {sentence}" for sentence in catching_up.violations),
-            *(() if stop is not None and stop.lacks_votes else lost_quorum_warning(setup)),
+            *_run_warnings(setup, account, workload, catching_up, stop),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects, stopped=stop is not None),
         ],
         caveats=caveats,
@@ -188,6 +172,22 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         events=events_table(watch.recorder.disturbances, turns),
         records=records_table(account.records),
     )
+
+
+def _with_ignored_faults(bound: BoundComparison, setup: Setup, account: EngineReport) -> BoundComparison:
+    return replace(bound, ignored_faults=ignored_faults(setup.world.network, account.begun) if bound.blocks else None)
+
+
+def _run_warnings(
+    setup: Setup, account: EngineReport, workload: WorkloadMetrics, catching_up: Verdict, stop: Stop | None
+) -> Iterator[str]:
+    yield from _warn_of_idle_faults(setup, account)
+    yield from refusal_warnings(workload.dropped, workload.submitted)
+    if setup.scenario.application and not setup.scenario.client and not workload.submitted:
+        yield NO_TRANSACTIONS
+    yield from (f"{catching_up.name}: {sentence}" for sentence in catching_up.violations)
+    if stop is None or not stop.lacks_votes:
+        yield from lost_quorum_warning(setup)
 
 
 def _network_metrics(
@@ -330,13 +330,14 @@ def fault_report(fault: FaultEffect, recovered: FaultRecovery | None = None) -> 
     )
 
 
-def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics, honest: BoolArray) -> FaultRecovery | None:
+def _measure_recovery(fault: FaultEffect, metrics: BlockMetrics) -> FaultRecovery | None:
     """Measure the recovery from a fault; None if it affected nothing, or went on until the end of the run."""
     if fault.struck_ns == () or fault.every_s is not None:
         return None
     begin_ns, *end_ns = map(seconds, fault.window_s)
     if fault.struck_ns:
         begin_ns, end_ns = fault.struck_ns[0][0], [fault.struck_ns[-1][1]]
+    honest = metrics.honest_at_end
     return recovery(metrics, honest, begin_ns, end_ns[0]) if end_ns and end_ns[0] < metrics.duration_ns else None
 
 
