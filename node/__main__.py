@@ -31,7 +31,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     Returns the exit code: 0 on success, 1 if the node or the broker failed, 2 for an error of the user or the protocol.
     """
     try:
-        assignment = _assignment(_parser().parse_args(arguments))
+        given = _parser().parse_args(arguments)
+        assignment = _assignment(given)
     except ValueError as error:
         print(f"quorbit node: {error} (see quorbit node --help)", file=sys.stderr)
         return MISTAKE
@@ -39,6 +40,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return DONE
     code = FAILED
     try:
+        if given.stepped:
+            from quorbit.node.stepped.node import SteppedNode
+
+            SteppedNode(assignment).run()
         return _run(_run_node(assignment))
     except* (NodeError, BrokerError) as errors:
         print(f"quorbit node: {_first(errors)}", file=sys.stderr)
@@ -93,6 +98,7 @@ def _parser() -> argparse.ArgumentParser:
         type=Path,
         help="the folder with your own protocol and application on this machine [default: as on the launcher's]",
     )
+    parser.add_argument("--stepped", action="store_true", help=argparse.SUPPRESS)  # only the launcher starts these
     return parser
 
 

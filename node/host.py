@@ -53,7 +53,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Bus, Multicasts
 from quorbit.network.clock import Clock, TimeStandsStillError
-from quorbit.node.applications.execution import ApplicationError, Executor
+from quorbit.node.applications.execution import Executor
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, BreachError, Contract, ProtocolError, error_text
 from quorbit.node.cpu import Cpu, Processor
 from quorbit.node.effect_validation import short_repr
@@ -143,6 +143,7 @@ class Host:
         self._event: Event = "__init__"
         """The event whose effects are being carried out."""
         self._spawn = spawn
+        self._on_crash: Callable[[], None] | None = None
         self._clock, self._store = clock, store
         self._bus: Bus[Envelope] | None = None
         self._timers: dict[str, Timer] = {}  # pending timers, by name
@@ -167,6 +168,10 @@ class Host:
         if self._preprocess == self.processor.check:
             self._preprocess = processor.check
         self.processor = processor
+
+    def relocate(self, spawn: Callable[[], StateMachine], store: Store, on_crash: Callable[[], None]) -> None:
+        """Replace the replica and its store with stand-ins for those of another process, before the run begins."""
+        self._spawn, self._store, self._on_crash = spawn, store, on_crash
 
     def power_on(self, at_ns: int = 0) -> None:
         # A replica that begins the run crashed is not started at time 0: its scheduled restart starts it.
@@ -335,7 +340,7 @@ class Host:
         return answer
 
     def _wrap_exception(self, event: Event, error: BaseException) -> ProtocolError:
-        if isinstance(error, ApplicationError):  # the replica has asked the application for a snapshot
+        if isinstance(error, ProtocolError):  # from the application, or from the node of a relocated replica
             return error
         if isinstance(error, BreachError):
             return self.blame(event, str(error))
@@ -367,6 +372,8 @@ class Host:
         self._now_ns = due_ns
         self.crashes_ns.append(due_ns)
         self._trace.stopped(due_ns, self.me)
+        if self._on_crash is not None:
+            self._on_crash()
 
     def _crashes_first(self) -> bool:
         """Return True if the replica is scheduled to crash before, or just as, its CPU finishes the current work."""

@@ -56,12 +56,15 @@ from quorbit.node.applications.registry import ApplicationConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.downtimes import PeerConnections
 from quorbit.node.external.command import Command, CommandName
+from quorbit.node.keys import Ed25519, Modelled, Notary
 from quorbit.node.protocol_registry import protocol_of
-from quorbit.node.random_streams import numpy_random, python_random
+from quorbit.node.random_streams import numpy_random, python_random, seed_bytes
 from quorbit.node.store import Archive
 from quorbit.node.trace_observers import Trace
 from quorbit.node.transactions.mempool import FullBlocks, Gaps, Mempool, PartitionedMempool
 
+DOMAIN: Final = b"quorbit"
+"""Domain-separation tag for all signatures in a virtual-time run."""
 _BASE_RECURSION_LIMIT: Final = 1000
 _FRAMES_PER_ADVERSARY: Final = 10
 """Stack frames that each nested adversary may add to `_BASE_RECURSION_LIMIT`, Python's default recursion limit."""
@@ -169,6 +172,11 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def rng(self, consumer: str) -> np.random.Generator:
         return numpy_random(self.seed, consumer)
+
+    def seeded_notary(self) -> Notary:
+        """Create a notary with all hosts' keys, derived from the seed so that the run can be repeated."""
+        make_scheme = Ed25519.derived if self.signatures == "ed25519" else Modelled
+        return Notary(make_scheme(self.hosts, seed_bytes(self.seed, "keys")), DOMAIN)
 
     def mempool(self, facts: ProtocolFacts) -> Mempool:
         """Create the kind of mempool that suits the workload and the protocol's properties, `facts`.

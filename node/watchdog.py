@@ -38,7 +38,7 @@ _TICKS = 10
 """Number of polls per handler timeout. However long the process is suspended, that counts as only one poll."""
 _SHORTEST_TICK_S = 0.01
 """The shortest polling interval. Faster polling would starve the run."""
-_VALUES_PER_TIMEOUT = 10_000
+VALUES_PER_TIMEOUT = 10_000
 """A restart gets one more handler timeout for this many persisted values, because it reads the whole chain."""
 _GRACE_TICKS = 3
 """Number of polls between interrupting a handler and the last resort, which gives the handler time to clean up."""
@@ -109,7 +109,7 @@ class _Watchdog(threading.Thread):
             # The same objects, not equal ones: an event is handled once.
             same = busy is not None and seen is not None and busy[0] is seen[0] and busy[1] is seen[1]
             ticks, seen = ticks + 1 if same else 0, busy
-            if busy is None or ticks < (limit := _TICKS * _count_timeouts(*busy)):
+            if busy is None or ticks < (limit := _TICKS * count_timeouts(*busy)):
                 continue
             if ticks == limit:
                 self.error = self._overdue(*busy)
@@ -118,16 +118,20 @@ class _Watchdog(threading.Thread):
                 self._last_resort(str(self.error))
 
     def _overdue(self, host: Host | ApplicationCaller, event: Any) -> ProtocolError:
-        limit_s = self._patience_s * _count_timeouts(host, event)
-        fault = f"has not returned within {limit_s:g} s ({TIMEOUT_VARIABLE} sets how long it may take)"
+        limit_s = self._patience_s * count_timeouts(host, event)
+        fault = overdue_fault(limit_s)
         stack = traceback.extract_stack(sys._current_frames()[self._watched])
         return host.blame(event, fault, stack, "now at")
 
 
-def _count_timeouts(caller: Host | ApplicationCaller, event: Any) -> int:
+def overdue_fault(limit_s: float) -> str:
+    return f"has not returned within {limit_s:g} s ({TIMEOUT_VARIABLE} sets how long it may take)"
+
+
+def count_timeouts(caller: Host | ApplicationCaller, event: Any) -> int:
     """Return how many handler timeouts the handler of `event` may take: one, or more for a restart on a long chain."""
     if isinstance(caller, Host) and event == "on_start":
-        return 1 + caller.recovered_values // _VALUES_PER_TIMEOUT
+        return 1 + caller.recovered_values // VALUES_PER_TIMEOUT
     return 1
 
 

@@ -21,7 +21,8 @@ AGAIN: Final = 3.0
 
 
 class RunForecast:
-    def __init__(self, line: ProgressLine, world: "World", sweep: Sequence[str]) -> None:
+    def __init__(self, line: ProgressLine, world: "World", sweep: Sequence[str], *, stepped: bool = False) -> None:
+        self._stepped = stepped
         self._line = line
         self._world = world
         self._sweep = sweep
@@ -48,6 +49,9 @@ class RunForecast:
     def _advise(self, progress: "Progress", wall_s: float) -> Iterator[str]:
         from quorbit.virtual.cost_advice import short_runs
 
+        if self._stepped:
+            yield "stepped nodes take every event singly through the broker, so virtual time can be far faster"
+            return
         yield advise_standing_still(self._world, progress)
         scenario = self._world.scenario
         if found := short_runs(scenario, progress.virtual_s / max(1, _heights(progress))):

@@ -50,6 +50,9 @@ if TYPE_CHECKING:
 
     BeginLive = Callable[[World], LiveView]
 
+LONG_REAL_TIME_S = 300
+"""Wall time above which a run in real time suggests the stepped clock."""
+
 _Scheduler = Annotated[
     str | None,
     typer.Option(metavar="URL", help="With --bus mqtt: run the nodes on a Dask cluster, e.g. tcp://host:8786."),
@@ -63,7 +66,10 @@ _TimeScale = Annotated[
 ]
 _Clock = Annotated[
     str | None,
-    typer.Option(metavar="model|wall", help="With --bus mqtt: wall counts the time that the code really takes."),
+    typer.Option(
+        metavar="NAME",
+        help="With --bus mqtt: model; wall, which counts the code's real time; or stepped, which skips idle time.",
+    ),
 ]
 _Processes = Annotated[
     int | None, typer.Option(metavar="N", min=1, help="With --bus mqtt: number of processes that run the replicas.")
@@ -79,6 +85,10 @@ class _NodeOptions(NamedTuple):
     password_file: Path | None
     scheduler: str | None
     listen: str | None
+
+    @property
+    def need_real_time(self) -> bool:
+        return bool(self.by_hand) or self.scheduler is not None
 
 
 @report_user_errors
@@ -124,28 +134,50 @@ def run(
     _check_bus(bus, broker, save_lines, time_scale=time_scale, clock=clock, **nodes._asdict())
     if is_script(scenario):
         return run_script(scenario, out, as_json, save_lines, seed=seed, set=sets, bus=bus == "mqtt", live=live)
-    from quorbit.scenario import load_scenario
-
     mqtt = {"mqtt.broker": broker, "mqtt.time_scale": _parse_time_scale(time_scale), "mqtt.clock": clock}
     settings = [f"{key}={json.dumps(value)}" for key, value in mqtt.items() if value is not None]
-    loaded = load_scenario(scenario, (*settings_of(seed, sets), *settings))
+    loaded = _load(scenario, [*settings_of(seed, sets), *settings], nodes if bus == "mqtt" else None)
     folder = out or run_folder(scenario.stem, loaded, bus)
     check_writable(folder, "--out")
-    kept = (each for each in settings_of(seed, sets) if not each.startswith("duration_"))
-    sweep = ["quorbit", "sweep", str(scenario), *(word for each in kept for word in ("--set", each))]
     with ExitStack() as cleanup:
         begin_live = partial(start_live_view, cleanup) if live else None
         if bus == "mqtt":
-            result = _run_nodes(loaded, nodes, begin_live)
-            spent = _Spent()
+            result, spent = _run_nodes(loaded, nodes, begin_live), _Spent()
         else:
             cleanup.enter_context(terminating_like_ctrl_c())
             with saving_lines(save_lines, loaded.consensus.protocol):
-                result, spent = _simulate_with_progress(loaded, begin_live, sweep)
+                result, spent = _simulate_with_progress(loaded, begin_live, _sweep_command(scenario, seed, sets))
         code = print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
+        if result.invalid is not None and not nodes.need_real_time:
+            print("with --clock stepped, no message is late, however busy the machine is", file=sys.stderr)
         if code == DONE and not (as_json or loaded.program):
             _print_next_steps(result, spent, folder, scenario, settings_of(seed, sets))
         return code
+
+
+def _load(file: Path, settings: Sequence[str], nodes: _NodeOptions | None) -> "Scenario":
+    from quorbit.scenario import load_scenario
+
+    scenario = load_scenario(file, settings)
+    if nodes is not None and _falls_back_on_stepping(scenario, nodes):
+        return load_scenario(file, (*settings, 'mqtt.clock="stepped"'))
+    return scenario
+
+
+def _sweep_command(scenario: Path, seed: Seed, sets: Sets) -> list[str]:
+    kept = (each for each in settings_of(seed, sets) if not each.startswith("duration_"))
+    return ["quorbit", "sweep", str(scenario), *(word for each in kept for word in ("--set", each))]
+
+
+def _falls_back_on_stepping(scenario: "Scenario", nodes: _NodeOptions) -> bool:
+    """Return True, and say so, if no clock was chosen and only the stepped one can run the scenario."""
+    from quorbit.launch.supported_on_nodes import needs_stepping
+
+    chosen = scenario.mqtt.clock != "model" or ("mqtt", "clock") in scenario._sources.written
+    if chosen or nodes.need_real_time or (part := needs_stepping(scenario)) is None:
+        return False
+    print(f"running with --clock stepped, because nodes in real time do not support {part}", file=sys.stderr)
+    return True
 
 
 class _Spent(NamedTuple):
@@ -230,11 +262,16 @@ def print_and_store(
     if result.invalid is not None:
         print(f"invalid: {result.invalid}", file=sys.stderr)
     if not result.ok:
-        repeat = command_line("quorbit", "run", folder / "scenario.toml")
+        bus = ("--bus", "mqtt") if result.engine.clock == "stepped" else ()
+        repeat = command_line("quorbit", "run", folder / "scenario.toml", *bus)
         print(f"repeat with: {repeat}   (quorbit {result.quorbit})", file=sys.stderr)
         if result.safety.first_violation is not None:
             print(f"what led to it: {command_line('quorbit', 'trace', folder)}", file=sys.stderr)
-    if result.engine.out_of_memory or any(worker.lost for worker in result.engine.workers or ()):
+    if (
+        result.engine.out_of_memory
+        or result.engine.failure
+        or any(worker.lost for worker in result.engine.workers or ())
+    ):
         return FAILED  # the exit code of a partial result would claim a Ctrl-C
     return exit_code(partial=result.partial, ok=result.ok, invalid=result.invalid)
 
@@ -267,11 +304,12 @@ def start_live_view(cleanup: ExitStack, world: "World", *, open_ended: bool = Fa
 
 
 def _simulate_with_progress(
-    scenario: "Scenario", begin_live: "BeginLive | None", sweep: Sequence[str]
+    scenario: "Scenario", begin_live: "BeginLive | None", sweep: Sequence[str], stepped: "Options | None" = None
 ) -> tuple["Result", _Spent]:
     """Simulate a scenario while showing progress. Network warnings are printed before the run, all others after it.
 
-    `sweep` is the command that repeats the scenario, which the forecast of a long run offers.
+    `sweep` is the command that repeats the scenario, which the forecast of a long run offers. With `stepped`, the
+    replicas run in node processes.
     """
     from quorbit.node.watchdog import give_up, patience_s
     from quorbit.virtual.simulation import simulate
@@ -285,10 +323,15 @@ def _simulate_with_progress(
     world = build_with_progress(scenario, postponed=blames_missing_isls)
     view = begin_live(world) if begin_live is not None else None
     with ProgressLine("starting the replicas") as line:
-        forecast = RunForecast(line, world, sweep)
+        forecast = RunForecast(line, world, sweep, stepped=stepped is not None)
         progress = partial(_show_progress, line, forecast, view)
         began_s = time.process_time()
-        result = simulate(scenario, progress=progress, sky=world, patience_s=patience, last_resort=give_up)
+        if stepped is None:
+            result = simulate(scenario, progress=progress, sky=world, patience_s=patience, last_resort=give_up)
+        else:
+            from quorbit.launch.stepped.run import simulate_stepped
+
+            result = simulate_stepped(world, stepped, progress=progress, patience_s=patience, last_resort=give_up)
     if result.partial and not result.engine.virtual_s:
         raise KeyboardInterrupt  # Ctrl-C came before the first event, so there is no result to store
     if view is not None:
@@ -316,22 +359,50 @@ def build_with_progress(scenario: "Scenario", postponed: Callable[[str], bool] =
 
 def _run_nodes(scenario: "Scenario", given: _NodeOptions, begin_live: "BeginLive | None") -> "Result":
     """Run a scenario as real node processes, showing a live table."""
-    from quorbit.launch.access import broker_named
-    from quorbit.launch.launcher import Options
     from quorbit.launch.supported_on_nodes import check_for_nodes
 
+    if scenario.mqtt.clock == "stepped" and not given.need_real_time:
+        return _run_stepped(scenario, given, begin_live)
     check_for_nodes(scenario)
     world = build_with_progress(scenario)
-    by_hand = frozenset(given.by_hand)
-    _check_by_hand(world, by_hand)
+    _check_by_hand(world, frozenset(given.by_hand))
+    options = _launch_options(scenario, given)
+    if not given.need_real_time:
+        options = replace(options, on_duration=_suggest_stepping)
+    with _connect_cluster(given.scheduler, scenario) as cluster:
+        options = replace(options, cluster=cluster)
+        return launch_with_progress(scenario, world, options, begin_live(world) if begin_live is not None else None)
+
+
+def _run_stepped(scenario: "Scenario", given: _NodeOptions, begin_live: "BeginLive | None") -> "Result":
+    from quorbit.launch import LaunchError
+
+    try:
+        with terminating_like_ctrl_c():
+            result, _ = _simulate_with_progress(scenario, begin_live, (), _launch_options(scenario, given))
+    except LaunchError as error:
+        print(error, file=sys.stderr)
+        raise typer.Exit(FAILED) from None
+    return result
+
+
+def _launch_options(scenario: "Scenario", given: _NodeOptions) -> "Options":
+    from quorbit.launch.access import broker_named
+    from quorbit.launch.launcher import Options
+
     try:
         broker = broker_named(scenario.mqtt.broker, os.environ, given.password_file)
     except (ValueError, OSError) as error:
         raise typer.BadParameter(str(error), param_hint="--broker") from None
     listen = _listening_address(given.listen, scenario.mqtt.broker)
-    with _connect_cluster(given.scheduler, scenario) as cluster:
-        options = Options(by_hand=by_hand, broker=broker, processes=given.processes, cluster=cluster, listen=listen)
-        return launch_with_progress(scenario, world, options, begin_live(world) if begin_live is not None else None)
+    return Options(by_hand=frozenset(given.by_hand), broker=broker, processes=given.processes, listen=listen)
+
+
+def _suggest_stepping(wall_s: float) -> None:
+    from quorbit.time_units import format_duration
+
+    if wall_s > LONG_REAL_TIME_S:
+        print(f"this run will take {format_duration(wall_s)}; --clock stepped skips idle time", file=sys.stderr)
 
 
 def launch_with_progress(

@@ -90,6 +90,8 @@ class Options:
     """Callback that shows the user a warning or an instruction."""
     progress: Callable[[NodesProgress], None] | None = None
     """Callback that receives the progress about twice per second."""
+    on_duration: Callable[[float], None] = lambda wall_s: None
+    """Callback that receives the run's length in wall seconds, before the nodes start."""
     watched: bool = False
     """True if nodes should report their block records every second, for a live view, and not only at the end."""
     broker: Broker | BrokerAddress | None = None
@@ -107,12 +109,13 @@ class Options:
 
 
 class Interruption:
-    """A context in which SIGINT, SIGTERM and SIGHUP do nothing but set `requested`.
+    """A context in which SIGINT, SIGTERM and SIGHUP do nothing but set `requested` and call `on_request`.
 
     After SIGHUP, output to a closed terminal or pipe is discarded, so that printing cannot lose the result.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, on_request: Callable[[], None] = lambda: None) -> None:
+        self._on_request = on_request
         self.requested = self._hung_up = False
 
     def __enter__(self) -> Interruption:
@@ -132,6 +135,7 @@ class Interruption:
 
     def _request(self, number: int, frame: object) -> None:
         self.requested = True
+        self._on_request()
         if number == signal.SIGHUP:
             self._hung_up = True
             _discard_closed_output()
@@ -160,10 +164,11 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     check_for_nodes(scenario, served=options.serving is not None)
     broker = options.broker or broker_named(scenario.mqtt.broker, os.environ)
     setup = setup_of(world, load_protocol(scenario.consensus.protocol))
-    grouping = _group(setup, options)
+    grouping = group_for(setup, options)
     if setup.scenario.mqtt.time_scale == "auto":
         setup = _with_time_scale(setup, _estimate(setup, grouping, options))
         options.tell(f"time scale {setup.scenario.mqtt.fixed_scale:g}, chosen for this machine and its present load")
+    options.on_duration(scenario.duration_s * setup.scenario.mqtt.fixed_scale)
     with Interruption() as interruption, scratch_folder() as folder, CleanupProcess.start(folder) as cleanup:
         run = _Run(setup, grouping, broker, options, cleanup, interruption)
         try:
@@ -184,7 +189,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
             raise ProtocolError(f"protocol {scenario.consensus.protocol}: a replica {error}") from None
 
 
-def _group(setup: Setup, options: Options) -> Grouping:
+def group_for(setup: Setup, options: Options) -> Grouping:
     """Assign the replicas to node processes. Raises `ScenarioError` if the processes would not fit into memory."""
     grouping = group_replicas(
         setup.hosts,

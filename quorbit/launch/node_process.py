@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import subprocess
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -69,7 +70,7 @@ class LocalProcess:
         """
         self._run = spec.run
         self._process_group = cleanup.process_group
-        self._log = cleanup.folder / f"{spec.number}.log"
+        self.log = cleanup.folder / f"{spec.number}.log"
         # -P, because the folder in which we run may have a package named quorbit.
         self.command = [sys.executable, "-P", "-m", "quorbit.node"]
         self.command += node_arguments(cleanup.folder, spec.run, spec.keys, spec.broker)
@@ -86,8 +87,20 @@ class LocalProcess:
     def pid(self) -> int | None:
         return None if self._process is None else self._process.pid
 
+    def start(self) -> subprocess.Popen[bytes]:
+        """Start the process for a caller without an event loop, who must also end it."""
+        with self.log.open("ab") as log:
+            return subprocess.Popen(
+                self.command,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                process_group=self._process_group,
+                env=self.environment,
+            )
+
     async def run(self) -> int:
-        with self._log.open("ab") as log:
+        with self.log.open("ab") as log:
             self._process = process = await asyncio.create_subprocess_exec(
                 *self.command,
                 stdin=asyncio.subprocess.DEVNULL,
@@ -112,7 +125,7 @@ class LocalProcess:
                 os.kill(self._process.pid, number)
 
     async def read_log(self, *, complete: bool = False) -> str:
-        return self._log.read_text(encoding="utf-8", errors="replace") if complete else tail(self._log)
+        return self.log.read_text(encoding="utf-8", errors="replace") if complete else tail(self.log)
 
     async def read_report(self, replica: int) -> NodeReport | None:
         if not self.stores[replica].exists():

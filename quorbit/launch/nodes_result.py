@@ -178,7 +178,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             warnings=[
                 *gathered.warnings,
                 *_late_starts(traces, gathered.windows_down),
-                *_simulated_crashes(gathered.grouping),
+                *simulated_crashes(gathered.grouping),
                 *_slow_handlers(mqtt, account, len(watch.ledger.blocks)),
                 *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
             ],
@@ -251,7 +251,7 @@ def _cut_at_loss(
     return replace(gathered, executed_ns=executed_ns), {i: cut_trace(each, end_ns) for i, each in traces.items()}
 
 
-def _simulated_crashes(grouping: Grouping) -> Iterator[str]:
+def simulated_crashes(grouping: Grouping) -> Iterator[str]:
     """Yield a warning if some replicas' crashes were only simulated, instead of killing their processes."""
     if grouping.simulated:
         yield (

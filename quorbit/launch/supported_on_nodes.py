@@ -37,19 +37,31 @@ _REMEDIES: Final = {
 }
 
 
+def needs_stepping(scenario: Scenario) -> str | None:
+    """Return the part of a scenario that nodes support only with the stepped clock, or None if it has none."""
+    if unsupported := features_of(scenario).outside(SUPPORTS):
+        return str(unsupported[0])
+    if scenario.application is not None and scenario.workload.block_max_bytes > MAX_BLOCK_BYTES:
+        return f"an application's blocks of over {MAX_BLOCK_BYTES:,} bytes"
+    return None
+
+
 def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
-    """Raise `ScenarioError` for features that nodes do not support, and for runs that are too large.
+    """Raise `ScenarioError` for features that real-time nodes do not support, and for runs that are too large.
 
     `served` is True for the nodes of `quorbit serve`.
     """
     if not served:
         refuse_external_application(scenario)
     mistakes = []
+    if scenario.mqtt.clock == "stepped":
+        why = "a served chain answers its clients" if served else "nodes on Dask or started by hand run"
+        mistakes.append(Mistake(("mqtt", "clock"), f'{why} in real time; use "model" or "wall"', "stepped"))
     # The crossings of a blackhole are computed in advance, and a served chain has no end.
     for use in features_of(scenario).outside(SUPPORTS - {Feature.BLACKHOLES} if served else SUPPORTS):
         remedy = _REMEDIES.get(use.name, "remove this key")
         where = "cannot be served" if use.feature in SUPPORTS else "exists in virtual time only"
-        mistakes.append(use.refusal(f"{where}; {'' if served else 'leave out --bus mqtt, or '}{remedy}"))
+        mistakes.append(use.refusal(f"{where}; {'' if served else 'use --clock stepped, or '}{remedy}"))
     if (scenario.consensus.epochs or scenario.follower) and served:
         key = ("consensus", "epochs") if scenario.consensus.epochs else ("follower",)
         text = "cannot be served, because each served replica must vote all the time; remove it, or use quorbit run"

@@ -42,7 +42,7 @@ def setup_of(result: Result) -> Setup:
     machine.
     """
     protocol, table = loaded_protocol(result.scenario), result.scenario.application
-    if table is not None and result.engine.bus == "virtual":  # a run on real nodes is replayed from its records
+    if table is not None and not result.engine.in_real_time:  # such a run is replayed from its records
         if application_needs_import(table.name):
             why = f"repeating this run takes its application {table.name!r}, which was not executed"
             raise ScenarioError([f"{why}; if you trust it, add --run-protocol"])
@@ -86,7 +86,7 @@ class RunReplayer:
         for each replica. Raises KeyboardInterrupt if Ctrl-C stops the replay.
         """
         transcript = Transcript(self.setup, wanted, latest=latest)
-        if self.result.engine.bus != "virtual":
+        if self.result.engine.in_real_time:
             replay_result(self.result, [transcript])
             return transcript.happenings()
         check_needs(self.result.scenario)
@@ -106,6 +106,8 @@ class RunReplayer:
                 "repeated, this is not the run that was stored: the protocol or Quorbit has changed since"
                 f"{versions}, or the protocol is random"
             )
+            if self.result.engine.clock == "stepped":
+                self.doubt += ", or it acts differently on nodes than in virtual time, which is shown here"
         return transcript.happenings()
 
 

@@ -451,6 +451,11 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
 
 def add_nodes(table: Table, engine: EngineMetrics) -> None:
     """For a run on real processes, add rows on late messages, broker outages and killed processes."""
+    if engine.clock == "stepped":
+        table.add_row("Clock", "stepped: times are modelled; --clock wall measures them")
+        kills = f"; {number(engine.node_deaths)} killed" if engine.node_deaths else ""
+        events = f"{number(engine.node_events)} events over {engine.broker}"
+        table.add_row("Nodes", Text(f"{counted(engine.processes or 0, 'node')} handled {events}{kills}"))
     late = engine.lateness_ms
     if late is None:
         return

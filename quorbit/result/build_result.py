@@ -105,6 +105,8 @@ class EngineReport:
     records: Sequence[tuple[int, bytes]] = ()
     """(replica, encoded event) pairs of real nodes. They are stored because repeating the run would not
     reproduce them."""
+    verdicts: Sequence[Verdict] = ()
+    """Outcomes of the checks that only this engine makes."""
     more: Mapping[str, object] = field(default_factory=dict)
     """Keys of the result's `engine` part that only this engine has, with their values."""
 
@@ -420,6 +422,7 @@ def _safety_report(
         ),
         bound_verdict(bound.ok, bound.check),
     ]
+    vital += account.verdicts
     if account.carried.copies is not None:
         vital.append(conservation_verdict(account.carried.copies))
     if expect.progress_after_s is not None:

@@ -84,7 +84,7 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     wall_s: Annotated[float, Unit("s")]
     """Wall time of the run, without building the network."""
     cpu_s: Annotated[float, Unit("s")]
-    """CPU time of the run on one core; over MQTT, of all nodes together."""
+    """CPU time of the run on one core; over MQTT, of all nodes together, and of the engine if it steps them."""
     deliveries: Annotated[int, NEITHER]
     """Number of messages that arrived, including those whose receiver was down."""
     deliveries_per_s: Annotated[int | None, Unit("1/s"), MORE]
@@ -105,8 +105,8 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     broker: str | None = None
     """Name of the broker that was started, or URL of the broker that was used. Only over MQTT."""
     clock: str | None = None
-    """Clock by which real nodes reported their times: model or wall. Only over MQTT; 0.3.0 and earlier had only the
-    model's."""
+    """Clock by which real nodes reported their times: model, wall or stepped. Only over MQTT; 0.3.0 and earlier had
+    only the model's. A stepped run has no time scale, lateness, outages, or undelivered and resent messages."""
     time_scale: Annotated[float | None, NEITHER] = None
     """Number of wall seconds for each emulated second. Only over MQTT."""
     lateness_ms: Annotated[LatenessPercentiles | None, Unit("ms")] = None
@@ -128,6 +128,17 @@ class EngineMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of processes that were killed, by the scenario or otherwise. Only over MQTT."""
     workers: Sequence[WorkerMetrics] | None = None
     """The Dask workers on which nodes ran. Only with `--scheduler`."""
+    processes: Annotated[int | None, NEITHER] = None
+    """Number of node processes among which the replicas were divided. Only with the stepped clock."""
+    node_events: Annotated[int | None, NEITHER] = None
+    """Number of starts, messages and timers that the nodes handled. Only with the stepped clock."""
+    failure: str | None = None
+    """How a node or the broker died or hung. Only for a stepped run that this ended, which is partial."""
+
+    @property
+    def in_real_time(self) -> bool:
+        """True if the run followed the wall clock, so that repeating it would give other events."""
+        return self.bus != "virtual" and self.clock != "stepped"
 
 
 class CheckOutcome(ReportPart, frozen=True, kw_only=True):

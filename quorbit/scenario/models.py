@@ -397,13 +397,15 @@ class Mqtt(Table):
     """Broker to use: a URL such as "mqtt://localhost:1883" or "mqtts://user@host", or "mosquitto", "nats" or "amqtt" to
     start one. When left out, the first of these three that is installed is started. Passwords come from the
     environment, never from here."""
-    time_scale: Annotated[TimeScale, Label("Time scale")] = 1.0
+    time_scale: Annotated[TimeScale, Label("Time scale"), needs.REAL_TIME] = 1.0
     """Wall-clock seconds per emulated second. More than 1 keeps runs with many replicas valid on small machines.
     "auto" chooses the smallest scale, from 1 up, at which this machine is expected to keep up."""
-    clock: Annotated[Literal["model", "wall"], Choice(), Label("Clock")] = "model"
+    clock: Annotated[Literal["model", "wall", "stepped"], Choice(), Label("Clock")] = "model"
     """Clock by which real nodes report times. model: each action counts at its modelled time, however long its code
-    takes. wall: a message leaves when its handler has really finished, and no sooner than `[compute]` says."""
-    lateness_budget_ms: Annotated[Milliseconds, Label("Lateness limit")] = 5.0
+    takes. wall: a message leaves when its handler has really finished, and no sooner than `[compute]` says. stepped:
+    the nodes follow virtual time, so that idle time is skipped and no message is late. When left out, a scenario that
+    only the stepped clock supports runs with that one."""
+    lateness_budget_ms: Annotated[Milliseconds, Label("Lateness limit"), needs.REAL_TIME] = 5.0
     """Limit in emulated ms on the 99th percentile of how late messages are delivered. A run that exceeds it is invalid.
     It also applies to the packets of `quorbit emulate`."""
 

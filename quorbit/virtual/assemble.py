@@ -20,9 +20,8 @@ from quorbit.node.applications.execution import TransactionGenerator
 from quorbit.node.contract import Contract
 from quorbit.node.cpu import UncachedProcessor
 from quorbit.node.host import Host
-from quorbit.node.keys import Ed25519, Modelled, Notary
+from quorbit.node.keys import Notary
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.node.random_streams import seed_bytes
 from quorbit.node.store import MemoryArchive, MemoryStore, NoStore
 from quorbit.node.trace_observers import Observer, Trace
 from quorbit.node.transactions.mempool import Pool, payload_judge
@@ -36,8 +35,6 @@ if TYPE_CHECKING:
 
 BATCH_VOTES_FROM = 100
 """Committee size from which batching votes is faster than delivering each vote as an event."""
-DOMAIN = b"quorbit"
-"""Domain-separation tag for all signatures in a virtual-time run."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -59,26 +56,27 @@ class Machine:
     """The batched-votes engine; None if every vote is delivered as an event."""
 
 
-def assemble(world: World, protocol: type[Replica] | None = None, observers: Sequence[Observer] = ()) -> Machine:
+def assemble(
+    world: World, protocol: type[Replica] | None = None, observers: Sequence[Observer] = (), *, batch_votes: bool = True
+) -> Machine:
     """Build and connect the components of a simulated run of `world.scenario`, and start its replicas.
 
     `protocol` replaces the scenario's protocol, for example with a deliberately broken one in tests. `observers` are
-    added to the run's own observers.
+    added to the run's own observers. Without `batch_votes`, every vote reaches its replica as an event.
     """
     name = world.scenario.consensus.protocol if protocol is None else f"{protocol.__module__}:{protocol.__qualname__}"
     protocol = protocol or load_protocol(name)
     setup = setup_of(world, protocol)
     world, config, submissions, n = setup.world, setup.config, setup.submissions, setup.hosts
     contract = Contract(name, protocol, n, config.membership)
-    make_scheme = Ed25519.derived if config.signatures == "ed25519" else Modelled
-    notary = Notary(make_scheme(n, seed_bytes(config.seed, "keys")), DOMAIN)
+    notary = config.seeded_notary()
     lanes = None if submissions is None else build_lanes(submissions, n)
     mempool = config.mempool(protocol.facts) if lanes is None else lanes
     watch = watch_run(setup, mempool, notary)
     misbehaviours, clock, valid = Counter[int](), VirtualClock(), payload_judge(mempool, protocol.facts, n)
     trace = Trace([*watch.observers(), *(() if lanes is None else (lanes,)), *observers])
     stack = channels(config.conditions, world.whole_plan, config.rng)
-    storage, ballots = SharedStorage(), _ballots(setup, observers, clock)
+    storage, ballots = SharedStorage(), _ballots(setup, observers, clock) if batch_votes else None
     executors = [config.executor(ReplicaId(i), MemoryArchive(), trace) for i in range(n)]
     hosts = [
         Host(
@@ -109,9 +107,7 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
     ]
     if ballots is not None:
         ballots.hosts = hosts
-    membership = config.membership
-    for follower in () if membership is None else membership.follower_set - membership.terms.keys():
-        hosts[follower].replace_processor(UncachedProcessor(config.cpu_of(follower)))
+    _drop_caches_of_followers(setup, hosts)
     intake = None if lanes is None else build_intake(setup, lanes, hosts, clock, trace)
     messaging = build_messaging(setup, clock, stack, hosts, intake, ballots)
     for host in hosts:
@@ -120,10 +116,16 @@ def assemble(world: World, protocol: type[Replica] | None = None, observers: Seq
         if config.application is not None:
             max_bytes = config.block_max_bytes if submissions.batches is None else None
             intake.carry_content(TransactionGenerator(config.application, config.seed), max_bytes)
-        intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n, membership))
+        intake.open(messaging.bus, build_clients(submissions, config.seed, world.network, n, config.membership))
     for host in hosts:
         host.power_on()
     return Machine(setup, watch, mempool, clock, hosts, notary, stack.faults, misbehaviours, messaging, ballots)
+
+
+def _drop_caches_of_followers(setup: Setup, hosts: Sequence[Host]) -> None:
+    config, membership = setup.config, setup.config.membership
+    for follower in () if membership is None else membership.follower_set - membership.terms.keys():
+        hosts[follower].replace_processor(UncachedProcessor(config.cpu_of(follower)))
 
 
 def why_votes_need_events(setup: Setup, observers: Sequence[Observer]) -> str | None:

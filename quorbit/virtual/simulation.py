@@ -157,14 +157,36 @@ def simulate(
             if stopped:
                 machine.clock.stop()
     with _stop_on_interrupt(machine), gc_disabled():
-        with watched(machine.hosts, patience_s, last_resort), monitor.profiling():
-            partial = _run(monitor, enough)
-            for host in machine.hosts:
-                host.close()
+        with monitor.profiling():
+            partial = _run_watched(monitor, enough, patience_s, last_resort)
         # Ctrl-C is still deferred here, so that a second one cannot lose the partial result.
         engine = "batched_votes" if machine.ballots is not None and machine.ballots.used else "events"
         account = _build_engine_report(monitor, partial, {"name": engine, "ruled_out": ruled_out})
-        return _result_of(machine, account)
+        return result_of(machine, account)
+
+
+def run_events(
+    machine: Machine,
+    progress: Callable[[Progress], None] | None,
+    enough: Callable[[], bool] | None,
+    patience_s: float,
+    last_resort: Callable[[str], None] | None,
+) -> EngineReport:
+    """Run an assembled `machine` event by event, without building a result. The arguments are those of `simulate`."""
+    keep_freed_memory()
+    monitor = _Monitor(machine, progress)
+    with gc_disabled():
+        return _build_engine_report(monitor, _run_watched(monitor, enough, patience_s, last_resort), {})
+
+
+def _run_watched(
+    monitor: _Monitor, enough: Callable[[], bool] | None, patience_s: float, last_resort: Callable[[str], None] | None
+) -> bool:
+    with watched(monitor.machine.hosts, patience_s, last_resort):
+        partial = _run(monitor, enough)
+        for host in monitor.machine.hosts:
+            host.close()
+    return partial
 
 
 def _run_batched_mining(monitor: _Monitor) -> Result:
@@ -186,10 +208,10 @@ def _run_batched_mining(monitor: _Monitor) -> Result:
         monitor.update_from_clock(over=True)
         partial = machine.clock.now_ns < machine.setup.config.duration_ns
         account = _build_engine_report(monitor, partial, {"name": "batched_mining"})
-        return _result_of(machine, account)
+        return result_of(machine, account)
 
 
-def _result_of(machine: Machine, account: EngineReport) -> Result:
+def result_of(machine: Machine, account: EngineReport) -> Result:
     return with_predicted_losses(build_result(machine.setup, machine.watch, machine.mempool, account), machine.setup)
 
 

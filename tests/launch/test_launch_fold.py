@@ -40,7 +40,7 @@ SLOW = {"kind": "slow", "target": "replica/1", "window_s": [0.2, 0.4], "delay_ms
 def in_virtual_time(protocol: str, **options: Any) -> tuple[Result, Logs]:
     """A run whose signatures are for the run that its traces will be folded as."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(assemble, "DOMAIN", domain(RUN))
+        patch.setattr("quorbit.node.run_config.DOMAIN", domain(RUN))
         return logged(protocol, [*CRASHES, SLOW], mqtt={"time_scale": SCALE}, **options)
 
 

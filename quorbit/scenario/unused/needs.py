@@ -58,6 +58,10 @@ SHARED_ISL_RATE: Final = Needs(
     lambda _, used: any(shell.isl_rate_gbps is None for shell in used.scenario.shell),
     "while every shell has its own; set shell.isl_rate_gbps",
 )
+REAL_TIME: Final = Needs(
+    lambda mqtt, used: mqtt.clock != "stepped" or bool(used.scenario.program),
+    "with the stepped clock, under which no message is late",
+)
 BOOKINGS_IN_SECONDS: Final = Needs(lambda _, used: used.bookings_in_seconds, "without network.bookings in seconds")
 
 STATION_IN_USE: Final = Needs(

@@ -1,0 +1,106 @@
+"""What the engine and a stepped node tell each other.
+
+The engine sends a `SteppedConfig`, and then one `Order` at a time. The node may ask `Question`s before it replies.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, get_args
+
+import msgspec
+
+from quorbit.consensus.effects import Effect, Multicast
+from quorbit.consensus.messages import AnyPayload, Block
+from quorbit.consensus.types import ReplicaId
+from quorbit.node.forecast_table import ForecastTable
+from quorbit.node.run_config import RunConfig
+
+encode: Final = msgspec.msgpack.Encoder().encode
+
+EFFECT_TYPES: Final[tuple[Any, ...]] = (*get_args(Effect), Multicast)
+"""An effect travels as its type's index here, and its fields. Of a `Persist`, only the key leaves the node."""
+
+QUESTIONS: Final[dict[str, tuple[Any, Any]]] = {
+    "payloads": (tuple[int, int, Block], AnyPayload),
+    "valid": (tuple[Block, Block, int], bool),
+    "route_rates": (tuple[int, int, int], int | None),
+    # The methods of the application's `Executor` that hosts call in runs with epochs.
+    "keep_state": (tuple[int], None),
+    "state_hash": (tuple[int, int], bytes),
+    "snapshot": (tuple[int, int], bytes | None),
+    "adopt": (tuple[bytes, bytes, int], bool),
+    "would_adopt": (tuple[bytes, bytes, int], bool),
+    "follow": (tuple[Block], None),
+    "skip_to": (tuple[bytes], None),
+}
+"""The engine's functions that a handler may call, with the types of their arguments and of their answer."""
+
+
+class SteppedConfig(msgspec.Struct, frozen=True):
+    run: RunConfig
+    forecast: ForecastTable | None
+    has_route_rates: bool
+    patience_s: float
+
+
+class _Tagged(msgspec.Struct, frozen=True, array_like=True, tag=True):
+    pass
+
+
+class Start(_Tagged, frozen=True):
+    """Create the replica anew, and start it from its store."""
+
+    replica: ReplicaId
+    now_ns: int
+
+
+class Receive(_Tagged, frozen=True):
+    replica: ReplicaId
+    now_ns: int
+    sender: ReplicaId
+    message: bytes
+
+
+class Fire(_Tagged, frozen=True):
+    replica: ReplicaId
+    now_ns: int
+    timer: str
+
+
+Step = Start | Receive | Fire
+
+
+class Order(msgspec.Struct, frozen=True, array_like=True):
+    writes: int
+    """How many `Persist` effects of the node's last reply to store first. A crash may have cut off the others."""
+    clock_ns: int
+    """The network's time, which is before the step's while the modelled CPU is busy."""
+    step: Step | None
+    """None asks for the node's `Usage`."""
+
+
+class Question(_Tagged, frozen=True):
+    name: str
+    arguments: bytes
+
+
+class Handled(_Tagged, frozen=True):
+    effects: list[tuple[int, bytes]]
+    misbehaviours: dict[int, int]
+    """The step's Byzantine actions, by the number of their fault."""
+
+
+class Failed(_Tagged, frozen=True):
+    """The text of a `ProtocolError`."""
+
+    error: str
+
+
+class Usage(_Tagged, frozen=True):
+    cpu_s: float
+    peak_rss_mb: float
+    refused: dict[str, int]
+    """Dropped frames, by reason."""
+
+
+Reply = Question | Handled | Failed | Usage

@@ -1,0 +1,169 @@
+"""Stand-ins for the replicas and stores of the engine's hosts, which pass each call to a node."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable, Sequence
+from functools import lru_cache, reduce
+from typing import Any, Final
+
+import msgspec
+
+from quorbit.consensus.effects import Effect, Persist
+from quorbit.consensus.messages import Message
+from quorbit.consensus.replica import NOTHING, Recovered
+from quorbit.consensus.types import ReplicaId
+from quorbit.launch.stepped.processes import NodeHandle, NodePool
+from quorbit.launch.supervisor import NodeFailedError
+from quorbit.network.mqtt.connection import BrokerError
+from quorbit.node.contract import BreachError, ProtocolError
+from quorbit.node.host import Host
+from quorbit.node.stepped.orders import (
+    EFFECT_TYPES,
+    QUESTIONS,
+    Failed,
+    Fire,
+    Handled,
+    Order,
+    Question,
+    Receive,
+    Reply,
+    Start,
+    Step,
+    Usage,
+    encode,
+)
+from quorbit.node.transactions.mempool import payload_judge
+from quorbit.node.watchdog import VALUES_PER_TIMEOUT
+from quorbit.virtual.assemble import Machine
+
+SILENT_TIMEOUTS: Final = 6
+"""A node counts as hung after this many handler timeouts. Its own watchdog reports a slow handler long before."""
+_decode_reply: Callable[[bytes], Reply] = msgspec.msgpack.Decoder(Reply).decode
+
+
+class _InNode(msgspec.Struct, frozen=True):
+    """Stands for a persisted value, which only its node has."""
+
+
+class RemoteReplicas:
+    """Moves all replicas of `machine` into the nodes of `pool`. The loss of a node or the broker stops the clock."""
+
+    def __init__(self, machine: Machine, pool: NodePool, patience_s: float) -> None:
+        self.events = self.kills = 0
+        self.usages: list[Usage] = []
+        self.abandoned = False
+        """True once an order has got no reply. None is sent after that."""
+        self.failure: str | None = None
+        self._machine, self._pool = machine, pool
+        self._timeout_s = SILENT_TIMEOUTS * patience_s
+        setup = machine.setup
+        self._decoders = [_effect_decoder(kind, setup.config.wire_messages(setup.protocol)) for kind in EFFECT_TYPES]
+        self._functions = {
+            "valid": payload_judge(machine.mempool, setup.protocol.facts, setup.hosts),
+            "route_rates": setup.terms(0).route_rates,
+        }
+        self._payloads = [machine.mempool.payloads(host.me) for host in machine.hosts]
+        for node in pool.nodes:
+            for me in node.replicas:
+                stand_in = _StandIn(self, node, machine.hosts[me])
+                machine.hosts[me].relocate(stand_in.spawn, stand_in, stand_in.crash)
+
+    def handle(self, node: NodeHandle, step: Step, timeouts: int = 1) -> Sequence[Effect]:
+        """Return the effects of `step`, for which its handler may take this many `timeouts`."""
+        self._machine.hosts[step.replica].handling = None  # the node times the handler, without the wait
+        reply = self._order(node, step, timeouts)
+        if not isinstance(reply, Handled):
+            return NOTHING
+        self.events += 1
+        if reply.misbehaviours:
+            self._machine.misbehaviours.update(reply.misbehaviours)
+        return [self._decode_effect(*each) for each in reply.effects] or NOTHING
+
+    def crash(self, node: NodeHandle) -> None:
+        """Kill the node of a replica that crashes, unless it has others."""
+        if len(node.replicas) == 1 and self.flush(node):
+            node.kill()
+            self.kills += 1
+
+    def flush(self, node: NodeHandle) -> bool:
+        """Have a node store its last writes and report its usage. Return False if it is not running."""
+        if node.child is None or not isinstance(usage := self._order(node, None), Usage):
+            return False
+        self.usages.append(usage)
+        return True
+
+    def _order(self, node: NodeHandle, step: Step | None, timeouts: int = 1) -> Reply | None:
+        if self.abandoned:
+            return None
+        order = Order(node.writes, self._machine.clock.now_ns, step)
+        node.writes = 0
+        timeout_s = timeouts * self._timeout_s
+        try:
+            reply = _decode_reply(self._pool.exchange(node, encode(order), timeout_s))
+            while isinstance(reply, Question) and step is not None:
+                reply = _decode_reply(self._pool.exchange(node, self._answer(step.replica, reply), timeout_s))
+        except (BrokerError, NodeFailedError, InterruptedError) as error:
+            self.abandoned = True
+            self.failure = None if isinstance(error, InterruptedError) else str(error)
+            self._machine.clock.stop()
+            return None
+        if isinstance(reply, Failed):
+            raise ProtocolError(reply.error)
+        return reply
+
+    def _answer(self, me: ReplicaId, question: Question) -> bytes:
+        arguments = msgspec.msgpack.decode(question.arguments, type=QUESTIONS[question.name][0])
+        function: Any = self._payloads[me] if question.name == "payloads" else self._functions.get(question.name)
+        if function is None:
+            function = getattr(self._machine.hosts[me].executor, question.name)
+        return encode(function(*arguments))
+
+    def _decode_effect(self, number: int, data: bytes) -> Effect:
+        try:
+            return self._decoders[number](data)
+        except msgspec.ValidationError as error:
+            raise BreachError(f"emitted a {EFFECT_TYPES[number].__name__} that cannot be decoded: {error}") from None
+
+
+def _effect_decoder(kind: Any, messages: Sequence[type[Message]]) -> Callable[[bytes], Effect]:
+    if kind is Persist:
+        return lambda key: Persist(msgspec.msgpack.decode(key), _InNode())
+    if "message" not in kind.__struct_fields__:
+        # All replicas report the same blocks, which are then decoded, hashed and kept only once.
+        return lru_cache(maxsize=64)(msgspec.msgpack.Decoder(kind).decode)
+    typed = msgspec.defstruct(kind.__name__, [("message", reduce(operator.or_, messages))], bases=(kind,))
+    decode = msgspec.msgpack.Decoder(typed).decode
+    return lambda data: kind(*msgspec.structs.astuple(decode(data)))
+
+
+class _StandIn:
+    """The `StateMachine` and the `Store` of one host."""
+
+    def __init__(self, remote: RemoteReplicas, node: NodeHandle, host: Host) -> None:
+        self._remote, self._node, self._me = remote, node, host.me
+        self._writes = 0
+
+    def spawn(self) -> _StandIn:
+        if self._node.child is None:
+            self._node.start()
+        return self
+
+    def crash(self) -> None:
+        self._remote.crash(self._node)
+
+    def put(self, key: str | bytes, value: msgspec.Struct) -> None:
+        self._node.writes += 1
+        self._writes += 1
+
+    def recover(self) -> Recovered:
+        return {}  # the node reads the store itself
+
+    def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
+        return self._remote.handle(self._node, Start(self._me, now_ns), 1 + self._writes // VALUES_PER_TIMEOUT)
+
+    def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
+        return self._remote.handle(self._node, Receive(self._me, now_ns, sender, encode(message)))
+
+    def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
+        return self._remote.handle(self._node, Fire(self._me, now_ns, timer))
