@@ -343,3 +343,9 @@ def test_a_proposal_that_leaves_its_leader_only_inside_a_timeout_is_valid():
     (validity,) = (check for check in run.checks if check.name == "validity")
     assert not trial.failed
     assert hidden in validity._signed
+
+
+@pytest.mark.validate
+def test_a_handler_that_does_not_return_is_marked_as_overdue(monkeypatch):
+    monkeypatch.setenv("QUORBIT_PATIENCE_S", "0.3")
+    assert replay(script("tests.fuzz.mutants:EndlessHotStuff", [])).overdue

@@ -29,7 +29,7 @@ def test_finality_goes_on_with_30_per_cent_of_the_stake_down(name, duration_s, s
     result = simulate(case.load())
     assert result.ok, case
     assert result.consensus.committed_blocks > 2, case
-    assert result.outcome.kind != "stopped", case
+    assert not result.outcome.ends_in_pause, case
 
 
 @pytest.mark.parametrize(("name", "duration_s"), [("ethereum", 1540), ("cosmos_hub", 20)])
