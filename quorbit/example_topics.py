@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
-    "Start here": {"orbit_pbft": 2, "orbit_forks": 2, "orbit_clients": 2, "smoke": 1},
     "Real chains": {
         **dict.fromkeys(("bitcoin", "cardano", "cosmos_hub"), 5),
         **dict.fromkeys(("ethereum", "ethereum_weak_links", "ethereum_split"), 15),
         "miner_in_orbit": 10,
     },
+    "Start here": {"orbit_pbft": 2, "orbit_forks": 2, "orbit_clients": 2, "smoke": 1},
     "On an ideal network": {"starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
     "Applications": {"ledger": 3},
     "Committees that change": {"above_europe": 10},
@@ -93,6 +93,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
 }
 """Topic -> example name -> running time in seconds on one core. Most times are order-of-magnitude estimates."""
 FIRST: Final = (
+    *("bitcoin", "cardano", "cosmos_hub", "ethereum"),
     *("orbit_pbft", "orbit_forks", "orbit_clients", "smoke", "booked_passes", "hijacked_relays"),
     *("tour", "committee_size", "kuiper_forks", "claims/location"),
 )

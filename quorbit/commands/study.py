@@ -245,7 +245,8 @@ def _compare_runs(runs: "Mapping[str, Result]", given: Mapping[str, Any], option
     warn(f"{name}: {doubt.strip()}" for name, doubt in doubted.items() if doubt)
     functions = _functions_in(given)
     rows = [with_functions(row_of(each, each.digest, name, 1), each, functions) for name, each in runs.items()]
-    metric = given.get("metric") or default_metric(mined=all(map(is_mined, runs.values())))
+    warms_up = any(run.running.warm_up_s for run in runs.values())
+    metric = given.get("metric") or default_metric(mined=all(map(is_mined, runs.values())), warms_up=warms_up)
     columns, notes = name_columns(given.get("metrics", ())), note_programs(scenarios.values())
     print_comparison(analyse(rows, metric, (), columns=columns, notes=notes), options.form)
     _print_differences(differences(scenarios), options.form)

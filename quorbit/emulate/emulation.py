@@ -363,7 +363,9 @@ class Emulation:
             pairs=list(self._pairs(account)),
             faults=[
                 fault_report(effect)
-                for effect in fault_effects(self._world, affected, [member.crashes_ns for member in self._members])
+                for effect in fault_effects(
+                    self._world, affected, [each.crashes_ns for each in self._members], lasted_ns
+                )
             ],
             warnings=[*self._world.warnings, *unused_keys(self._world.scenario)],
             links=links_table(carried),

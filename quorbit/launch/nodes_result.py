@@ -173,7 +173,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
                 transport=account.transport if config.conditions.transport else None,
                 gossip=account.gossip if Feature.GOSSIP in setup.features else None,
             ),
-            effects=fault_effects(setup.world, account.affected, gathered.executed_ns),
+            effects=fault_effects(setup.world, account.affected, gathered.executed_ns, reached_ns),
             more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
             warnings=[
                 *gathered.warnings,

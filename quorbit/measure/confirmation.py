@@ -15,7 +15,7 @@ import numpy as np
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import MS, around_median, reached_at
-from quorbit.network.arrays import FAR_NS, IntArray
+from quorbit.network.arrays import FAR_NS, BoolArray, IntArray
 
 if TYPE_CHECKING:
     from quorbit.consensus.messages import AnyPayload
@@ -79,6 +79,11 @@ def confirmed_transactions(
             if confirmed_ns <= metrics.duration_ns:
                 places, replied_ns = np.flatnonzero(senders == client), committed_ns[replies_ns == confirmed_ns].min()
                 yield Finished(row, places, confirmed_ns - submitted_ns[places], int(replied_ns), confirmed_ns)
+
+
+def in_blocks(finished: Iterable[Finished], mask: BoolArray | None) -> list[Finished]:
+    """Return the transactions of the blocks in `mask`, or all without a mask."""
+    return [each for each in finished if mask is None or mask[each.row]]
 
 
 def times_taken_ns(finished: Iterable[Finished]) -> IntArray:

@@ -466,7 +466,7 @@ class BlockMetrics:
             view_changes=timed_out,
             views_per_block=views / len(chain.rows) if views and len(chain.rows) else None,
             transactions_per_s=transactions / duration_s if duration_s else None,
-            transaction_latency_ms=summary(self._transaction_latencies_ms(mempool), digits=3),
+            transaction_latency_ms=summary(self.transaction_latencies_ms(mempool), digits=3),
             chain_quality=chain_quality(honest_hosts[self.proposing_hosts]),
             leader_share_ratio=ratios,
             leader_share_gini=inequality,
@@ -516,7 +516,7 @@ class BlockMetrics:
         per_block = (np.where(base, times, 0)[reached_all] * weights).sum(axis=1) / weights.sum(axis=1)
         return round(float(per_block.mean()) / MS, 6)
 
-    def _transaction_latencies_ms(self, mempool: Pool) -> FloatArray:
+    def transaction_latencies_ms(self, mempool: Pool) -> FloatArray:
         """Return each final transaction's latency: the time from submission until half of the replicas committed it."""
         if isinstance(mempool, FullBlocks):
             return np.zeros(0)

@@ -205,6 +205,9 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     bytes: Annotated[int, Unit("B")]
     """Encoded size of all messages with their transactions. Every receiver counts as a full copy, even if the message
     spread over a tree or as a compact block."""
+    sent_bytes: Annotated[int, Unit("B")]
+    """Bytes that replicas and clients really sent: with the duplicates of gossip, and with compact blocks at their own
+    size. Where an engine does not count them, it equals `bytes`."""
     by_kind: Mapping[str, KindTraffic]
     """Messages and bytes of each kind of message."""
     link_transmissions: int
@@ -284,6 +287,7 @@ def network_metrics(
     return NetworkMetrics(
         messages=ledger.messages.total(),
         bytes=ledger.bytes.total(),
+        sent_bytes=ledger.bytes.total() if carried.total_sent_bytes is None else carried.total_sent_bytes,
         by_kind={
             kind: KindTraffic(messages=count, bytes=ledger.bytes[kind])
             for kind, count in sorted(ledger.messages.items())

@@ -10,6 +10,7 @@ import numpy as np
 from quorbit.consensus.pace import USUAL_NAMES
 from quorbit.measure import pauses
 from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.running_chain import final_after
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.report.chain_sentences import describe_predicted_losses, describe_real_chain, has_predicted_losses
@@ -147,7 +148,7 @@ def _has_paused(result: Result) -> bool:
 
 
 def _describe_stop(result: Result) -> Answer:
-    outcome, finality_ms = result.outcome, result.consensus.finality_ms
+    outcome, finality_ms = result.outcome, result.running.finality_ms
     why = "; ".join(filter(None, (outcome.detail, outcome.remedy)))
     subject = "The chain " if result.consensus.heads is None else "Finality "  # a head may go on growing
     if outcome.at_s is None:
@@ -163,7 +164,9 @@ def _describe_stop(result: Result) -> Answer:
         why = why or f"nothing new was committed in the last {rest} of the run"
         found = Answer(subject, f"stopped after {after}", f": {why}.")
     return found.with_details(
-        "" if finality_ms is None else f"Until then, a block was final after {time_text(finality_ms.p50)}.",
+        ""
+        if finality_ms is None
+        else f"Until then, a block was final{describe_depth(result)} after {time_text(finality_ms.p50)}.",
         _describe_unfinished(result, also_in_flight=False),
     )
 
@@ -173,19 +176,19 @@ def _describe_measurements(result: Result) -> Answer:
     # The most relevant measurement is the time until confirmation or the transaction latency if there are clients, the
     # stale rate for a longest-chain protocol, and finality otherwise.
     consensus = result.consensus
-    if result.workload.confirmation_ms is not None:
-        found = _describe_confirmations(result, result.workload.confirmation_ms)
-    elif result.scenario.client and consensus.transaction_latency_ms is not None:
-        found = _describe_transactions(result, consensus.transaction_latency_ms)
+    if result.running.confirmation_ms is not None:
+        found = _describe_confirmations(result, result.running.confirmation_ms)
+    elif result.scenario.client and result.running.transaction_latency_ms is not None:
+        found = _describe_transactions(result, result.running.transaction_latency_ms)
     elif result.scenario.client and result.workload.submitted:
         found = _describe_no_transaction(result)
     elif consensus.reversals is not None:
         return _describe_longest_chain(result)
-    elif consensus.finality_ms is None:
+    elif result.running.finality_ms is None:
         scope = " for half of the replicas" if consensus.committed_blocks else ""
         return Answer("In ", format_duration(result.engine.virtual_s), f" no block became final{scope}.")
     else:
-        found = _describe_blocks(result, consensus.finality_ms)
+        found = _describe_blocks(result, result.running.finality_ms)
     silent = consensus.never_committed
     return found.with_details(
         _describe_timers(result),
@@ -202,7 +205,11 @@ def _describe_timers(result: Result) -> str:
         advice = f"; {advise_no_pace(paces)}" if is_paced_chain else ""
         return f"Timers, not the network, make most of a block's time: {result.timers.cause}{advice}."
     consensus, parts = result.consensus, {key: ms for key, _, ms in client_wait_parts(result)}
-    interval_ms, finality_ms, waiting_ms = consensus.block_interval_ms, consensus.finality_ms, parts.get("waiting", 0.0)
+    interval_ms, finality_ms, waiting_ms = (
+        consensus.block_interval_ms,
+        result.running.finality_ms,
+        parts.get("waiting", 0.0),
+    )
     if (
         interval_ms is None
         or finality_ms is None
@@ -218,7 +225,7 @@ def _describe_timers(result: Result) -> str:
 
 def client_wait_parts(result: Result) -> list[tuple[str, str, float]]:
     """Return (key, label, ms) for each part of the wait that the headline of a run with clients reports."""
-    parts = result.workload.median_parts_ms
+    parts = result.running.median_parts_ms
     return [] if parts is None else [(key, _WAITS[key], ms) for key, ms in parts.to_dict().items() if ms]
 
 
@@ -229,8 +236,10 @@ def describe_propagation(result: Result) -> str:
     """
     # The summary of a longest-chain run already covers propagation. That of a failed run reports no timing.
     consensus, received_ms = result.consensus, result.propagation.t100_ms
-    silent = result.safety.first_violation is not None or result.invalid or consensus.finality_ms is None
+    silent = result.safety.first_violation is not None or result.invalid or result.running.finality_ms is None
     if silent or consensus.reversals is not None or received_ms is None or len(result.replicas) == 1:
+        return ""
+    if result.scenario.real_chain is not None:  # the real chain's last nodes take far longer
         return ""
     if result.outcome.is_interrupted or 2 * received_ms.count <= consensus.proposed_blocks:
         return ""
@@ -258,8 +267,8 @@ def violation_text(violation: str) -> str:
 
 def has_stalled(result: Result) -> bool:
     """Return True if a run finalised no block or no transaction, was overloaded, stopped, or was stalled by a fault."""
-    consensus, workload = result.consensus, result.workload
-    if consensus.finality_ms is None or (workload.submitted and consensus.transaction_latency_ms is None):
+    workload = result.workload
+    if result.running.finality_ms is None or (workload.submitted and result.running.transaction_latency_ms is None):
         return True
     if workload.stable is False or result.outcome.is_interrupted or describe_long_stall(result):
         return True
@@ -285,8 +294,8 @@ def _describe_violation(found: Violation) -> Answer:
 
 
 def _describe_confirmations(result: Result, confirmation_ms: Summary) -> Answer:
-    finality_ms, share = result.consensus.finality_ms, format_percent(result.workload.confirmed_share or 0.0)
-    latency_ms = result.consensus.transaction_latency_ms
+    finality_ms, share = result.running.finality_ms, format_percent(result.workload.confirmed_share or 0.0)
+    latency_ms = result.running.transaction_latency_ms
     sooner = latency_ms is not None and latency_ms.p50 > NOTABLY_LONGER * confirmation_ms.p50
     found = Answer("A client has its confirmation ", time_text(confirmation_ms.p50), " after sending a transaction.")
     why_sooner = "Transaction latency is longer: it waits for half of the replicas, and a confirmation for f + 1."
@@ -300,9 +309,11 @@ def _describe_confirmations(result: Result, confirmation_ms: Summary) -> Answer:
 
 
 def _describe_transactions(result: Result, latency_ms: Summary) -> Answer:
-    finality_ms, unfinished = result.consensus.finality_ms, _describe_unfinished(result, also_in_flight=True)
+    finality_ms, unfinished = result.running.finality_ms, _describe_unfinished(result, also_in_flight=True)
     which = "the final transactions" if unfinished else "the transactions"
-    return Answer("A transaction is final ", time_text(latency_ms.p50), " after its client has sent it.").with_details(
+    return Answer(
+        f"A transaction is final{describe_depth(result)} ", time_text(latency_ms.p50), " after its client has sent it."
+    ).with_details(
         f"99 % of {which} take at most {time_text(latency_ms.p99)}.",
         "" if finality_ms is None else f"A block takes {time_text(finality_ms.p50)}{_compare_with_bound(result)}.",
         unfinished,
@@ -311,7 +322,7 @@ def _describe_transactions(result: Result, latency_ms: Summary) -> Answer:
 
 
 def _describe_no_transaction(result: Result) -> Answer:
-    finality_ms, sent = result.consensus.finality_ms, f"{result.workload.submitted:,}"
+    finality_ms, sent = result.running.finality_ms, f"{result.workload.submitted:,}"
     block = "Nor did any block" if finality_ms is None else f"A block takes {time_text(finality_ms.p50)}"
     after = f" became final, of {sent} that clients sent."
     found = Answer(f"In {format_duration(result.engine.virtual_s)} ", "no transaction", after)
@@ -324,7 +335,7 @@ def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
     A small backlog at the end is normal, so it is mentioned only if `also_in_flight` is set.
     """
     # A normal backlog is at most the transactions submitted within the longest latency, plus three standard deviations.
-    workload, latency_ms = result.workload, result.consensus.transaction_latency_ms
+    workload, latency_ms = result.workload, result.running.transaction_latency_ms
     if not workload.submitted or result.scenario.workload.block_bytes is not None:
         return ""
     if latency_ms is None:
@@ -342,14 +353,17 @@ def _describe_unfinished(result: Result, *, also_in_flight: bool) -> str:
 
 
 def _describe_blocks(result: Result, finality_ms: Summary) -> Answer:
-    each_ms = [took / MS for took in result.blocks["finality_ns"].to_pylist() if took is not None]
+    each_ms = (
+        result.blocks["finality_ns"].to_numpy()[final_after(result.blocks, result.running.warm_up_s)] / MS
+    ).tolist()
+    scope = " after the first epoch" if result.running.warm_up_s else ""
     if len(each_ms) == 1:
-        spread = "Only 1 block became final."
+        spread = f"Only 1 block{scope} became final."
     elif time_text(min(each_ms)) == time_text(max(each_ms)):
-        spread = f"All {len(each_ms):,} blocks took the same time."
+        spread = f"All {len(each_ms):,} blocks{scope} took the same time."
     else:
         time_range = format_time_range(min(each_ms), max(each_ms))
-        spread = f"That is the median of {len(each_ms):,} blocks, which took {time_range}."
+        spread = f"That is the median of {len(each_ms):,} blocks{scope}, which took {time_range}."
     found = Answer("A block is final after ", time_text(finality_ms.p50), f"{_compare_with_bound(result)}.")
     return found.with_details(spread, _describe_unfinished(result, also_in_flight=False))
 
@@ -361,7 +375,7 @@ def _compare_with_bound(result: Result) -> str:
     """
     # No comparison is possible if the bound is missing or zero, or if finality is below a bound that does not apply.
     # A bound that is close to a finality which timers make consists of those timers too, and is not the network's.
-    bound, finality_ms = result.bound, result.consensus.finality_ms
+    bound, finality_ms = result.bound, result.running.finality_ms
     if bound.ok is False and bound.finality_ms is not None and finality_ms is not None:
         if finality_ms.p50 < bound.finality_ms:
             return f", below the lower bound of {time_text(bound.finality_ms)}: this cannot be right"
@@ -410,13 +424,26 @@ def _longest_stall_s(result: Result) -> float | None:
     return None if len(gaps_s) >= MIN_GAPS and longest_s <= STALL_FACTOR * float(np.median(gaps_s)) else longest_s
 
 
+def shown_propagation(result: Result) -> tuple[int, Summary | None]:
+    """Return a percentage of the replicas, and the time to reach it. A preset's tail is too short to quote."""
+    return (90, result.propagation.t90_ms) if result.scenario.real_chain is None else (50, result.propagation.t50_ms)
+
+
+def describe_depth(result: Result) -> str:
+    """Return a remark such as " (6 blocks deep)" if finality is a depth that the user chooses."""
+    return "" if result.running.depth is None else f" ({counted(result.running.depth, 'block')} deep)"
+
+
 def _describe_longest_chain(result: Result) -> Answer:
-    consensus, reach_ms = result.consensus, result.propagation.t90_ms
+    consensus = result.consensus
+    share, reach_ms = shown_propagation(result)
     if consensus.stale_rate.value is None:
         return Answer("In ", format_duration(result.engine.virtual_s), " no block became final.")
     figure, counts = _split_rate(consensus.stale_rate, "blocks")
     found = Answer("", figure[:1].upper() + figure[1:], f" of the blocks went stale{describe_interval(consensus)}.")
-    reach = "" if reach_ms is None else f"A new block reaches 90 % of the replicas after {time_text(reach_ms.p50)}."
+    reach = (
+        "" if reach_ms is None else f"A new block reaches {share} % of the replicas after {time_text(reach_ms.p50)}."
+    )
     if has_predicted_losses(consensus):
         first, *others = (Answer(*sentence) for sentence in describe_predicted_losses(consensus))
         seen = f"{consensus.stale_blocks:,} of {counted(consensus.stale_rate.of, 'block')} went stale"

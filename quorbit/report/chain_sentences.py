@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
 
 MOST_TABLES: Final = 3
 """Number of tables whose losses are put beside those of the others."""
+MOST_CHANGES: Final = 3
 
 
 def has_predicted_losses(consensus: ConsensusMetrics) -> bool:
@@ -57,14 +59,32 @@ def _format_rate(share: float) -> str:
 
 
 def describe_real_chain(result: Result) -> Iterator[str]:
-    """Yield the sentences that say what a scenario of a real chain stands for, and how well."""
-    real, consensus, hosts = result.scenario.real_chain, result.consensus, len(result.replicas)
-    if real is None or result.invalid or not consensus.committed_blocks:
+    """Yield sentences on a real chain's pace, on what was changed, and on how far to trust the result."""
+    real, consensus = result.scenario.real_chain, result.consensus
+    if real is None or result.invalid:
         return
     has_own_figure = consensus.reversals is not None or consensus.heads is not None or result.scenario.client
     if not has_own_figure and consensus.block_interval_ms is not None:
         yield f"A block comes every {time_text(consensus.block_interval_ms.p50)}."
+    if changes := result.preset_changes:
+        more = f", and {len(changes) - MOST_CHANGES} more" if changes[MOST_CHANGES:] else ""
+        yield f"Changed from the preset: {', '.join(changes[:MOST_CHANGES])}{more}."
+    protocol = result.scenario.consensus.protocol
+    if validation := real.validation_for(protocol):
+        yield re.split(r"(?<=\.) (?=[A-Z])", validation)[0]
+    else:
+        yield f"Nothing was validated for {real.name} with {protocol}."
+
+
+def real_chain_rows(result: Result) -> Iterator[tuple[str, str]]:
+    """Yield (heading, text) for the details that the answer leaves out."""
+    real, hosts = result.scenario.real_chain, len(result.replicas)
+    if real is None:
+        return
+    if result.preset_changes:
+        yield "Changed from the preset", ", ".join(result.preset_changes)
     if hosts < real.nodes:
-        yield f"The run has {counted(hosts, 'host')} for the {real.nodes:,} nodes of {real.name}."
-    yield real.validation
-    yield "Real tails are far longer than these, so do not rely on p99 or the maximum."
+        yield "Scale", f"{counted(hosts, 'host')} for the {real.nodes:,} nodes of {real.name}"
+    if validation := real.validation_for(result.scenario.consensus.protocol):
+        yield "Validation", validation
+    yield "Tails", "Real tails are far longer, so do not rely on the time to 90 %, on p99 or on the maximum."

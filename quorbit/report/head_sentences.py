@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 SPLIT_DEPTH: Final = 3
 """A rival branch of this many blocks at the end of a run is a split. Shorter ones come from a late block."""
+LATE_SHARE: Final = 0.75
+"""A block is published late after this share of the time until the votes."""
 NOTABLY_WORSE: Final = 0.02
 """A committee table is named if its share of wrong or of missing votes exceeds the overall one by this much."""
 
@@ -27,6 +29,8 @@ def describe_heads(result: Result) -> Iterator[str]:
     if heads is None or main is None or not main.height or result.invalid:
         return
     yield f"The head grew to height {main.height:,}; {_losses(consensus.stale_rate, heads)}."
+    if (heads.wrong_vote_share or 0.0) > NOTABLY_WORSE:
+        yield from _describe_late_publishing(result)
     if heads.off_chain_depth >= SPLIT_DEPTH:
         yield (
             f"The chain is split when the run ends: {format_percent(heads.off_chain_share)} of the honest stake follows"
@@ -37,6 +41,18 @@ def describe_heads(result: Result) -> Iterator[str]:
     for name, share, own in tables[:MOST_TABLES]:
         if _worse_by(own, heads) > NOTABLY_WORSE:
             yield f'In committee table "{name}", {_losses(share.stale_rate, own)}.'
+
+
+def _describe_late_publishing(result: Result) -> Iterator[str]:
+    """Name Gasper's wait before publishing if it often takes most of the time until the votes."""
+    consensus = result.scenario.consensus
+    if consensus.protocol != "gasper":
+        return
+    keys = ("slot_ms", "publish_ms", "publish_spread_ms")
+    slot_ms, wait_ms, spread_ms = (float(str(consensus.parameters.get(key, 0))) for key in keys)
+    due_ms = slot_ms / 3 or consensus.delta_ms
+    if wait_ms and wait_ms + spread_ms > LATE_SHARE * due_ms:
+        yield f"Proposers wait {time_text(wait_ms)} (publish_ms), and votes are due after {time_text(due_ms)}."
 
 
 def _worse_by(own: HeadMetrics, overall: HeadMetrics) -> float:
@@ -76,5 +92,5 @@ def _row(stale: Rate, heads: HeadMetrics) -> str:
     if heads.reorganisations:
         parts[-1] += f" of up to {counted(heads.max_reorg_depth, 'block')}"
     if heads.commit_ms is not None:
-        parts.append(f"final after {time_text(heads.commit_ms.p50)}")
+        parts.append(f"final after {time_text(heads.commit_ms.p50)}, counting the run's start")
     return "; ".join(parts)

@@ -140,6 +140,9 @@ def rate_parts(found: Rate, of: str) -> tuple[str, str, str]:
     if found.value is None or found.low is None or found.high is None:
         return "–", "", ""
     width = 100 * (found.high - found.low)
+    if 0 < found.count < found.of:  # rounding must not make the value look like an end of its interval
+        ends = {_percent(found.low, width), _percent(found.high, width)}
+        width /= 10 if _percent(found.value, width) in ends else 1
     value, low, high = (_percent(share, width) for share in (found.value, found.low, found.high))
     counts = f"{number(found.count)} of {number(found.of)} {of}"
     if not found.count:

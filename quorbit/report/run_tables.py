@@ -14,6 +14,7 @@ from rich.text import Text
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
+from quorbit.report.chain_sentences import real_chain_rows
 from quorbit.report.head_sentences import head_rows
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import (
@@ -131,7 +132,13 @@ def times_table(result: Result) -> Table:
         "Propagation to all": propagation.t100_ms,
         **{f"Propagation to 90 % of {place}": each.t90_ms for place, each in (propagation.by_place or {}).items()},
     }
+    steady = {
+        "Steady finality": result.running.finality_ms,
+        "Steady transaction latency": result.running.transaction_latency_ms,
+        "Steady confirmation": result.running.confirmation_ms,
+    }
     rows = [
+        *_with_scope(steady if result.running.warm_up_s else {}, None),
         *_with_scope(finality, consensus.finality_ms),
         *_with_scope({f"Transaction latency{describe_pending(result)}": consensus.transaction_latency_ms}, None),
         *_with_scope({"Confirmation": result.workload.confirmation_ms}, None),
@@ -177,6 +184,8 @@ def _with_scope(rows: Mapping[str, Summary | None], reference: Summary | None) -
 def facts_table(result: Result) -> Table:
     """Build the table of all measurements other than latencies, with a label and a short text in each row."""
     table = Table(show_header=False, box=None)
+    for name, text in (*real_chain_rows(result), *_finality_rows(result)):
+        table.add_row(name, Text(text))
     _add_blocks(table, result)
     _add_bound(table, result)
     _add_network(table, result)
@@ -192,6 +201,13 @@ def facts_table(result: Result) -> Table:
     add_nodes(table, engine)
     table.add_row("Digest", result.digest[:16])
     return table
+
+
+def _finality_rows(result: Result) -> Iterator[tuple[str, str]]:
+    if result.running.depth is not None:
+        yield "Finality", f"a block counts as final once it is {counted(result.running.depth, 'block')} deep"
+    if result.running.warm_up_s:
+        yield "Finality", "blocks of the first epoch wait one epoch longer; only the steady times leave them out"
 
 
 def add_faults(table: Table, result: Result) -> None:
@@ -302,17 +318,19 @@ def _add_bound(table: Table, result: Result) -> None:
 
 
 def describe_traffic(result: Result) -> str:
-    """Format the number of messages, the consensus messages per committed block, and the bytes sent."""
-    network, committed = result.network, result.consensus.committed_blocks
+    """Format the number of messages, the consensus messages per block, and the bytes sent."""
+    network, rate = result.network, result.running.messages_per_block
     submitted = sum(network.by_kind[kind].messages for kind in KINDS if kind in network.by_kind)
     scope = " for consensus" if submitted else ""
-    per_block = f" ({format_rate((network.messages - submitted) / committed)} per block{scope})" if committed else ""
-    return f"{counted(network.messages, 'message')}{per_block}, {megabytes(network.bytes)}"
+    per_block = "" if rate is None else f" ({format_rate(rate)} per block{scope})"
+    return f"{counted(network.messages, 'message')}{per_block}, {megabytes(network.sent_bytes)}"
 
 
 def describe_throughput(result: Result) -> str:
     """Format the committed and the offered transactions per second."""
-    committed, offered = result.consensus.transactions_per_s, result.workload.submitted_per_s
+    committed, offered = result.running.transactions_per_s, result.workload.submitted_per_s
+    if result.scenario.workload.block_bytes is not None:  # blocks are always full, so nothing is offered
+        return f"{format_rate(committed)} tx/s"
     return f"{format_rate(committed)} tx/s ({format_rate(offered)} offered)"
 
 
@@ -377,11 +395,12 @@ def _settings(consensus: Consensus) -> str:
 
 def _add_workload(table: Table, result: Result) -> None:
     workload = result.workload
-    if result.consensus.transactions_per_s:
+    if result.consensus.transactions_per_s and (rate := result.running.transactions_per_s):
+        transaction_bytes = (workload.goodput_bytes_per_s or 0) / result.consensus.transactions_per_s
         table.add_row(
             "Throughput",
             f"{describe_throughput(result)}, "
-            f"{number((workload.goodput_bytes_per_s or 0) / 1e6)} MB/s{_of_all_sent(workload.goodput_share)}",
+            f"{number(rate * transaction_bytes / 1e6)} MB/s{_of_all_sent(workload.goodput_share)}",
         )
     if result.application is not None:
         table.add_row("Application", describe_application(result.application))

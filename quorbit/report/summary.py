@@ -9,7 +9,14 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.report.answer import answer, client_wait_parts, describe_long_stall, violation_text
+from quorbit.report.answer import (
+    answer,
+    client_wait_parts,
+    describe_depth,
+    describe_long_stall,
+    shown_propagation,
+    violation_text,
+)
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import counted, describe_interval, describe_rate, time_text
 from quorbit.report.run_tables import (
@@ -62,23 +69,24 @@ def summary_table(result: Result) -> Table:
 
 
 def _measurements(result: Result) -> Iterator[tuple[str, str]]:
-    consensus, spread_ms = result.consensus, result.propagation.t90_ms
+    consensus = result.consensus
+    share, spread_ms = shown_propagation(result)
     describe = _median_and_tail if result.scenario.real_chain is None else _median
-    if consensus.finality_ms is not None:
-        yield "Finality", describe(consensus.finality_ms)
+    if result.running.finality_ms is not None:
+        yield "Finality", describe(result.running.finality_ms) + describe_depth(result)
     if spread_ms is not None and len(result.replicas) > 1:
-        yield "Propagation to 90 %", describe(spread_ms)
+        yield f"Propagation to {share} %", describe(spread_ms)
     if consensus.reversals is None:
         yield "Stale blocks", f"{consensus.stale_blocks:,} of {consensus.stale_rate.of:,}"
     elif consensus.fork_rate.value is not None:
         yield "Fork rate", describe_rate(consensus.fork_rate, "heights") + describe_interval(consensus)
-    if consensus.transactions_per_s:
+    if result.running.transactions_per_s:
         overloaded = ", overloaded" if is_overloaded(result) else ""
         yield "Throughput", describe_throughput(result) + overloaded
-    if consensus.transaction_latency_ms is not None:
-        yield "Transaction latency", describe(consensus.transaction_latency_ms) + describe_pending(result)
-    if result.workload.confirmation_ms is not None:
-        yield "Confirmation", describe(result.workload.confirmation_ms)
+    if result.running.transaction_latency_ms is not None:
+        yield "Transaction latency", describe(result.running.transaction_latency_ms) + describe_pending(result)
+    if result.running.confirmation_ms is not None:
+        yield "Confirmation", describe(result.running.confirmation_ms)
     if parts := client_wait_parts(result):
         yield "Parts of the median", ", ".join(f"{label} {time_text(ms)}" for _, label, ms in parts)
     if result.application is not None:

@@ -32,11 +32,13 @@ from quorbit.checks.splits import find_split
 from quorbit.checks.stall_warnings import cause_warnings
 from quorbit.checks.stop_causes import Stop, find_stop, lost_quorum_warning
 from quorbit.checks.timers import find_timer_wait
+from quorbit.consensus.replica import Lottery
 from quorbit.measure.application import NO_TRANSACTIONS, refusal_warnings
 from quorbit.measure.censorship import censorship
 from quorbit.measure.confirmation import (
     confirmed_transactions,
     final_transactions,
+    in_blocks,
     split_median,
     times_taken_ns,
     without_waits,
@@ -48,13 +50,15 @@ from quorbit.measure.heads import describe_main_chain, head_metrics
 from quorbit.measure.metrics import BlockMetrics, ConsensusMetrics, PropagationMetrics, Seating
 from quorbit.measure.network_load import NetworkMetrics, network_metrics
 from quorbit.measure.recovery import FaultRecovery, recovery
+from quorbit.measure.running_chain import RunningChain, final_after, measure_running_chain, warm_up_s_of
 from quorbit.measure.stale_shares import committee_shares
 from quorbit.measure.statistics import MS, summary
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics
+from quorbit.network.arrays import BoolArray
 from quorbit.network.traffic_statistics import NetworkUsage
 from quorbit.node.cpu import Work
 from quorbit.node.transactions.client_mempools import Lanes
-from quorbit.node.transactions.mempool import Pool
+from quorbit.node.transactions.mempool import FullBlocks, Pool
 from quorbit.result.columns import (
     arrivals_table,
     blocks_table,
@@ -67,6 +71,7 @@ from quorbit.result.columns import (
 )
 from quorbit.result.model import CheckOutcome, EffectCount, EngineMetrics, FaultReport, Result, SafetyReport
 from quorbit.result.outcome import count_blocks, decide_outcome
+from quorbit.result.preset_changes import list_preset_changes
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.name_lookup import place_of
 from quorbit.scenario.quantities import seconds
@@ -151,6 +156,8 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
         timers=find_timer_wait(setup, metrics, propagation),
         network=network,
         workload=workload,
+        running=_running_chain(setup, metrics, mempool, blocks, consensus, workload, network),
+        preset_changes=list_preset_changes(setup),
         application=None if watch.executions is None else watch.executions.metrics(),
         epochs=_epoch_metrics(setup, watch, metrics),
         followers=None if watch.followers is None else watch.followers.metrics(metrics, setup.honest),
@@ -205,11 +212,44 @@ def _network_metrics(
 def _workload_metrics(
     setup: Setup, metrics: BlockMetrics, mempool: Pool, account: EngineReport, network: NetworkMetrics
 ) -> WorkloadMetrics:
-    sent_bytes = network.bytes if account.carried.total_sent_bytes is None else account.carried.total_sent_bytes
-    workload = workload_metrics(metrics, mempool, account.reached_ns, sent_bytes)
+    workload = workload_metrics(metrics, mempool, account.reached_ns, network.sent_bytes)
     censored = {client: setup.scenario.client[client - setup.hosts].at for client in setup.censored}
     workload = replace(workload, censored=censorship(metrics, mempool, censored))
     return _with_client_times(workload, setup, metrics, mempool)
+
+
+def _running_chain(
+    setup: Setup,
+    metrics: BlockMetrics,
+    pool: Pool,
+    blocks: Table,
+    consensus: ConsensusMetrics,
+    workload: WorkloadMetrics,
+    network: NetworkMetrics,
+) -> RunningChain:
+    found = measure_running_chain(
+        blocks,
+        metrics.ledger.messages,
+        sent_bytes=network.sent_bytes,
+        until_ns=metrics.duration_ns,
+        warm_up_s=warm_up_s_of(setup.facts.shape, setup.scenario.consensus.delta_ms),
+        is_mined=setup.facts.reverts,
+        has_full_blocks=isinstance(pool, FullBlocks),
+    )
+    latency_ms = consensus.transaction_latency_ms
+    if found.warm_up_s and latency_ms is not None:
+        counted = final_after(blocks, found.warm_up_s)
+        late = np.repeat(counted[metrics.final_ns[0]], metrics.final_counts)
+        if late.any():  # clients may have sent only during the warm-up
+            latency_ms = summary(metrics.transaction_latencies_ms(pool)[late], digits=3)
+            workload = _with_client_times(workload, setup, metrics, pool, counted)
+    return replace(
+        found,
+        transaction_latency_ms=latency_ms,
+        confirmation_ms=workload.confirmation_ms,
+        median_parts_ms=workload.median_parts_ms,
+        depth=setup.pace.finality_blocks if isinstance(setup.facts.shape, Lottery) else None,
+    )
 
 
 def _block_metrics(setup: Setup, watch: Watch, until_ns: int) -> tuple[BlockMetrics, dict[int, BlockMetrics] | None]:
@@ -238,24 +278,27 @@ def _epoch_metrics(setup: Setup, watch: Watch, metrics: BlockMetrics) -> EpochMe
     return replace(found, exposure=exposure)
 
 
-def _with_client_times(workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool) -> WorkloadMetrics:
+def _with_client_times(
+    workload: WorkloadMetrics, setup: Setup, metrics: BlockMetrics, pool: Pool, counted: BoolArray | None = None
+) -> WorkloadMetrics:
     """Add to `workload` how long clients waited for confirmations, and the parts of their median wait.
 
     Confirmations are measured only with a store-and-forward network, epochs, or a ground station marked as `customer`.
+    `counted` is a mask of the blocks whose transactions count; by default all do.
     """
     scenario, network = setup.scenario, setup.world.network
     if not (scenario.client and workload.submitted and isinstance(pool, Lanes)):
         return workload
     has_epochs, finished = scenario.consensus.epochs is not None, []
     if has_epochs or network.contacts is not None or any(station.customer for station in scenario.ground_station):
-        finished = list(confirmed_transactions(metrics, pool, network, setup.committee))
+        finished = in_blocks(confirmed_transactions(metrics, pool, network, setup.committee), counted)
         taken_ns = times_taken_ns(finished)
         share = len(taken_ns) / workload.submitted
         workload = replace(workload, confirmation_ms=summary(taken_ns / MS, digits=3), confirmed_share=share)
     if has_epochs:
         taken_ns = times_taken_ns(without_waits(each, metrics, pool, network) for each in finished)
         workload = replace(workload, confirmation_without_wait_ms=summary(taken_ns / MS, digits=3))
-    finished = finished or list(final_transactions(metrics, pool))
+    finished = finished or in_blocks(final_transactions(metrics, pool), counted)
     return replace(workload, median_parts_ms=split_median(finished, metrics, pool, network))
 
 

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 
 from quorbit.checks.stop_causes import Cause, Stop
+from quorbit.consensus.replica import Checkpoints
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.reversals import revenue
+from quorbit.measure.running_chain import measure_running_chain, warm_up_s_of
 from quorbit.measure.statistics import wilson
 from quorbit.result.columns import messages_table
 from quorbit.result.outcome import decide_outcome
@@ -159,6 +161,41 @@ def _with_check_kinds(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "safety": {**found["safety"], "checks": checks}}
 
 
+def _with_sent_bytes(found: dict[str, Any]) -> dict[str, Any]:
+    """Add `network.sent_bytes` to a result in format 7, which has it only as the divisor of `goodput_share`."""
+    workload = found["workload"]
+    if workload.get("goodput_share") and workload.get("goodput_bytes_per_s"):
+        sent = round(workload["goodput_bytes_per_s"] * found["engine"]["virtual_s"] / workload["goodput_share"])
+    else:
+        sent = sum(_table(found, "replicas")["sent_bytes"].drop_null().to_pylist()) or found["network"]["bytes"]
+    return {**found, "network": {**found["network"], "sent_bytes": sent}}
+
+
+def _with_running_chain(found: dict[str, Any]) -> dict[str, Any]:
+    """Add `running` to a result in format 7. Single transactions were not stored, so their waits stay as they are."""
+    settings, workload, blocks = found["scenario"]["consensus"], found["workload"], _table(found, "blocks")
+    parameters, warm_up_s = settings.get("parameters", {}), 0.0
+    if settings["protocol"] == "gasper":
+        shape = Checkpoints(parameters.get("slots_per_epoch", 8), parameters.get("slot_ms", 0))
+        warm_up_s = warm_up_s_of(shape, settings["delta_ms"])
+    running = measure_running_chain(
+        blocks,
+        {kind: each["messages"] for kind, each in found["network"]["by_kind"].items()},
+        sent_bytes=found["network"]["sent_bytes"],
+        until_ns=round(found["engine"]["virtual_s"] * 1e9),
+        warm_up_s=warm_up_s,
+        is_mined="reversals" in found["consensus"],
+        has_full_blocks=found["scenario"].get("workload", {}).get("block_bytes") is not None,
+    )
+    copied = {
+        "transaction_latency_ms": found["consensus"]["transaction_latency_ms"],
+        "confirmation_ms": workload.get("confirmation_ms"),
+        "median_parts_ms": workload.get("median_parts_ms"),
+        "depth": parameters.get("confirmations", 6) if settings["protocol"] == "longest_chain" else None,
+    }
+    return {**found, "blocks": blocks, "running": running.to_dict() | copied}
+
+
 MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
@@ -166,6 +203,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     4: _without_future_arrivals,
     5: _with_cpu_times,
     6: _with_outcome,
-    7: _with_check_kinds,
+    7: lambda found: _with_running_chain(_with_sent_bytes(_with_check_kinds(found))),
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

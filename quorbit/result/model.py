@@ -24,6 +24,7 @@ from quorbit.measure.metrics import ConsensusMetrics, PropagationMetrics
 from quorbit.measure.network_load import NetworkMetrics
 from quorbit.measure.recovery import FaultRecovery
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, OR_INF, Beside, ReportPart, Unit, plain
+from quorbit.measure.running_chain import RunningChain
 from quorbit.measure.throughput import WorkloadMetrics
 from quorbit.network.arrays import IntArray
 from quorbit.result.columns import COLUMNS
@@ -254,6 +255,11 @@ class Result(TabledReport, frozen=True, kw_only=True, eq=False, dict=True):
     """Messages and their bytes: who sent them, over which links, and how many were lost."""
     workload: WorkloadMetrics
     """Transactions: how many became final, after how long, and whether the load was stable."""
+    running: RunningChain
+    """The times and rates that summaries print, which leave out the effects of the run's start and end."""
+    preset_changes: Sequence[str] | None = None
+    """How the scenario differs from the preset of its chain, in words, apart from its seed and length. Only with a
+    preset, and not in runs that were stored by 1.1.0 or earlier."""
     application: ApplicationMetrics | None = None
     """What the application did with the committed transactions. Only with an `[application]`."""
     epochs: EpochMetrics | None = None

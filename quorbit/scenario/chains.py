@@ -54,7 +54,23 @@ class RealChain(Table):
     """Number of peers to which a real node pushes each message. If `network.gossip.peers` is smaller, each host's
     uplink, dish or line is slowed in proportion, so that it takes as long to serve its peers. Write the real rates."""
     validation: Annotated[Sentences, Label("Validation")] = ""
-    """Sentences on how far the unchanged scenario is from the chain's measurements, and on what was fitted."""
+    """Sentences on how far the unchanged scenario is from the chain's measurements, and on what was fitted. A
+    run's answer quotes the first, and `--verbose` and the page quote all."""
+
+    def validation_for(self, protocol: str) -> str:
+        """Return `validation` on one line, or "" if it was inherited and is about another chain or protocol."""
+        text = " ".join(self.validation.split())
+        presets: dict[str, Any] = {name: Example(name).tables for name in chain_names()}
+        if own := preset_name_of(self.name):
+            return text if presets[own]["consensus"]["protocol"] == protocol else ""
+        texts = (" ".join(each["real_chain"]["validation"].split()) for each in presets.values())
+        return "" if any(text in each for each in texts) else text
+
+
+def preset_name_of(real_name: object) -> str | None:
+    """Return the preset, such as "cosmos_hub", whose `real_chain.name` is `real_name`."""
+    presets: dict[str, Any] = {name: Example(name).tables for name in chain_names() if real_name}
+    return next((name for name, tables in presets.items() if tables["real_chain"]["name"] == real_name), None)
 
 
 def advice_on_name(name: str) -> str:

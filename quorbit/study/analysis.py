@@ -14,6 +14,7 @@ from quorbit.study.caveats import group_warnings
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import Design, join_words
 from quorbit.study.findings import Caveat, Findings, Measure
+from quorbit.study.losses import describe_losses, loss_metrics
 from quorbit.study.metric import Metric, is_metric
 from quorbit.study.paces import PACES
 from quorbit.study.row import Row
@@ -55,8 +56,16 @@ def analyse(
         design = design.with_main(x)
     keys = dict.fromkeys(filter(None, (metric, *columns.values(), x_metric)))
     measures = {key: _measure(Comparison.of(rows, key, over, design), notes, spread) for key in keys}
+    losses = {}
+    for key in loss_metrics(rows, metric):
+        if key not in measures:
+            loss = _measure(Comparison.of(rows, key, over, design), (), spread)
+            losses[loss.label] = msgspec.structs.replace(loss, caveats=[])  # the times beside them have the footnotes
+    sentences = [*measures[metric].sentences, *describe_losses(measures[metric], losses, design)]
+    main = msgspec.structs.replace(measures[metric], sentences=sentences, verdict=" ".join(sentences))
     return Findings(
-        **msgspec.structs.asdict(measures[metric]),
+        **msgspec.structs.asdict(main),
+        losses=losses,
         design=design,
         columns={name: measures[key] for name, key in columns.items()},
         x=measures.get(x_metric),

@@ -111,7 +111,7 @@ def _explain_theory(findings: Findings) -> list[str]:
 def _legend_entries(findings: Findings, width_in: float, *, curves: bool) -> dict[str, Line2D]:
     """Return the legend as {label: line}, for each series and prediction, or {} if it would have one entry."""
     design, entries = findings.design, {}
-    labels = [design.label(group[0], design.others) or "measured" for group in design.groups()]
+    labels = [design.label(group[0], design.others) or "simulated" for group in design.groups()]
     for index, label in enumerate(shorten_labels(labels, 1.5 * width_in)[0]):
         # Matplotlib hides a label that begins with an underscore.
         name = f"\N{ZERO WIDTH SPACE}{label}" if label.startswith("_") else design.capitalise(label)

@@ -11,12 +11,13 @@ from typing import Any, Final
 
 import numpy as np
 
+from quorbit.measure.running_chain import warm_up_s_of
 from quorbit.scenario import Scenario
-from quorbit.scenario.checks.protocol import reverts
+from quorbit.scenario.checks.protocol import facts_of, reverts
 from quorbit.study.caveats import Caveats, Runs, find_caveats
 from quorbit.study.design import Design
 from quorbit.study.findings import Point
-from quorbit.study.metric import PREDICTED, Metric
+from quorbit.study.metric import PREDICTED, RUNNING_FINALITY, Metric
 from quorbit.study.ranking import (
     NEGLIGIBLE,
     SIGNIFICANCE_LEVEL,
@@ -37,9 +38,17 @@ LEAST_IN_GRID: Final = 6
 _UNTIL_STEPS: Final = (20, 15, 10, 7, 5, 3, 2, 1, 0.5, 0.2, 0.1)
 
 
-def default_metric(*, mined: bool) -> str:
+def default_metric(*, mined: bool, warms_up: bool = False) -> str:
     """Return the default metric of a study: the stale-block rate if blocks are `mined`, otherwise median finality."""
-    return "consensus.stale_rate.value" if mined else "consensus.finality_ms.p50"
+    if mined:
+        return "consensus.stale_rate.value"
+    return RUNNING_FINALITY if warms_up else "consensus.finality_ms.p50"
+
+
+def has_warm_up(scenario: Scenario) -> bool:
+    """Return True if a run's summary leaves out its first blocks. This may import the protocol."""
+    facts = facts_of(scenario.consensus.protocol)
+    return facts is not None and warm_up_s_of(facts.shape, scenario.consensus.delta_ms) > 0
 
 
 def metric_for(scenarios: Iterable[Scenario]) -> str:
@@ -48,7 +57,7 @@ def metric_for(scenarios: Iterable[Scenario]) -> str:
     mined = all(reverts(scenario.consensus.protocol) for scenario in scenarios)
     has_faults = any(not fault.of_dish for scenario in scenarios for fault in scenario.fault)
     if not mined or has_faults or any(scenario.real_chain is None for scenario in scenarios):
-        return default_metric(mined=mined)
+        return default_metric(mined=mined, warms_up=any(map(has_warm_up, scenarios)))
     # A real chain's stale blocks are too rare to count. The question is about the table that the user has added.
     first, *others = (_added_miners(scenario) for scenario in scenarios)
     table = f"by_committee.{first}." if first and all(first == other for other in others) else ""
@@ -285,10 +294,13 @@ def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:
     """Average the block interval, and the messages and kB per block, over the runs that committed something."""
     runs = [row.numbers for row in rows if row.ok and row.numbers.get("consensus.committed_blocks")]
     interval, blocks = "consensus.block_interval_ms.mean", "consensus.committed_blocks"
+    # Rows of 1.1.0 or earlier have only the totals.
     costs = {
         "block_interval_ms": [run[interval] for run in runs if interval in run],
-        "messages_per_block": [run["network.messages"] / run[blocks] for run in runs],
-        "kb_per_block": [run["network.bytes"] / 1e3 / run[blocks] for run in runs],
+        "messages_per_block": [
+            run.get("running.messages_per_block", run["network.messages"] / run[blocks]) for run in runs
+        ],
+        "kb_per_block": [run.get("running.bytes_per_block", run["network.bytes"] / run[blocks]) / 1e3 for run in runs],
     }
     return {name: fmean(values) for name, values in costs.items() if values}
 

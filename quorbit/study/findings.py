@@ -214,9 +214,11 @@ class Findings(Measure, frozen=True, kw_only=True):
     """A hash of the scenarios and metrics. Stored studies with different hashes are different studies, not reruns."""
     runs: str = ""
     """A hash of the study's runs, also stored in the metadata of `runs.parquet`. Empty in studies of release 0.1.0."""
+    losses: dict[str, Measure] = {}
+    """The stale blocks and wrong votes that tables show beside the times of a chain with forks, by heading."""
 
     def __post_init__(self) -> None:
-        for measure in (self, *self.columns.values(), *filter(None, [self.x])):
+        for measure in (self, *self.columns.values(), *self.losses.values(), *filter(None, [self.x])):
             Metric(measure.metric)
             if measure.points.keys() != self.design.variants.keys():
                 raise ValueError("each metric must have the variants of the design")
@@ -309,5 +311,5 @@ class Findings(Measure, frozen=True, kw_only=True):
 
     def to_dict(self) -> dict[str, Any]:
         found: dict[str, Any] = msgspec.to_builtins(self)
-        optional = ("columns", "aliases", "capacities", "changes", "sensitivity", "assumptions")
+        optional = ("columns", "aliases", "capacities", "changes", "sensitivity", "assumptions", "losses")
         return {key: value for key, value in found.items() if value or key not in optional}

@@ -20,6 +20,7 @@ from quorbit.study.metrics.direction import Term, derive_direction, split_direct
 from quorbit.study.metrics.labels import label_metric
 
 PREDICTED: Final = {
+    "running.finality_ms.p50": "bound.median_ms",
     "consensus.finality_ms.p50": "bound.median_ms",
     "consensus.finality_ms.mean": "bound.finality_ms",
     "consensus.fork_rate.value": "bound.fork_rate.predicted",
@@ -27,6 +28,7 @@ PREDICTED: Final = {
     "consensus.byzantine_revenue_total.value": "consensus.byzantine_revenue_total.predicted",
 }
 """For each metric with a theoretical value, the result key that holds that value."""
+RUNNING_FINALITY: Final = "running.finality_ms.p50"
 USUAL: Final = (".p50", ".value")
 """Suffixes of the statistics that are suggested first when a user names a metric without a statistic."""
 SUCCESS: Final = "success_rate"

@@ -117,7 +117,7 @@ def _tabulate_variants(findings: Findings) -> list[Table]:
     series = design.groups()
     dense = len(design.variants) >= DENSE * len(series) * len(design.axis.levels)
     if design.others and dense and len(shown) <= len(series) <= MOST_COLUMNS:
-        return [_tabulate_series(findings, name, measure) for name, measure in shown.items()]
+        return [_tabulate_series(findings, name, measure) for name, measure in (shown | findings.losses).items()]
     factors = [design.main, *design.others] if not design.axis.numeric else [*design.others, design.main]
     rows = findings.level_order
     if design.axis.numeric:
@@ -126,7 +126,7 @@ def _tabulate_variants(findings: Findings) -> list[Table]:
         names = sorted(
             design.variants, key=lambda name: (rows.index(design.variants[name][design.main]), design.variants[name])
         )
-    columns = dict(_format_values(findings, name, measure) for name, measure in shown.items())
+    columns = dict(_format_values(findings, name, measure) for name, measure in (shown | findings.losses).items())
     if len(shown) == 1 and not findings.shown_columns and not design.others:
         columns |= _format_details(findings)
     header = [*(design.factors[index].label.text for index in factors), *columns]

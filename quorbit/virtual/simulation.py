@@ -236,7 +236,7 @@ def _build_engine_report(monitor: _Monitor, partial: bool, engine: Mapping[str, 
         work=[host.processor.work(reached_ns) for host in hosts],
         receiver_down=sum(host.receiver_down for host in hosts),
         carried=collect_network_usage(machine, reached_ns),
-        effects=fault_effects(setup.world, affected, [host.crashes_ns for host in hosts]),
+        effects=fault_effects(setup.world, affected, [host.crashes_ns for host in hosts], reached_ns),
         warnings=[_memory_warning(monitor, reached_ns)] if full else [],
         more={**engine, "out_of_memory": full or None},
     )

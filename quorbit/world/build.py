@@ -14,7 +14,7 @@ import numpy as np
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.membership import Membership
-from quorbit.network.arrays import SECOND_NS, UNREACHABLE, IntArray
+from quorbit.network.arrays import NEVER_NS, SECOND_NS, UNREACHABLE, IntArray
 from quorbit.network.delay_map import Among, DelayMap, Outage
 from quorbit.network.model import NetworkModel
 from quorbit.network.routes.contacts import contacts_cut
@@ -212,16 +212,17 @@ class World:
     def _examples(self) -> Sequence[str]:
         return self.plan.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
 
-    def outage_effect(self, number: int) -> int | None:
+    def outage_effect(self, number: int, until_ns: int = NEVER_NS) -> int | None:
         """Measure the effect of the outage `scenario.fault[number]`, as the number of routes that it cuts or changes.
 
         In a store-and-forward network, the result counts interrupted contacts (periods in which a link is up) instead.
         It is None if the outage targets only inter-satellite links that do not exist at the time.
         """
-        if not self.episodes[number]:  # the fault's condition never held
+        begun = [each for each in self.episodes[number] if each.window.begin_ns <= until_ns]
+        if not begun:  # the fault's condition never held, or the run was stopped before
             return 0
         if (contacts := self.network.contacts) is not None:
-            return contacts_cut(contacts(self.network.duration_ns), [outage_in(each) for each in self.episodes[number]])
+            return contacts_cut(contacts(self.network.duration_ns), [outage_in(each) for each in begun])
         replicas = len(self.hosts)
         # Count at the start of the outage. If no route is affected then, sample later times until one is.
         struck = self.whole_plan.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))

@@ -71,15 +71,18 @@ def windows_down(crashes: Iterable[tuple[int, Window]]) -> list[tuple[int, int |
     return [(int(begin_ns), None if end_ns == math.inf else int(end_ns)) for begin_ns, end_ns in found]
 
 
-def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequence[Sequence[int]]) -> list[FaultEffect]:
-    """Count the effect of every fault, in the scenario's order.
+def fault_effects(
+    world: World, affected: Mapping[int, int], crashes_ns: Sequence[Sequence[int]], until_ns: int
+) -> list[FaultEffect]:
+    """Count the effect of every fault in a run that ended at `until_ns`, in the scenario's order.
 
     `affected` maps a fault's index to its number of affected messages or Byzantine actions. `crashes_ns` has the times
     at which each replica's node crashed.
     """
     alone, down = Counter[int](), set[int]()
     for crashes, at_ns in zip(crashes_of(world), crashes_ns, strict=False):
-        alone += count_unshared_crashes(crashes, at_ns)
+        begun = [(number, window) for number, window in crashes if window.begin_ns <= until_ns]
+        alone += count_unshared_crashes(begun, at_ns)
         first_ns = min(at_ns, default=math.inf)
         down.update(number for number, window in crashes if first_ns <= window.begin_ns)
 
@@ -89,9 +92,9 @@ def fault_effects(world: World, affected: Mapping[int, int], crashes_ns: Sequenc
             return 0
         if kind.stops_nodes:
             return alone[number] if number in down else None
-        return world.outage_effect(number) if kind.harms == "places" else affected.get(number, 0)
+        return world.outage_effect(number, until_ns) if kind.harms == "places" else affected.get(number, 0)
 
-    end_ns = seconds(world.scenario.duration_s)
+    end_ns = min(until_ns, seconds(world.scenario.duration_s))
     counts = [effect(number, fault) for number, fault in enumerate(world.scenario.fault)]
     return [
         FaultEffect(

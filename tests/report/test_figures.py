@@ -145,7 +145,7 @@ def test_propagation_is_that_of_the_result_and_not_faster_than_light() -> None:
     figure, spread = run_of("demo").plot.propagation(), run_of("demo").propagation
     for share, summary in ((0.5, spread.t50_ms), (0.9, spread.t90_ms), (1.0, spread.t100_ms)):
         assert summary is not None
-        assert reaches(figure, "measured", share) == pytest.approx(summary.p50, abs=1e-5)
+        assert reaches(figure, "this run", share) == pytest.approx(summary.p50, abs=1e-5)
         assert reaches(figure, "propagation delay only", share) < summary.p50
 
 

@@ -66,7 +66,7 @@ def test_what_strikes_a_place_strikes_its_clients() -> None:
 def test_an_outage_of_a_clients_station_has_an_effect() -> None:
     """Nobody else is there, so only pairs with that client are counted: one with each replica."""
     scenario = orbit(fault=[{"kind": "outage", "target": "gs/quito", "window_s": [10, 20]}])
-    (effect,) = fault_effects(build_world(scenario), {}, [])
+    (effect,) = fault_effects(build_world(scenario), {}, [], round(scenario.duration_s * 1e9))
     assert effect.count == 4
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 from matplotlib.ticker import PercentFormatter
 
+from quorbit.measure.running_chain import final_after
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.report.figures.block_times import block_times, times_to_reach_shares
@@ -28,6 +29,7 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import format_axis_ticks, set_time_range, with_unit
 from quorbit.report.number_format import time_text
 from quorbit.report.replay import can_recompute_routes
+from quorbit.report.run_tables import IN_FLIGHT, MOST
 from quorbit.scenario.name_lookup import place_of
 from quorbit.time_units import unit_of
 
@@ -67,7 +69,9 @@ def finality(result: Result, width_in: float = HALF_IN) -> Figure:
     ]
     if least is not None:
         lines.append(_draw_cdf(axes, least, "lower bound", color=DIM, linewidth=1.2, linestyle=DASHES))
-    _label_percent_axes(axes, "Blocks final (%), by replica", with_unit(axes.xaxis, unit, "Time since proposal"))
+    state = "final" if result.running.depth is None else f"{result.running.depth:,} deep"
+    scope = "after the first epoch" if result.running.warm_up_s else "by replica"
+    _label_percent_axes(axes, f"Blocks {state} (%), {scope}", with_unit(axes.xaxis, unit, "Time since proposal"))
     label_lines(axes, lines)
     return figure
 
@@ -95,7 +99,7 @@ def finality_curves(result: Result) -> dict[str, FloatArray]:
     # Only final blocks are included. A commit that never happened has an infinite time. "last" is omitted if no block
     # was committed by every replica.
     finality_ns = result.blocks["finality_ns"].to_numpy()
-    final = ~np.isnan(finality_ns.astype(np.float64))
+    final = final_after(result.blocks, result.running.warm_up_s)
     times = block_times(result)
     first, last = times_to_reach_shares(times.committed_ms[final], times.base[final], np.array([0.0, 1.0])).T
     curves = {"first": first, "median": finality_ns[final] / MS}
@@ -110,7 +114,7 @@ def finality_curves(result: Result) -> dict[str, FloatArray]:
 
 
 def finality_summary(result: Result) -> str:
-    took, bound = result.consensus.finality_ms, result.bound.finality_ms
+    took, bound = result.running.finality_ms, result.bound.finality_ms
     assert took is not None
     least = "" if bound is None else f"; the lower bound is {time_text(bound)} on average"
     return (
@@ -137,7 +141,7 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
     for colour, (place, curve) in zip((HELD, VOTE, OTHER), curves.items(), strict=False):
         share, low, median, high = np.vstack((curve[:1] * [0, 1, 0, 1], curve)).T / [[1], [scale], [scale], [scale]]
         axes.fill_betweenx(share, low, high, step="pre", color=colour, alpha=0.2, lw=0)
-        name = place if len(curves) > 1 else "measured"
+        name = place if len(curves) > 1 else _name_sample(result, share[-1])
         lines += axes.plot(median, share, drawstyle="steps-post", color=colour, lw=1.8, label=name)
         if place in light:
             share, way = np.vstack(([0, 0], light[place][:, [0, 2]])).T
@@ -149,6 +153,15 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
     _label_percent_axes(axes, "Replicas reached (%)", f"Time since proposal ({unit.name})")
     label_lines(axes, lines)
     return figure
+
+
+def _name_sample(result: Result, share: float) -> str:
+    """Return the label of a curve that ends at `share` of the replicas. It says so if many blocks are left out."""
+    times = block_times(result)
+    count = int(np.isfinite(times_to_reach_shares(times.held_ms, times.base, np.array([share]))).sum())
+    return (
+        f"{count:,} of {len(result.blocks):,} blocks" if count + IN_FLIGHT < MOST * len(result.blocks) else "this run"
+    )
 
 
 def propagation_curves(result: Result) -> dict[str, FloatArray]:
@@ -202,14 +215,17 @@ def _percentiles_over_blocks(times_ms: FloatArray, base: BoolArray) -> FloatArra
     Each row is (fraction, 5th percentile, median, 95th percentile). `times_ms[block, replica]` has the arrival times,
     and the mask `base` selects those that count.
     """
-    # Blocks that never reached a fraction are ignored. A fraction that most blocks never reached gets no row.
+    # A fraction that most blocks never reached gets no row. All rows are of the same blocks, namely those that reached
+    # the last row's fraction: otherwise the curve would run backwards where slow blocks drop out.
     steps = evenly_spaced_indices(int(base.sum(axis=1).max(initial=1)), MOST_STEPS)
     shares = (np.array(steps) + 1) / (steps[-1] + 1)
-    reached = np.sort(times_to_reach_shares(times_ms, base, shares), axis=0)
-    count = np.isfinite(reached).sum(axis=0)
-    usual = 2 * count >= max(1, len(reached))
-    rank = np.ceil(np.array([[0.05], [0.5], [0.95]]) * count[usual]).astype(np.int64) - 1
-    return np.vstack((shares[usual], np.take_along_axis(reached[:, usual], rank, axis=0))).T
+    reached = times_to_reach_shares(times_ms, base, shares)
+    usual = 2 * np.isfinite(reached).sum(axis=0) >= max(1, len(reached))
+    if not usual.any():
+        return np.zeros((0, 4))
+    reached = reached[:, usual]
+    complete = reached[np.isfinite(reached[:, -1])]
+    return np.vstack((shares[usual], np.quantile(complete, [0.05, 0.5, 0.95], axis=0, method="inverted_cdf"))).T
 
 
 def propagation_summary(result: Result) -> str:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
-from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import (
     DIM,
     FINAL,
@@ -25,7 +24,7 @@ from quorbit.report.figures.canvas import (
     shorten_labels,
     styled,
 )  # fmt: skip
-from quorbit.report.figures.message_log import MessageLog, message_log
+from quorbit.report.figures.message_log import MessageLog, ends_on_receipt, message_log
 from quorbit.report.figures.scales import format_axis_ticks
 from quorbit.report.number_format import time_text
 from quorbit.time_units import TimeUnit, clock_unit, unit_of
@@ -83,7 +82,7 @@ def messages(result: Result, width_in: float = FULL_IN, block: int | None = None
 
 def default_block(result: Result, log: MessageLog) -> int:
     """Return the index in `log` of the block with the median latency, or of the slowest if the run failed."""
-    took_ms = log.end_ms if is_mined(result) else _median_ms(log)
+    took_ms = log.end_ms if ends_on_receipt(result) else _median_ms(log)
     if not result.ok:
         return int(np.where(np.isfinite(took_ms), took_ms, -1.0).argmax())
     done = np.flatnonzero(np.isfinite(took_ms))

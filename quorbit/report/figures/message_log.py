@@ -109,6 +109,11 @@ def message_log(result: Result) -> MessageLog:
     )
 
 
+def ends_on_receipt(result: Result) -> bool:
+    """Return True if a diagram shows only how its block spread, because finality comes many blocks later."""
+    return is_mined(result) or result.consensus.heads is not None
+
+
 def _slots(replicas: IntArray, of: IntArray) -> IntArray:
     place = np.searchsorted(replicas, of)
     return np.where(np.isin(of, replicas), place, len(replicas))
@@ -128,7 +133,7 @@ def _block_timings(
     if result.epochs is not None and len(rows):
         slots = (slots[:, :, None] == result.voters[rows[0]]).argmax(axis=2)  # the seat of each replica
     held_ms, final_ms = (each[rows[:, None], slots] for each in (times.held_ms, times.committed_ms))
-    done_ms = held_ms if is_mined(result) else final_ms
+    done_ms = held_ms if ends_on_receipt(result) else final_ms
     last_ms = np.where(np.isfinite(done_ms), done_ms, 0.0).max(axis=1, initial=0.0)
     # If no block became final, derive the typical time from the reception times.
     known_ms = last_ms[last_ms > 0] if last_ms.any() else MAX_DURATION_FACTOR * held_ms[np.isfinite(held_ms)]

@@ -61,8 +61,8 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
     ),
     "propagation": FigureEntry(
         "Propagation",
-        "The share of replicas that have received a block within a given time. The line is the median over all "
-        "blocks, and the band covers the middle 90 %.",
+        "The share of replicas that have received a block within a given time. The line is the median over the "
+        "blocks that got as far as its end, and the band covers the middle 90 %.",
         propagation,
         lambda result: result.propagation.t50_ms is not None,
         propagation_summary,

@@ -42,14 +42,17 @@ function between(knots, value, known, wanted) {
 
 const piecesOf = ({ knots }, first) => knots.slice(1).map((knot, index) => [knots[index], knot]).filter((_, index) => index % 2 === first);
 const gapsOf = (axis) => piecesOf(axis, 1);
+// The end of the piece that contains a time. Each piece has its own unit: a block spreads in ms, and is final in minutes.
+const pieceEndMs = (axis, ms) => axis.knots.slice(1).find(([end_ms]) => ms <= end_ms)?.[0] ?? axis.end_ms;
 
 // Return round tick times with their positions and labels, in descending order, with ticks on both sides of each gap.
 function ticksOf(axis) {
-  const [unit_ms, unit] = unitOf(axis.end_ms), ticks = [], pieces = piecesOf(axis, 0);
-  const shown = pieces.reduce((sum, [[from], [to]]) => sum + to - from, 0) / unit_ms;
-  const power = 10 ** Math.floor(Math.log10(shown * APART));
-  const step = [1, 2, 5, 10].map((digit) => digit * power).find((each) => each >= shown * APART);
+  const ticks = [], pieces = piecesOf(axis, 0);
+  const shown_ms = pieces.reduce((sum, [[from], [to]]) => sum + to - from, 0);
   for (const [[from_ms], [to_ms]] of pieces.reverse()) {
+    const [unit_ms, unit] = unitOf(to_ms), least = (shown_ms / unit_ms) * APART;
+    const power = 10 ** Math.floor(Math.log10(least));
+    const step = [1, 2, 5, 10].map((digit) => digit * power).find((each) => each >= least);
     const here = multiples(from_ms / unit_ms, to_ms / unit_ms, step).reverse();
     for (const value of here) {
       const place = placeOf(axis, value * unit_ms), before = ticks[ticks.length - 1]?.place ?? 1 + APART;

@@ -60,7 +60,7 @@ function coverage(times_ms, axis) {
 function describeMoment(scene, life, now_ms) {
   const passed = (times_ms) => times_ms.reduce((count, time) => count + (time <= now_ms), 0);
   const held = passed(life.held_ms), committed = passed(life.committed_ms);
-  say("moment", ["b", lasting(now_ms, life.axis.end_ms)], " after its proposal", ["br", ""],
+  say("moment", ["b", lasting(now_ms, pieceEndMs(life.axis, now_ms))], " after its proposal", ["br", ""],
     "Received by ", ["b", counted(held), "held"], ` of ${counted(scene.seats)} · committed by `,
     ["b", counted(committed), "committed"]);
 }

@@ -215,7 +215,7 @@ class View {
     if (inBlock) describeMoment(scene, life, this.block_ms);
     else describeRun(scene, at_s);
     $("block-time").value = placeOf(life.axis, this.block_ms);
-    $("block-time").setAttribute("aria-valuetext", lasting(this.block_ms, life.axis.end_ms));
+    $("block-time").setAttribute("aria-valuetext", lasting(this.block_ms, pieceEndMs(life.axis, this.block_ms)));
     $("run-time").value = at_s;
     $("run-time").setAttribute("aria-valuetext", inBlock ? `block ${scene.height[life.block]}` : sinceStart(scene, at_s, 1));
     placeLabels(this.#labels, this.globe, this.#km);

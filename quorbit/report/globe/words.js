@@ -10,7 +10,7 @@ function unitOf(ms) {
   return TIME_UNITS.filter(([least_ms]) => least_ms <= Math.max(ms, 1)).pop()[1];
 }
 
-// Format a time. If `longest_ms` is ten minutes or more, use its unit, so that the unit stays fixed during playback.
+// Format a time. If `longest_ms` is ten minutes or more, use its unit, so that the unit rarely changes during playback.
 function lasting(ms, longest_ms = ms) {
   const [unit_ms, name] = unitOf(longest_ms >= 600_000 ? longest_ms : ms);
   const digits = unit_ms === 1 && ms >= 100 ? counted(ms) : (ms / unit_ms).toFixed(unit_ms > 60_000 ? 2 : 1);

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from quorbit.example_menu import Example, chain_names
-from quorbit.scenario.chains import expand_chain, keys_replaced_by_chain
+from quorbit.scenario.chains import expand_chain, keys_replaced_by_chain, preset_name_of
 from quorbit.scenario.constellations import expand_constellation
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.overrides import Setting, apply_override
@@ -153,9 +153,8 @@ class Layers:
 
 def find_preset(tables: Mapping[str, Any]) -> dict[str, Any]:
     """Return the preset that a scenario's `[real_chain]` names, or an empty table."""
-    name = value_at(tables, ("real_chain", "name"))
-    presets = (Example(each).tables for each in chain_names() if name)
-    return next((each for each in presets if table_at(each, "real_chain")["name"] == name), {})
+    name = preset_name_of(value_at(tables, ("real_chain", "name")))
+    return Example(name).tables if name else {}
 
 
 def keys_of_preset(tables: Mapping[str, Any]) -> set[KeyPath]:

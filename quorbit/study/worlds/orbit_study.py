@@ -18,6 +18,7 @@ from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design import join_words
 from quorbit.study.findings import Caveat
+from quorbit.study.metric import RUNNING_FINALITY
 from quorbit.study.sentences.orbit_verdict import (
     COUNTED_STALE,
     FILED,
@@ -104,7 +105,7 @@ def _choose_metrics(scenario: Scenario) -> tuple[str, ...]:
         is_predicted = any(table.name for table in scenario.committee) and not scenario.active_faults
         return (PROPAGATION, PREDICTED_STALE if is_predicted else COUNTED_STALE, FINALITY)
     if isinstance(facts.shape, Checkpoints):
-        return (PROPAGATION, COUNTED_STALE, WRONG_VOTES, FINALITY)
+        return (PROPAGATION, COUNTED_STALE, WRONG_VOTES, RUNNING_FINALITY)
     return (FINALITY, PROPAGATION, COUNTED_STALE)
 
 
@@ -126,5 +127,5 @@ def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
             f" {100 * STILL_BIAS:g} % too fast; --set network.update_interval_s=1 lets them move."
         )
         yield Caveat(STILL, [], "", text, marked=False)
-    if scenario.real_chain is not None and scenario.real_chain.validation:
-        yield Caveat("model", [], "", " ".join(scenario.real_chain.validation.split()), marked=False)
+    if scenario.real_chain is not None and (text := scenario.real_chain.validation_for(scenario.consensus.protocol)):
+        yield Caveat("model", [], "", text, marked=False)
