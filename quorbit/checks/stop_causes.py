@@ -130,6 +130,8 @@ def _absent(setup: Setup, voters: Sequence[int], at_ns: int) -> set[int]:
     gone |= {host for host in voters for begin, end in setup.down[host] if begin <= at_ns < (end or NEVER_NS)}
     if setup.facts.reverts or setup.world.network.contacts is not None:  # these need no route at any one time
         return gone
+    if setup.scenario.network.loss == 1:
+        return set(voters)
     joined = setup.world.whole_plan.at(at_ns).reachable[np.ix_(voters, voters)] & ~np.isin(voters, list(gone))
     for episode in partitions_at(setup, at_ns):
         side = np.isin(voters, list(episode.target.replicas))
