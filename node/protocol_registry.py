@@ -281,7 +281,23 @@ def _fault_in_messages(messages: object) -> str | None:
         msgspec.msgpack.Decoder(Union[kinds])  # noqa: UP007 - of types that are only known now
     except TypeError as error:
         return f"indistinguishable on the wire: {_describe_error(error)}"
+    for kind in kinds:
+        if (field := _reserved_field(kind)) is not None:
+            return f"not usable: Message itself defines {field!r}, so rename that field of {kind.__name__}"
     return None
+
+
+def _reserved_field(kind: type[Message]) -> str | None:
+    """Return the name of a field that hides something which the host needs of every message."""
+    types = {field.name: field.type for field in msgspec.structs.fields(kind)}
+    try:
+        msgspec.convert(bytes(64), types["signature"])
+    except msgspec.ValidationError:
+        return "signature"
+    methods = ["statement", "evidence", "proposes"]
+    if kind.evidence is Message.evidence:
+        methods.append("certificates")
+    return next((name for name in methods if name in types), None)
 
 
 _DECLARED: dict[str, Callable[[object], str | None]] = {

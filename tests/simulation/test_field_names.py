@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import ScenarioError, make_scenario, simulate
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import Broadcast, Message
@@ -66,3 +66,17 @@ def test_attackers_cope_with_such_fields(behaviour):
         result = run(protocol, fault=[{"kind": "byzantine", "target": "replica/3", "behaviour": behaviour}])
         assert result.consensus.committed_blocks
         assert not result.safety.violations
+
+
+@pytest.mark.parametrize("name", ["signature", "statement", "evidence", "proposes", "certificates"])
+def test_a_field_that_message_defines_is_named(name, monkeypatch):
+    monkeypatch.setitem(globals(), "Reserved", announcing([name], int, 7))
+    with pytest.raises(ScenarioError, match=f"defines '{name}', so rename that field of Note"):
+        run("Reserved")
+
+
+Signed = announcing(["signature"], bytes | None, b"")
+
+
+def test_a_message_may_declare_its_signature_again():
+    assert run("Signed").ok
