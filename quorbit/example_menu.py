@@ -74,6 +74,13 @@ def _find_example_names() -> tuple[str, ...]:
 
 
 @cache
+def example_titled(title: str) -> Example | None:
+    line = f'\ntitle = "{title}"\n'
+    candidates = map(Example, example_names() if title else ())
+    return next((each for each in candidates if line in each.file.read_text(encoding="utf-8")), None)
+
+
+@cache
 def chain_names() -> tuple[str, ...]:
     """Return the names of the examples that stand for a real chain, and that the key `chain` takes."""
     texts = {file.stem: file.read_text(encoding="utf-8") for file in FOLDER.glob("*.toml")}

@@ -14,6 +14,14 @@ from quorbit.scenario.quantities import Choice, MicrosecondsOrZero
 from quorbit.scenario.unused import needs
 
 
+def _supplies_a_time(table: Any, used: Any) -> bool:
+    times = preset_times(table.preset, used.scenario.compute.verification)
+    return any(getattr(table, key) == time_us for key, time_us in times.items())
+
+
+_UNSET_TIME: Final = Needs(_supplies_a_time, "on times that its table gives; delete sign_us and the other times")
+
+
 class Compute(Table):
     """Processing time of replicas, in virtual time. Each replica's CPU handles one message at a time."""
 
@@ -23,7 +31,10 @@ class Compute(Table):
     """Kind of signatures. ed25519: real signatures are made and verified. modelled: only their size and processing time
     are simulated."""
     preset: Annotated[
-        Annotated[Literal["server", "radiation_hardened"], Choice()] | None, Label("Processor"), Varied("Processors")
+        Annotated[Literal["server", "radiation_hardened"], Choice()] | None,
+        Label("Processor"),
+        Varied("Processors"),
+        _UNSET_TIME,
     ] = None
     """Processor that supplies the defaults of all keys below. The times are for Ed25519, and for BLS12-381
     where verification is aggregate. The times of a server are measured. The times of a radiation-hardened processor are
@@ -66,7 +77,9 @@ class Compute(Table):
 
 
 class _GroupPreset(Table):
-    preset: Annotated[Annotated[Literal["server", "radiation_hardened"], Choice()] | None, Label("Processor")] = None
+    preset: Annotated[
+        Annotated[Literal["server", "radiation_hardened"], Choice()] | None, Label("Processor"), _UNSET_TIME
+    ] = None
     """Processor that supplies the defaults of all keys below. When left out, `[compute]` supplies them."""
 
 

@@ -18,7 +18,7 @@ from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
 from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import read_text
-from quorbit.node.protocol_registry import BUILT_IN
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
 from quorbit.scenario.chains import advice_on_name, join_hosts_to_satellites
@@ -27,7 +27,6 @@ from quorbit.scenario.checks.protocol import (
     convert_integer_parameters,
     fill_in_code_folders,
     try_load_protocol,
-    try_read_pace,
 )
 from quorbit.scenario.cities import cities_among, expand_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
@@ -40,12 +39,12 @@ from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.merge.conflicts import PROTOCOL, settle_conflicts
-from quorbit.scenario.merge.layers import Layers, name_shells, tables_at, value_at
+from quorbit.scenario.merge.layers import Layers, name_shells, table_at, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
-from quorbit.scenario.merge.protocol_swap import adapt_to_protocol
+from quorbit.scenario.merge.protocol_swap import adapt_to_protocol, read_shared_pace
 from quorbit.scenario.merge.stored_layer import is_stored, remove_filled_in
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
-from quorbit.scenario.models import DEFAULT_START, Scenario
+from quorbit.scenario.models import DEFAULT_START, Consensus, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
 from quorbit.scenario.overrides import Setting, settings_of
@@ -53,7 +52,7 @@ from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
-from quorbit.scenario.unused.keys import SHORTHANDS
+from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys
 
 _ELEMENT_SET = re.compile(r"^1 [0-9A-Z ]{5}[A-Z ] .{60}$", re.MULTILINE)
 """Matches the first line of a two-line element set (TLE)."""
@@ -160,6 +159,7 @@ def _build(
     stored_stations = tables.get("ground_station") if is_stored(tables) else None
     layers = _merge(tables, folder, settings, sources)
     placed = layers.overrides
+    copied = copied_keys(tables, placed)
     station_tables = len(stations) if _is_list(stations := stored_stations or tables.get("ground_station")) else 0
     shells = name_shells(tables)
     expand_all_shells([*tables_at(tables, "committee"), *tables_at(tables, "follower")], shells)
@@ -210,7 +210,7 @@ def _build(
         raise sources.error(mistakes, layers.problems)
     draft._sources = replace(sources, warnings=(*sources.warnings, *reader.warnings))
     draft._duration_blocks = duration_blocks
-    draft._excused = handed_over
+    draft._excused = handed_over | copied
     return draft
 
 
@@ -486,15 +486,17 @@ def convert_duration(tables: dict[str, object], protocol: type[Replica] | None) 
 
     An invalid number or protocol parameter is left in place for other checks to report.
     """
-    blocks, consensus = tables.get(_BLOCKS), tables.get("consensus")
+    blocks = tables.get(_BLOCKS)
     if isinstance(blocks, bool) or not isinstance(blocks, int | float) or not 1 <= blocks <= 1e12 or blocks % 1:
         return
     if "duration_s" in tables:
         yield Mistake((_BLOCKS,), "takes the place of duration_s; give one", blocks)
         return
+    if table_at(tables, "consensus").keys().isdisjoint({"protocol", "command"}):
+        protocol = load_protocol(Consensus.model_construct().protocol)
     if protocol is None:
         return
-    if (pace := try_read_pace(consensus, protocol)) is None:
+    if (pace := read_shared_pace(tables, protocol)) is None:
         return
     key = pace.key
     duration_s = blocks * pace.interval_s

@@ -1,5 +1,6 @@
 """The protocol parameters that hold for all replicas, in whichever table they were written."""
 
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from quorbit.scenario.models import Scenario
@@ -24,5 +25,9 @@ def keys_of_parameter(scenario: Scenario, name: str) -> list[str]:
 
 
 def _in_every_table(scenario: Scenario) -> dict[str, Any]:
-    first, *others = [table.parameters or {} for table in scenario.committee] or [{}]
+    return common_values([table.parameters or {} for table in scenario.committee])
+
+
+def common_values(tables: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    first, *others = tables or [{}]
     return {name: value for name, value in first.items() if all((name, value) in own.items() for own in others)}

@@ -123,3 +123,25 @@ def test_a_study_says_whether_its_protocols_have_the_same_pace():
     assert notes(*same.removesuffix(".").partition("--set ")[2].split()) == []
     differ = "The paces differ (between blocks, 5 s for Tendermint; no wait for HotStuff)."
     assert notes("consensus.parameters.block_interval_ms=0") == [differ]
+
+
+@pytest.mark.parametrize("shared", [{}, {"block_interval_ms": 100}])
+def test_a_duration_in_blocks_follows_a_pace_that_every_table_sets(shared):
+    table = {"on": "laboratory", "count": 4, "parameters": {"block_interval_ms": 500}}
+    keys = {"committee": [table], "consensus": {"protocol": "pbft", "parameters": shared}, "duration_blocks": 10}
+    assert make_scenario(LABORATORY | keys).duration_s == 5
+
+
+def test_a_duration_in_blocks_works_with_the_default_protocol():
+    keys = {"consensus": {"parameters": {"block_interval_ms": 100}}, "duration_blocks": 10}
+    assert make_scenario(LABORATORY | keys).duration_s == 1
+    with pytest.raises(ScenarioError, match="needs a block interval"):
+        make_scenario(LABORATORY | {"duration_blocks": 10})
+
+
+@pytest.mark.parametrize("change", ["parameters.block_interval_ms=30000", "protocol=longest_chain", "delta_ms=9000"])
+def test_the_times_of_a_swapped_preset_still_follow_once_it_is_stored(tmp_path, change):
+    swap = ["committee.0.count=4", "consensus.protocol=hotstuff"]
+    direct = load_scenario("cosmos_hub", [*swap, f"consensus.{change}"])
+    again = load_scenario(stored(load_scenario("cosmos_hub", swap), tmp_path), [f"consensus.{change}"])
+    assert (again.duration_s, again.consensus) == (direct.duration_s, direct.consensus)

@@ -60,6 +60,19 @@ def test_a_stored_scenario_warns_of_no_default(tmp_path, settings):
     assert told(file) == told("cardano", *settings)
 
 
+def test_a_copied_example_warns_only_of_the_users_changes():
+    tables = Example("big_blocks_starlink").tables
+    tables["network"]["shreds"]["data"] = 8
+    assert list(unused_keys(make_scenario(tables))) == [("network", "shreds", "data")]
+
+
+def test_a_processor_that_is_written_into_a_stored_scenario_is_named():
+    tables = tomllib.loads(load_scenario("smoke", ["compute.preset=server"]).toml())
+    assert not unused_keys(make_scenario(tables))
+    tables["compute"]["preset"] = "radiation_hardened"
+    assert list(unused_keys(make_scenario(tables))) == [("compute", "preset")]
+
+
 FOR_OTHER_COMMANDS = {
     "big_blocks_starlink": ("network", "shreds"),  # for the comparison in its comment
     "claims/data": ("ground_station",),  # for quorbit sky
@@ -70,10 +83,12 @@ FOR_OTHER_COMMANDS = {
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", [name for name in example_names() if name != "starlink_elements"])
-def test_no_example_warns_and_a_copy_only_of_keys_for_other_commands(name):
+def test_no_example_warns_and_a_renamed_copy_only_of_keys_for_other_commands(name):
     assert not told(name)
     file = Example(name).file
-    copy = make_scenario(tomllib.loads(file.read_text("utf-8")), folder=file.parent)
+    tables = Example(name).tables
+    assert not unused_keys(make_scenario(tables, folder=file.parent))
+    copy = make_scenario(tables | {"title": "Mine"}, folder=file.parent)
     spare = [path for start, path in FOR_OTHER_COMMANDS.items() if name.startswith(start)]
     assert not [path for path in unused_keys(copy) if path[:1] not in spare and path[:2] not in spare]
 

@@ -12,14 +12,16 @@ from quorbit.consensus.replica import Replica
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, PARAMETERS, try_read_pace
 from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
-from quorbit.scenario.merge.layers import FILE, Layers, table_at, tables_at
+from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Consensus
+from quorbit.scenario.shared_parameters import common_values
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.time_units import format_duration
 
 _PROGRAM: Final = "the program"
 _TIMEOUT: Final = ("consensus", "timeout_ms")
+_DURATION: Final = ("duration_s",)
 
 
 class _Leftover(NamedTuple):
@@ -48,15 +50,25 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica]) -> None:
     for each in own:
         if each is not carried and each.interval_s != 0:
             _report(layers, each)
-    if (pace := try_read_pace(layers.tables["consensus"], protocol)) is None:
+    if (pace := read_shared_pace(layers.tables, protocol)) is None:
         return
-    if _name_in(layers.consensus_by_rank[0]) == _name_in(layers.tables["consensus"]):
+    was_swapped = _undo_stored_swap(layers)
+    if not was_swapped and _name_in(layers.consensus_by_rank[0]) == _name_in(layers.tables["consensus"]):
         _scale_with_pace(layers, protocol, pace)
         return
     if layers.rank(("real_chain", "validation")) < _swap_rank(layers):  # it is about another protocol
         layers.drop(("real_chain", "validation"))
     _extend_timeout(layers, protocol, pace)
     _fit_duration(layers, pace)
+
+
+def read_shared_pace(tables: Mapping[str, Any], protocol: type[Replica]) -> Pace | None:
+    """Return the pace that `[consensus]` sets, or every `[[committee]]` table alike. None if a value is invalid."""
+    consensus = table_at(tables, "consensus")
+    if try_read_pace(consensus, protocol) is None:
+        return None
+    own = common_values([table_at(table, "parameters") for table in tables_at(tables, "committee")])
+    return try_read_pace(consensus | {"parameters": table_at(consensus, "parameters") | own}, protocol)
 
 
 def advise_no_pace(keys: Iterable[str]) -> str:
@@ -160,13 +172,39 @@ def _scale_with_pace(layers: Layers, protocol: type[Replica], pace: Pace) -> Non
                 layers.get(PARAMETERS)[key] = _rounded(layers.get(path) * pace.interval_s / before.interval_s)
 
 
+def _undo_stored_swap(layers: Layers) -> bool:
+    """Take back the times that a swap gave a stored preset, if overrides change its consensus. Return True if so."""
+    preset = find_preset(layers.tables)
+    stored = layers.consensus_by_rank[0]
+    if not preset or stored == layers.consensus_by_rank[-1] or _name_in(stored) == _name_in(preset["consensus"]):
+        return False
+    protocol = _load_known(_name_in(stored), in_file=True)
+    if protocol is None or (pace := try_read_pace(stored, protocol)) is None:
+        return False
+    if stored.get("timeout_ms") != _paced_timeout_ms(stored, protocol, pace):
+        return False  # the user has chosen the times
+    if layers.rank(_TIMEOUT) == FILE:
+        layers.drop(_TIMEOUT)
+    is_fitted = layers.get(_DURATION) == _rounded(pace.least_blocks * pace.interval_s)
+    if is_fitted and layers.rank(_DURATION) == FILE and "duration_s" in preset:
+        layers.tables["duration_s"] = preset["duration_s"]
+        layers.inherited.add(_DURATION)
+    return True
+
+
 def _extend_timeout(layers: Layers, protocol: type[Replica], pace: Pace) -> None:
+    consensus = layers.tables["consensus"]
+    if not layers.is_own(_TIMEOUT) and (timeout_ms := _paced_timeout_ms(consensus, protocol, pace)) is not None:
+        consensus["timeout_ms"] = timeout_ms
+
+
+def _paced_timeout_ms(consensus: Mapping[str, Any], protocol: type[Replica], pace: Pace) -> float | None:
     """Add two block intervals to the usual timeout: a leader's view can span its own wait and the next leader's."""
     facts = protocol.facts
-    if pace.interval_s and facts.timeout_deltas and not facts.timeout_follows_pace and not layers.is_own(_TIMEOUT):
-        consensus = layers.tables["consensus"]
-        usual_ms = facts.timeout_deltas * consensus.get("delta_ms", DEFAULT_DELTA_MS)
-        consensus["timeout_ms"] = _rounded(usual_ms + 2e3 * pace.interval_s)
+    if not (pace.interval_s and facts.timeout_deltas) or facts.timeout_follows_pace:
+        return None
+    usual_ms = facts.timeout_deltas * consensus.get("delta_ms", DEFAULT_DELTA_MS)
+    return _rounded(usual_ms + 2e3 * pace.interval_s)
 
 
 def _fit_duration(layers: Layers, pace: Pace) -> None:

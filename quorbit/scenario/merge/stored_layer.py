@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.base import Table
-from quorbit.scenario.checks.protocol import try_read_pace
 from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.merge.layers import find_preset, table_at, tables_at
+from quorbit.scenario.merge.protocol_swap import read_shared_pace
 from quorbit.scenario.network_keys import GroundStationTable, Network
 from quorbit.scenario.overrides import Setting
 from quorbit.scenario.workload import Workload
@@ -111,7 +111,7 @@ def _by_name(tables: Tables) -> dict[str, Tables]:
 def _restore_blocks(tables: Tables, protocol: type[Replica] | None) -> None:
     """Give the duration in blocks again, if it is that of the preset."""
     blocks = find_preset(tables).get("duration_blocks")
-    pace = None if protocol is None else try_read_pace(tables.get("consensus"), protocol)
+    pace = None if protocol is None else read_shared_pace(tables, protocol)
     if blocks and pace and tables.get("duration_s") == blocks * pace.interval_s:
         del tables["duration_s"]
         tables.setdefault("duration_blocks", blocks)

@@ -7,8 +7,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from quorbit.consensus.key_roles import Needs, list_parameters, needs_among
+from quorbit.example_menu import example_titled
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.base import Table
+from quorbit.scenario.merge.layers import value_at, walk
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.quantities import in_short
@@ -51,6 +53,15 @@ def unused_key_warnings(scenario: Scenario, *, to_run: bool = True) -> list[str]
     for path, why in unused_keys(scenario, to_run=to_run).items():
         by_reason.setdefault(why, []).append(path)
     return [f"{_subject(scenario, paths)} no effect {why}" for why, paths in by_reason.items()]
+
+
+def copied_keys(tables: Mapping[str, object], overrides: Collection[KeyPath]) -> set[KeyPath]:
+    """Return the keys that a copy of an example has left as they were. Some serve other commands than a run."""
+    original = None if "real_chain" in tables else example_titled(str(tables.get("title", "")))
+    if original is None:
+        return set()
+    same = (path for path, value in walk(original.tables) if value_at(tables, path) == value)
+    return {path for path in same if not any(path[: len(each)] == each for each in overrides)}
 
 
 def excuse(scenario: Scenario, paths: Collection[KeyPath]) -> Scenario:
