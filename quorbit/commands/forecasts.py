@@ -18,6 +18,8 @@ SETTLED_S: Final = 15.0
 """Wall time after which a study's finished runs show its pace, because workers start slowly."""
 AGAIN: Final = 3.0
 """Factor by which a forecast must grow to be printed again."""
+_LEAST_BLOCKS: Final = 3
+"""With fewer blocks, a run's time is mostly that of its start, and says nothing about a longer one."""
 
 
 class RunForecast:
@@ -68,7 +70,8 @@ def advise_standing_still(world: "World", progress: "Progress") -> str:
 
     if progress.costliest_part != ROUTES or not may_stand_still(world):
         return ""
-    return f"still satellites save the time for routes, but can be 5 % too fast: add {command_line('--set', *STILL)}"
+    option = command_line("--set", *STILL)
+    return f"still satellites save the time for routes, but can be 5 % too fast and miss an orbit's tail: add {option}"
 
 
 def suggest_sensitivity(
@@ -81,6 +84,15 @@ def suggest_sensitivity(
     yield f"which assumptions decide it{cost}: {sweep}"
     if cost and cheaper:
         yield f"  {cheaper}"
+
+
+def describe_longer_run(result: "Result") -> str:
+    """Return a line on the cost of the duration that an undecided run advises, or "" if that is small or unknown."""
+    needed_s = None if result.outcome is None else result.outcome.needed_s
+    if needed_s is None or len(result.blocks) < _LEAST_BLOCKS:
+        return ""
+    cost = _name_cost(result.engine.cpu_s * needed_s / result.engine.virtual_s)
+    return f"--set duration_s={needed_s:.0f} makes a long run{cost}" if cost else ""
 
 
 def _name_cost(cpu_s: float) -> str:

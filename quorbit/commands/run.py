@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import typer
 
 from quorbit.atomic_files import write_atomically
-from quorbit.commands.forecasts import RunForecast, suggest_sensitivity
+from quorbit.commands.forecasts import RunForecast, describe_longer_run, suggest_sensitivity
 from quorbit.commands.options import ArtefactsFolder, AsJson, ScenarioFile, Seed, Sets, settings_of
 from quorbit.commands.progress import NodesTable, ProgressLine
 from quorbit.commands.run_folder import link_latest, run_folder
@@ -150,6 +150,8 @@ def run(
         code = print_and_store(result, folder, out, as_json, report=live, verbose=verbose)
         if result.invalid is not None and not nodes.need_real_time:
             print("with --clock stepped, no message is late, however busy the machine is", file=sys.stderr)
+        if bus != "mqtt" and (cost := describe_longer_run(result)):
+            print(cost, file=sys.stderr)
         if code == DONE and not (as_json or loaded.program):
             _print_next_steps(result, spent, folder, scenario, settings_of(seed, sets))
         return code

@@ -157,6 +157,17 @@ def test_a_forecast_only_warns_and_offers_short_runs(each_slice, monkeypatch, tm
     assert main(["sweep", *offered[:-1], "2", "--workers", "1", "--out", str(tmp_path / "study")]) == 0
 
 
+@pytest.mark.validate
+def test_an_advised_duration_names_its_cost_and_decides_the_run(monkeypatch, tmp_path, capsys):
+    monkeypatch.setattr("quorbit.commands.forecasts.LONG_S", 0)
+    settings = ["consensus.protocol=longest_chain", "consensus.parameters={block_interval_s=1,confirmations=12}"]
+    command = ["run", "smoke", "--out", str(tmp_path), "--set", *settings]
+    main([*command, "duration_s=8"])
+    assert "--set duration_s=240 makes a long run (about " in capsys.readouterr().err
+    assert main([*command, "duration_s=240"]) == 0
+    assert "makes a long run" not in capsys.readouterr().err
+
+
 def test_short_runs_are_not_offered_where_they_ask_another_question():
     tables = LABORATORY | {"duration_s": 600, "consensus": {"protocol": "pbft"}}
     assert short_runs(make_scenario(tables), 0.1) == (
