@@ -167,12 +167,7 @@ def _build(
     if all(shell.get("pattern") != "elements" for shell in shells):
         tables.setdefault("start", DEFAULT_START)
     command = resolve_command(tables, folder, placed)
-    fill_in_code_folders(tables, folder)
-    for program in tables_at(tables, "program"):
-        expand_scenario_folder(program, folder)
-    if isinstance(application := tables.get("application"), dict):
-        expand_scenario_folder(application, folder)
-        fill_in_abci_name(application)
+    _locate_code(tables, folder)
     protocol = try_load_protocol(tables, folder)
     if protocol is not None:
         adapt_to_protocol(layers, protocol)
@@ -212,6 +207,15 @@ def _build(
     draft._duration_blocks = duration_blocks
     draft._excused = handed_over | copied
     return draft
+
+
+def _locate_code(tables: dict[str, object], folder: Path) -> None:
+    fill_in_code_folders(tables, folder)
+    for program in tables_at(tables, "program"):
+        expand_scenario_folder(program, folder)
+    if isinstance(application := tables.get("application"), dict):
+        expand_scenario_folder(application, folder)
+        fill_in_abci_name(application)
 
 
 def _hide_unexpanded(draft: Scenario, tables: dict[str, object]) -> None:
