@@ -56,8 +56,8 @@ class SqliteStore:
             raise ValueError("was written by a later release of Quorbit: update Quorbit")
         if not shared:
             self._database.execute("PRAGMA locking_mode = EXCLUSIVE")  # makes a commit a third faster
+        self._database.execute("PRAGMA synchronous = OFF")  # first, or the next line would wait for the disk
         self._database.execute("PRAGMA journal_mode = WAL")
-        self._database.execute("PRAGMA synchronous = OFF")
         # The defaults, 2 MB of cache and 4 MB of log, add up to 600 MB for a hundred stores that mostly append.
         self._database.execute("PRAGMA cache_size = 32")
         self._database.execute("PRAGMA wal_autocheckpoint = 64")
