@@ -15,7 +15,7 @@ from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from benchmarks import chains, engine, realistic
+from benchmarks import chains, engine, realistic, stepped
 from benchmarks.figures import CONFIRMING_PAIRS, FIGURES, HEADER
 from benchmarks.trees import WORKING, Tree, check_out, last_release, machine
 
@@ -43,6 +43,7 @@ JOBS: Final[dict[str, Job]] = {
     "blackholes": realistic.blackholes,
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
+    "stepped": stepped.presets,
     "whole-orbit": chains.whole_orbit,
     **{module: methodcaller("measure", module) for module in _INTERNAL.split()},
 }

@@ -83,9 +83,10 @@ def test_all_mistakes_of_a_scenario_are_shown_at_once(capsys, tiny):
     ]
 
 
-def test_real_nodes_have_no_shreds(capsys, tiny, tmp_path):
+def test_nodes_in_real_time_have_no_shreds(capsys, tiny, tmp_path):
     shreds = "network.dissemination=shreds"
-    assert main(["run", tiny, "--bus", "mqtt", "--out", str(tmp_path / "runs" / "one"), "--set", shreds]) == 2
+    out = str(tmp_path / "runs" / "one")
+    assert main(["run", tiny, "--bus", "mqtt", "--clock", "model", "--out", out, "--set", shreds]) == 2
     assert not (tmp_path / "runs").exists(), "a mistake leaves no folders"
     assert "shreds" in (err := capsys.readouterr().err)
     assert err.count("\n") == 1

@@ -1,0 +1,31 @@
+"""What the presets cost on stepped nodes, as a multiple of their wall time in virtual time."""
+
+from __future__ import annotations
+
+import json
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from benchmarks.trees import Tree
+
+PRESETS: Final = ("bitcoin", "cardano", "cosmos_hub", "ethereum")
+
+
+def _run(tree: Tree, *words: str) -> tuple[str, float]:
+    """Return the digest and the wall seconds of a complete `quorbit run`."""
+    with TemporaryDirectory() as folder:
+        began_s = time.perf_counter()
+        printed, _ = tree.python("-m", "quorbit", "run", *words, "--json", folder=Path(folder))
+        return json.loads(printed)["digest"], time.perf_counter() - began_s
+
+
+def presets(tree: Tree) -> dict[str, float]:
+    ratios = {}
+    for name in PRESETS:
+        digest, stepped_s = _run(tree, name, "--bus", "mqtt", "--clock", "stepped")
+        expected, virtual_s = _run(tree, name)
+        assert digest == expected, f"{name} differs on stepped nodes"
+        ratios[f"stepped-{name}"] = stepped_s / virtual_s
+    return ratios

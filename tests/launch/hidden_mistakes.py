@@ -1,0 +1,104 @@
+"""Variants of the starter protocol that work in one process, but not on nodes."""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import ClassVar
+
+import msgspec
+
+from quorbit.protocol import Broadcast, Message, Persist
+from quorbit.starter.my_protocol import MyProtocol
+
+
+class SharedLock(MyProtocol):
+    """Recovers its lock from a variable of the class."""
+
+    locks: ClassVar = {}
+
+    def on_start(self, recovered):
+        kept = {key: value for key, value in recovered.items() if key != "lock"}
+        if recovered and self.me in self.locks:
+            kept["lock"] = self.locks[self.me]
+        super().on_start(kept)
+
+    def on_message(self, sender, message):
+        super().on_message(sender, message)
+        self.locks[self.me] = self.lock
+
+
+class Record(msgspec.Struct):
+    lock: bytes = b""
+
+
+class ChangedAfterPersist(MyProtocol):
+    """Persists a record at its start, and then changes it only in memory."""
+
+    def on_start(self, recovered):
+        kept = {key: value for key, value in recovered.items() if key != "lock"}
+        self.record = recovered.get("record", Record())
+        if self.record.lock:
+            kept["lock"] = msgspec.msgpack.decode(self.record.lock, type=type(recovered["lock"]))
+        self.emit(Persist("record", self.record))
+        super().on_start(kept)
+
+    def on_message(self, sender, message):
+        super().on_message(sender, message)
+        if self.lock.view:
+            self.record.lock = msgspec.msgpack.encode(self.lock)
+
+
+class SameObject(MyProtocol):
+    def on_vote(self, sender, vote):
+        if vote.block is self.voted.id:
+            super().on_vote(sender, vote)
+
+
+class Seen(Message, frozen=True, array_like=True, tag=True):
+    hashes: frozenset[bytes]
+
+
+class SignedSet(MyProtocol):
+    messages = (*MyProtocol.messages, Seen)
+    seen = frozenset()
+
+    def on_proposal(self, sender, proposal):
+        super().on_proposal(sender, proposal)
+        self.seen |= {proposal.block.id}
+        self.emit(Broadcast(Seen(self.seen)))
+
+    def on_message(self, sender, message):
+        if not isinstance(message, Seen):
+            super().on_message(sender, message)
+
+
+class Accident(MyProtocol):
+    """Causes the accident that the variable ACCIDENT names at the third block, and notes its process group."""
+
+    def on_proposal(self, sender, proposal):
+        if proposal.block.height == 3 and self.me == 2 and "--stepped" in sys.argv:
+            Path("group").write_text(str(os.getpgrp()))
+            match os.environ["ACCIDENT"].split():
+                case ["raise"]:
+                    raise KeyError("lost")
+                case ["sleep"]:
+                    time.sleep(1000)
+                case [victim, name]:
+                    os.kill(_pid_of(victim), signal.Signals[name])
+        super().on_proposal(sender, proposal)
+
+
+def living(group):
+    """Return (pid, parent's pid) of each process of a process group."""
+    table = subprocess.check_output(["ps", "-A", "-o", "pid=,ppid=,pgid=,stat="], text=True)
+    rows = map(str.split, table.splitlines())
+    return [(int(pid), int(parent)) for pid, parent, pgid, state in rows if int(pgid) == group and state[0] != "Z"]
+
+
+def _pid_of(victim):
+    if victim == "broker":  # the only child of this run's cleanup process, which leads the group
+        return next(pid for pid, parent in living(os.getpgrp()) if parent == os.getpgrp())
+    return os.getpid() if victim == "node" else os.getppid()

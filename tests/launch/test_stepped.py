@@ -1,0 +1,177 @@
+"""`quorbit run --clock stepped` with real processes. `tests/laws/test_stepped_nodes.py` compares its results."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from quorbit import Result, ScenarioError, load_scenario, simulate
+from quorbit.cli import main
+from quorbit.launch import LaunchError
+from quorbit.launch.brokers import Mosquitto, Nats
+from quorbit.launch.launcher import Options
+from quorbit.launch.stepped.comparison import NAME
+from quorbit.launch.stepped.run import simulate_stepped
+from quorbit.launch.supported_on_nodes import check_for_nodes
+from quorbit.node.process.frame_types import LAUNCHER, Refusal, Refused, RetainedRequest
+from quorbit.node.signing import SigningKey
+from quorbit.node.stepped.session import PIECE_BYTES, Session
+from quorbit.world.build import build_world
+from tests.external.programs import small_scenario
+from tests.launch.hidden_mistakes import living
+
+SCENARIO = """
+duration_s = 8
+consensus = { protocol = "pbft", delta_ms = 200 }
+committee = [{ on = "laboratory", count = 4 }]
+network = { model = "fixed", delay_ms = 100 }
+workload = { transactions_per_s = 100 }
+"""
+ON_NODES = ("run", "four.toml", "--bus", "mqtt", "--processes", "1", "--out", "out")
+STEPPED = (*ON_NODES, "--clock", "stepped")
+RESTART = 'fault=[{kind="crash",target="replica/1",window_s=[2,6]}]'
+
+
+@pytest.fixture(autouse=True)
+def _in_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("four.toml").write_text(SCENARIO)
+
+
+def run_variant(name, *settings):
+    folder = f"consensus.protocol_folder={json.dumps(str(Path(__file__).parent))}"
+    return main([*STEPPED, "--set", f"consensus.protocol=hidden_mistakes:{name}", folder, *settings])
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("broker", [Mosquitto(), Nats()], ids=lambda broker: broker.name)
+def test_a_run_with_a_kill_is_stored_and_can_be_traced(broker, capsys):
+    if not broker.available():
+        pytest.skip(broker.hint)
+    assert main([*STEPPED, "--broker", broker.name, "--time-scale", "2", "--set", RESTART]) == 0
+    out, err = capsys.readouterr()
+    assert re.search(rf"2 nodes handled [\d,]+ events over {broker.name}; 1 killed", out)
+    assert "mqtt.time_scale has no effect with the stepped clock" in err
+    result = Result.read("out")
+    assert (result.engine.bus, result.engine.clock, result.invalid) == ("mqtt", "stepped", None)
+    assert result.digest == simulate(load_scenario("four.toml", [RESTART])).digest
+    assert main(["trace", "out"]) == 0
+    assert "commit" in capsys.readouterr().out
+
+
+@pytest.mark.validate
+@pytest.mark.falls_behind
+@pytest.mark.parametrize(
+    ("name", "difference"),
+    [
+        ("SharedLock", r"at 6[.\d]* s, replica 1 .* restarted at 6 s, .* variable of a class"),
+        ("ChangedAfterPersist", r"at 6[.\d]* s, replica 1 .* restarted at 6 s, .* changed after Persist"),
+        ("SameObject", r"at 0\.\d+ s, replica \d .* in virtual time, but not on its node; .* comparing with `is`"),
+    ],
+)
+def test_the_first_difference_from_virtual_time_is_named(name, difference, capsys):
+    assert run_variant(name, RESTART) == 1
+    out, err = capsys.readouterr()
+    assert re.search(difference, " ".join(out.split()))
+    assert "scenario.toml --bus mqtt" in err
+    assert Result.read("out").digest != simulate(load_scenario("out/scenario.toml")).digest, "it is the nodes' result"
+
+
+@pytest.mark.validate
+def test_a_signed_set_is_named(capsys):
+    assert run_variant("SignedSet") == 2
+    assert re.search(r"replica \d, on_message\(Seen from replica \d\) at .* sorted tuple", capsys.readouterr().err)
+
+
+@pytest.mark.validate
+@pytest.mark.skipif(shutil.which("ps") is None, reason="needs ps")
+@pytest.mark.parametrize(
+    ("accident", "code", "message"),
+    [
+        ("node SIGKILL", 1, "node 0 was killed by signal 9"),
+        ("node SIGSTOP", 1, "node 0 has not answered for 12 s"),
+        ("broker SIGKILL", 1, "the broker .* closed the connection"),
+        ("broker SIGSTOP", 1, "the broker .* has not answered for 12 s"),
+        ("engine SIGINT", 130, "artefacts in out"),
+        ("raise", 2, r"replica 2, on_message\(.* raised KeyError: 'lost' \(.*hidden_mistakes.py:\d+"),
+        ("sleep", 2, r"replica 2, on_message\(.* has not returned within 2 s"),
+    ],
+)
+def test_an_accident_ends_the_run_and_leaves_nothing_running(accident, code, message, capsys, monkeypatch):
+    monkeypatch.setenv("ACCIDENT", accident)
+    monkeypatch.setenv("QUORBIT_PATIENCE_S", "2")
+    assert run_variant("Accident") == code
+    assert re.search(message, capsys.readouterr().err)
+    assert living(int(Path("group").read_text())) == []
+    if code != 2:
+        result = Result.read("out")
+        assert result.partial
+        assert len(result.blocks) >= 3
+        assert [check.applies for check in result.safety.checks if check.name == NAME] == [False]
+
+
+@pytest.mark.validate
+def test_a_replica_program_runs_in_the_nodes(tmp_path):
+    scenario = small_scenario(tmp_path)
+    assert simulate_stepped(build_world(scenario), Options(processes=1)).digest == simulate(scenario).digest
+
+
+@pytest.mark.validate
+def test_a_scenario_that_real_time_refuses_runs_stepped_unless_a_clock_is_given(capsys):
+    shreds = ("--set", "network.dissemination=shreds", "duration_s=2")
+    for options in (("--clock", "model"), ("--by-hand", "1")):
+        assert main([*ON_NODES, *options, *shreds]) == 2
+        assert "use --clock stepped" in capsys.readouterr().err
+    assert main([*ON_NODES, *shreds]) == 0
+    assert "running with --clock stepped, because" in capsys.readouterr().err
+    assert Result.read("out").scenario.mqtt.clock == "stepped"
+
+
+@pytest.mark.parametrize(("scale", "suggested"), [("37", False), ("38", True)])
+def test_a_run_of_over_five_minutes_suggests_stepping(scale, suggested, capsys, monkeypatch):
+    def refuse(*_):
+        raise LaunchError("not started")
+
+    monkeypatch.setattr("quorbit.launch.launcher.scratch_folder", refuse)
+    assert main([*ON_NODES, "--time-scale", scale]) == 1
+    assert ("--clock stepped skips idle time" in capsys.readouterr().err) == suggested
+
+
+@pytest.mark.validate
+def test_an_invalid_run_suggests_stepping(capsys):
+    assert main([*ON_NODES, "--set", "duration_s=1", "mqtt.lateness_budget_ms=0.000001"]) != 0
+    assert "with --clock stepped, no message is late" in capsys.readouterr().err
+
+
+def test_what_needs_real_time_refuses_the_stepped_clock(capsys):
+    assert main([*STEPPED, "--by-hand", "1"]) == 2
+    assert "started by hand run in real time" in capsys.readouterr().err
+    with pytest.raises(ScenarioError, match="a served chain answers its clients in real time"):
+        check_for_nodes(load_scenario("ledger", ["mqtt.clock=stepped"]), served=True)
+
+
+def test_a_session_joins_pieces_and_refuses_all_but_its_peers_next_frame():
+    key, message = SigningKey.generate(), bytes(PIECE_BYTES) + b"end"
+
+    def frames(signer=key, incarnation=7, to=0):
+        sent = []
+        session = Session("run", LAUNCHER, to, incarnation, signer, sent.append)
+        session.greet(RetainedRequest({}))
+        session.send(message)
+        return sent[1:]
+
+    node = Session("run", 0, LAUNCHER, 7, SigningKey.generate(), print)
+    first, second = frames()
+    node.accept(first, key.public)
+    for frame, reason in (
+        (first, Refusal.REPLAYED),
+        (frames(incarnation=6)[1], Refusal.REPLAYED),
+        (frames(signer=SigningKey.generate())[1], Refusal.BAD_SIGNATURE),
+        (frames(to=1)[1], Refusal.MISADDRESSED),
+    ):
+        with pytest.raises(Refused, match=reason.value):
+            node.accept(frame, key.public)
+    node.accept(second, key.public)
+    assert list(node.inbox) == [message]
