@@ -112,7 +112,7 @@ def _add_statistics(table: Table, rows: Sequence[tuple[str, Summary]], unit: Tim
     for (label, values), row_decimals in zip(rows, known, strict=True):
         rounding = row_decimals if row_decimals < 0 else decimals
         numbers = (round(getattr(values, name) / unit.ms, rounding) for name in STATISTICS)
-        table.add_row(label, *(f"{each:,.{decimals}f}" for each in numbers))
+        table.add_row(label, *(f"{each:,.{max(0, rounding)}f}" for each in numbers))
 
 
 def times_table(result: Result) -> Table:

@@ -96,7 +96,7 @@ def test_the_list_has_each_example_with_its_question(capsys: pytest.CaptureFixtu
     text = capsys.readouterr().out
     assert max(map(len, text.splitlines())) <= 120
     entries = {line.split()[0]: line for line in text.splitlines() if re.match(r"  \w", line)}
-    assert text.startswith("Start here:\n  orbit_pbft ")
+    assert text.startswith("Real chains:\n  bitcoin ")
     assert sorted(entries) == sorted(all_examples())
     assert len(entries) == len(list(FOLDER.rglob("*.toml")))
     assert {name for times in TOPICS.values() for name in times} == set(entries), "each example has a topic"
@@ -110,7 +110,7 @@ def test_the_short_list_says_how_many_more_there_are(capsys):
     assert main(["scenarios"]) == 0
     text = capsys.readouterr().out
     assert sorted(re.findall(r"^  (\S+)", text, re.MULTILINE)) == sorted(FIRST)
-    assert f"--all lists {len(all_examples()) - 10} more" in text
+    assert f"--all lists {len(all_examples()) - 14} more" in text
 
 
 @pytest.mark.validate

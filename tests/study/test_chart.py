@@ -133,7 +133,7 @@ def test_values_that_span_decades_get_a_logarithmic_axis(counts, scale):
     study = study_of([f"committee.count={counts}"], (100, 200, 300), lambda value: {"bound.median_ms": value / 2})
     figure = chart(study)
     assert (figure.axes[0].get_xscale(), figure.axes[0].get_yscale()) == (scale, "linear")
-    assert [text.get_text() for text in figure.legends[0].texts] == ["Measured", "Lower bound"]
+    assert [text.get_text() for text in figure.legends[0].texts] == ["Simulated", "Lower bound"]
 
 
 def test_a_metric_can_be_the_x_axis():

@@ -140,7 +140,10 @@ def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: Float
         )
     label_faults(axes, result.faults, result.engine.virtual_s, unit_s, 0.91)
     never = "did not reach 90 %" if is_mined(result) else UNDECIDED
-    marks = (stale_s, "x", LOST, "stale"), (never_s, "v", LOST, never), (discarded_s, "x", DIM, "discarded")
+    usual_ms = None if is_mined(result) else result.running.finality_ms
+    is_overdue = usual_ms is None or (never_s < result.engine.virtual_s - usual_ms.max / 1e3).any()
+    waiting = LOST if is_overdue else DIM  # the last blocks of a healthy run are not final either
+    marks = (stale_s, "x", LOST, "stale"), (never_s, "v", waiting, never), (discarded_s, "x", DIM, "discarded")
     for times_s, marker, colour, name in marks:
         if len(times_s):
             high = np.full(len(times_s), 0.95)

@@ -110,13 +110,22 @@ class SceneRun(NamedTuple):
     violations: Sequence[str] = ()
     epochs_s: Sequence[float] = (0.0,)
     """The time at which each epoch began, for the epochs that the chain has reached."""
+    warm_up_s: float = 0.0
+    """The globe opens with a typical block from after this time."""
 
     @classmethod
     def of(cls, result: Result) -> SceneRun:
         """Extract the blocks, link loads and events that the globe shows from a finished run's `result`."""
         honest = result.replicas["honest"].to_numpy(zero_copy_only=False)
         tables = result.blocks, result.arrivals, result.links, result.loads, result.events
-        return cls(result.engine.virtual_s, honest, *tables, result.safety.violations, epoch_starts_s(result))
+        return cls(
+            result.engine.virtual_s,
+            honest,
+            *tables,
+            result.safety.violations,
+            epoch_starts_s(result),
+            result.running.warm_up_s,
+        )
 
 
 def empty_table(name: str) -> Table:
@@ -357,6 +366,7 @@ def _add_blocks(
     row_of = {name: row for row, name in enumerate(names)}
     columns.add("block_name", np.array([int(name[:8], 16) for name in names], dtype="u4"))
     columns.add("proposed_s", proposed_ns[rows] / SECOND_NS)
+    columns.add("warm_up_s", np.array([run.warm_up_s]))
     columns.add_counts("parent", np.array([row_of.get(name, -1) for name in blocks["parent"].to_pylist()], dtype="i8"))
     for name in ("height", "proposer", "transactions"):
         columns.add_counts(name, blocks[name].to_numpy().astype(np.int64))

@@ -283,7 +283,8 @@ class View {
 // Return the final block with the median finality or, if none is final, the block that most replicas received.
 function typicalBlock(scene) {
   const blocks = Array.from(scene.height.keys());
-  const final = blocks.filter((block) => scene.final[block] && !Number.isNaN(scene.finality_ms[block]));
+  const steady = blocks.filter((block) => scene.proposed_s[block] >= scene.warm_up_s[0]);
+  const final = steady.filter((block) => scene.final[block] && !Number.isNaN(scene.finality_ms[block]));
   final.sort((one, other) => scene.finality_ms[one] - scene.finality_ms[other]);
   if (final.length) return final[(final.length - 1) >> 1];
   const holders = (block) => ascending(ofBlock(scene, scene.held_ms, block)).length;
