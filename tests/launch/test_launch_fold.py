@@ -26,7 +26,6 @@ from quorbit.node.process.trace_log import TraceLog, record_decoder
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
 from quorbit.result.model import Result
-from quorbit.virtual import assemble
 from tests.logged import DURATION_S, PROTOCOLS, Logs, careless, crashes, logged
 
 START_NS = 1_700_000_000_000_000_000
@@ -176,7 +175,7 @@ def test_real_signatures_are_verified_with_the_keys_of_the_run() -> None:
             return Ed25519(dict(enumerate(keys)), [key.public for key in keys])
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(assemble, "Ed25519", TheseKeys)
+        patch.setattr("quorbit.node.run_config.Ed25519", TheseKeys)
         virtual, logs = in_virtual_time("hotstuff", compute={"signatures": "ed25519", "sign_us": 0, "verify_us": 0})
     members = tuple(key.public for key in keys)
     assert check(folded(logs, gathered(virtual, logs, members=members)), "certificate soundness")
