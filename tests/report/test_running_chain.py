@@ -6,6 +6,7 @@ from functools import cache
 import numpy as np
 import pyarrow as pa
 import pytest
+from msgspec.structs import replace
 
 from quorbit import load_scenario, run_study, simulate
 from quorbit.example_menu import chain_names
@@ -135,3 +136,10 @@ def test_a_study_shows_what_the_shortest_slot_loses(tmp_path):
     assert findings.metric == "running.finality_ms.p50"
     assert make_tables(findings)[0].header[2:4] == ["Stale rate (%)", "Share of wrong votes (%)"]
     assert "of the votes named a wrong head" in findings.verdict
+
+
+def test_the_answer_says_if_only_the_first_epoch_is_final():
+    result = run("ethereum")
+    early = replace(result, running=replace(result.running, warm_up_s=0.0))
+    assert "Only the first epoch" in answer(early).text
+    assert "Only the first epoch" not in answer(result).text
