@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from types import NoneType
-from typing import Annotated, Final, NamedTuple, TypeGuard, get_args, get_origin
+from typing import Annotated, Final, Literal, NamedTuple, TypeGuard, get_args, get_origin
 
 import msgspec
 
@@ -74,7 +74,7 @@ def definitions(part: type[ReportPart], *, tables: bool = False) -> Iterator[Def
         optional = field.default is None
         yield Definition(
             key=field.encode_name,
-            type=kinds[0],
+            type=type(get_args(kinds[0])[0]) if get_origin(kinds[0]) is Literal else kinds[0],
             nullable=NoneType in get_args(hint) and (not optional or any(isinstance(mark, Beside) for mark in marks)),
             optional=optional,
             unit=next((mark.symbol for mark in marks if isinstance(mark, Unit)), ""),

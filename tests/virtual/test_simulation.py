@@ -196,6 +196,9 @@ def test_what_only_real_nodes_report_is_defined_too() -> None:
         broker_outages_s=[(0.5, 0.75)],
         node_deaths=0,
         workers=[],
+        processes=2,
+        node_events=5,
+        failure="a node died",
     )
     report = engine.to_dict()
     assert list(differences(report, schema)) == []
