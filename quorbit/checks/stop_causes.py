@@ -153,11 +153,11 @@ def _misses_checkpoints(setup: Setup, pause_ns: int) -> bool:
     return isinstance(shape, Checkpoints) and pause_ns / 1e9 > MISSED_EPOCHS * shape.epoch_s(delta_ms)
 
 
-def lost_quorum_warning(setup: Setup) -> Iterator[str]:
-    """Yield a warning if permanent faults leave a committee, the first if there are several, without a quorum."""
+def lost_quorum_warning(setup: Setup, until_ns: int = NEVER_NS) -> Iterator[str]:
+    """Yield a warning for the first committee that permanent faults leave without a quorum by `until_ns`."""
     membership = setup.config.membership
     for epoch, voters in enumerate(_committees(setup)):
-        end_ns = (membership and membership.end_ns(epoch)) or NEVER_NS
+        end_ns = min(until_ns, (membership and membership.end_ns(epoch)) or NEVER_NS)
         crashed = _crashed(setup, end_ns).intersection(voters)
         cut_off = _cut_off(setup, end_ns).intersection(voters) - crashed
         if (votes := _count_votes(setup, voters, crashed | cut_off)) is not None:

@@ -196,7 +196,7 @@ def _run_warnings(
         yield NO_TRANSACTIONS
     yield from (f"{catching_up.name}: {sentence}" for sentence in catching_up.violations)
     if stop is None or not stop.lacks_votes:
-        yield from lost_quorum_warning(setup)
+        yield from lost_quorum_warning(setup, account.reached_ns) if account.partial else lost_quorum_warning(setup)
 
 
 def _network_metrics(

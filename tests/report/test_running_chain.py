@@ -9,6 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit import load_scenario, run_study, simulate
+from quorbit.checks.stop_causes import lost_quorum_warning
+from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.example_menu import chain_names
 from quorbit.measure.running_chain import measure_running_chain
 from quorbit.measure.statistics import proportion
@@ -22,6 +24,7 @@ from quorbit.result.model import Result
 from quorbit.study.tables import make_tables
 from quorbit.world.build import build_world
 from quorbit.world.fault_effects import fault_effects
+from quorbit.world.run_settings import Setup
 from tests.laws.harness import SMALL_PRESETS, as_options
 
 ETHEREUM = SMALL_PRESETS[-1]
@@ -116,6 +119,14 @@ def test_a_partial_run_counts_only_the_crashes_before_its_end():
     world = build_world(load_scenario("smoke", ["duration_s=20", fault]))
     (effect,) = fault_effects(world, {}, [[10**9, 3 * 10**9]], 3_200_000_000)
     assert (effect.count, effect.struck_ns[-1]) == (2, (3_000_000_000, 3_200_000_000))
+
+
+@pytest.mark.parametrize("kind", ["crash", "outage"])
+def test_a_partial_run_warns_only_of_a_quorum_that_it_has_lost(kind):
+    fault = f'fault=[{{kind="{kind}",target=["replica/0","replica/1"],window_s=[10]}}]'
+    setup = Setup(build_world(load_scenario("smoke", ["duration_s=20", fault])), Pbft)
+    assert not list(lost_quorum_warning(setup, 9 * 10**9))
+    assert list(lost_quorum_warning(setup, 11 * 10**9))
 
 
 def test_propagation_does_not_run_backwards_where_slow_blocks_drop_out():
