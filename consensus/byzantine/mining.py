@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from quorbit.consensus.byzantine.wrapper import Byzantine, Part
 from quorbit.consensus.effects import Adopted, Broadcast, Effect, Send
-from quorbit.consensus.messages import GENESIS, Block, Message
+from quorbit.consensus.messages import GENESIS, Block, Message, PeerTip
 from quorbit.consensus.types import ReplicaId
 
 MAX_HIDDEN_BLOCKS = 1024
@@ -155,6 +155,8 @@ class PrivateAttack(SecretMiner):
 
 
 def _height(message: Message) -> int:
-    """Return the height of the block that `message` proposes, or 0 if it proposes none."""
+    """Return the height of the block that `message` proposes or names as a tip, or 0 if there is none."""
+    if isinstance(message, PeerTip):
+        return message.height
     block: Block | None = message.proposes()
     return 0 if block is None else block.height

@@ -91,6 +91,16 @@ def test_nothing_changes_while_no_peer_is_lost():
     assert len({run(faults, {0: [10, 60, 310]}, replace_ms=each).digest for each in (0, 30_000)}) == 1
 
 
+@pytest.mark.parametrize("replace_ms", [0, 30_000])
+def test_a_tip_does_not_make_a_secret_miner_give_up(replace_ms):
+    attack = {"kind": "byzantine", "behaviour": "private_attack", "target": "replica/0"}
+    gap = {"kind": "partition", "target": "replica/0", "window_s": [100, 200]}
+    times_s = {0: [10, *range(400, 1000, 100)], 1: [20, 30, 150, 310, 320, 330], 2: range(1000, 1700, 100)}
+    result = run([attack, gap], times_s, replace_ms=replace_ms)
+    assert 900 < 10 + block_times(result).held_ms[0, 1] / 1e3 < 901
+    assert result.consensus.stale_rate.count == 6
+
+
 MOST_DOWN = [{"kind": "crash", "target": [f"replica/{each}" for each in range(5, 16)], "window_s": [5]}]
 
 
