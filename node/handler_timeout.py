@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
+from pathlib import Path
 
 TIMEOUT_VARIABLE = "QUORBIT_PATIENCE_S"
 """Name of the environment variable that sets how long a handler may take, in seconds."""
@@ -18,6 +20,18 @@ def is_overdue(error: BaseException | None) -> bool:
     while error is not None and not isinstance(error, OverdueError | TimeoutError):
         error = error.__cause__ or error.__context__
     return error is not None
+
+
+def unqueued_time_s(process: int, native_thread: int) -> float:
+    """Return the monotonic time, minus the time that a thread has waited for a CPU. Only Linux reports the latter.
+
+    A limit on this clock catches both a loop and a sleep, but not a thread that a busy machine holds back.
+    """
+    try:
+        _, queued_ns, *_ = Path(f"/proc/{process}/task/{native_thread}/schedstat").read_bytes().split()
+        return time.monotonic() - int(queued_ns) / 1e9
+    except (OSError, ValueError):
+        return time.monotonic()
 
 
 def patience_s(environment: Mapping[str, str]) -> float:

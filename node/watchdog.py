@@ -8,18 +8,20 @@ the thread calls a last-resort function, which may end the process.
 from __future__ import annotations
 
 import ctypes
+import os
 import signal
 import sys
 import threading
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
 from typing import Any
 
 from quorbit.node import contract
 from quorbit.node.applications.execution import ApplicationCaller
 from quorbit.node.contract import ProtocolError
-from quorbit.node.handler_timeout import HANDLER_TIMEOUT_S, TIMEOUT_VARIABLE, OverdueError, patience_s
+from quorbit.node.handler_timeout import HANDLER_TIMEOUT_S, TIMEOUT_VARIABLE, OverdueError, patience_s, unqueued_time_s
 from quorbit.node.host import Host
 from quorbit.node.signal_handlers import handling
 
@@ -60,7 +62,7 @@ def watched(
     """Within this context, raise `ProtocolError` if a replica's handler runs longer than `patience_s` of wall time.
 
     The `hosts` must run in the calling thread. If the handler cannot be interrupted, another thread calls `last_resort`
-    with the error message.
+    with the error message. On Linux, waiting for a CPU does not count.
     """
     watchdog = _Watchdog(hosts, patience_s, last_resort)
     try:
@@ -85,6 +87,7 @@ class _Watchdog(threading.Thread):
         self._patience_s = patience_s
         self._last_resort = last_resort
         self._watched = threading.get_ident()
+        self._time_s = partial(unqueued_time_s, os.getpid(), threading.get_native_id())
         self._over = threading.Event()
 
     def stop(self) -> None:
@@ -103,7 +106,7 @@ class _Watchdog(threading.Thread):
         tick_s = max(self._patience_s / _TICKS, _SHORTEST_TICK_S)
         seen: tuple[Host | ApplicationCaller, Any] | None = None
         ticks = 0
-        while not self._over.wait(tick_s):
+        while self._sleep(tick_s):
             callers = (each for host in self._hosts for each in (host, host.executor) if each is not None)
             busy = next(((each, event) for each in callers if (event := each.handling) is not None), None)
             # The same objects, not equal ones: an event is handled once.
@@ -116,6 +119,15 @@ class _Watchdog(threading.Thread):
             interrupt(self._watched)
             if ticks >= limit + _GRACE_TICKS and self._last_resort is not None:
                 self._last_resort(str(self.error))
+
+    def _sleep(self, duration_s: float) -> bool:
+        """Wait until the watched thread has had `duration_s` to run. Return False if the watchdog was stopped."""
+        left_s, end_s = duration_s, self._time_s() + duration_s
+        while not self._over.wait(left_s):
+            left_s = end_s - self._time_s()
+            if left_s < _SHORTEST_TICK_S:
+                return True
+        return False
 
     def _overdue(self, host: Host | ApplicationCaller, event: Any) -> ProtocolError:
         limit_s = self._patience_s * count_timeouts(host, event)

@@ -10,7 +10,7 @@ import pytest
 from quorbit import Result, ScenarioError, load_scenario, simulate
 from quorbit.cli import main
 from quorbit.launch import LaunchError
-from quorbit.launch.brokers import Mosquitto, Nats
+from quorbit.launch.brokers import BROKERS
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.comparison import NAME
 from quorbit.launch.stepped.run import simulate_stepped
@@ -46,7 +46,7 @@ def run_variant(name, *settings):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("broker", [Mosquitto(), Nats()], ids=lambda broker: broker.name)
+@pytest.mark.parametrize("broker", BROKERS, ids=lambda broker: broker.name)
 def test_a_run_with_a_kill_is_stored_and_can_be_traced(broker, capsys):
     if not broker.available():
         pytest.skip(broker.hint)

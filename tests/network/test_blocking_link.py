@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from quorbit.launch.access import open_broker
-from quorbit.launch.brokers import Mosquitto, Nats
+from quorbit.launch.brokers import BROKERS
 from quorbit.launch.cleanup import CleanupProcess
 from quorbit.network.mqtt.blocking import BlockingLink, encode_packet, pop_packet
 from quorbit.network.mqtt.connection import BrokerError
@@ -24,7 +24,7 @@ def test_a_packet_is_read_once_it_is_complete(size, digits):
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("broker", [Mosquitto(), Nats()], ids=lambda broker: broker.name)
+@pytest.mark.parametrize("broker", BROKERS, ids=lambda broker: broker.name)
 def test_large_messages_arrive_in_order_and_a_wrong_password_is_named(broker, tmp_path):
     if not broker.available():
         pytest.skip(broker.hint)

@@ -87,6 +87,16 @@ async def test_a_restart_may_take_longer_the_more_it_has_to_read(monkeypatch) ->
     await live(lambda: None)
 
 
+@pytest.mark.validate
+async def test_waiting_for_a_cpu_does_not_count(monkeypatch) -> None:
+    def always_queued(path):
+        assert path.name == "schedstat"
+        return b"5 %d 7" % time.monotonic_ns()
+
+    monkeypatch.setattr(Path, "read_bytes", always_queued)
+    await live(lambda: time.sleep(0.6))  # three times the limit
+
+
 def test_the_patience_is_the_environments() -> None:
     assert patience_s({}) == HANDLER_TIMEOUT_S
     assert patience_s({TIMEOUT_VARIABLE: "2.5"}) == 2.5

@@ -20,7 +20,7 @@ from quorbit.network.mqtt.blocking import TICK_S, BlockingLink
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError
 from quorbit.node.contract import ProtocolError
-from quorbit.node.handler_timeout import TIMEOUT_VARIABLE
+from quorbit.node.handler_timeout import TIMEOUT_VARIABLE, unqueued_time_s
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import LAUNCHER, NodeConfigFrame, Refusal, Refused, parse_frame, run_name
 from quorbit.node.process.signed_frames import check_sender
@@ -47,6 +47,10 @@ class NodeHandle:
 
     def start(self) -> None:
         self.child = self.program.start()
+
+    def unqueued_time_s(self) -> float:
+        assert self.child is not None, "start() comes first"
+        return unqueued_time_s(self.child.pid, self.child.pid)
 
     def kill(self) -> None:
         if self.child is not None:
@@ -117,6 +121,7 @@ class NodePool:
 
     def _wait(self, node: NodeHandle, done: Callable[[], object], timeout_s: float) -> None:
         waited_s, tick_began_s = 0.0, time.monotonic()
+        deadline_s = None  # set at the first tick, so that a prompt answer costs no look at the node's clock
         while not done():
             if (received := self._link.receive()) is not None:
                 self._accept(*received)
@@ -126,7 +131,9 @@ class NodePool:
             self._check_alive()
             if waited_s > _STOPPING_S and self._stopping():
                 raise InterruptedError
-            if waited_s > timeout_s:
+            if deadline_s is None:
+                deadline_s = node.unqueued_time_s() + timeout_s
+            if waited_s > timeout_s and node.unqueued_time_s() > deadline_s:
                 silence = f"has not answered for {timeout_s:g} s"
                 if not self._link.broker_answers():
                     raise BrokerError(f"the broker {self.broker_name} {silence}")
