@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import load_scenario, simulate
+from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.findings import Caveat
@@ -119,3 +119,22 @@ def test_gateways_need_round_trips_or_modelled_fibre(tmp_path):
     with pytest.raises(ValueError, match="gateways in New York") as refusal:
         check_movable(load_scenario("cardano", settings), 0.3)
     check_movable(load_scenario("cardano", [*settings, str(refusal.value).partition("--set ")[2]]), 0.3)
+
+
+def own_chain(**tables):
+    committee = [{"on": "terrestrial", "select": "first", "count": 4}]
+    stations = ["Paris", "Tokyo", "Lima", "Sydney", "London", "Dublin"]
+    return make_scenario({"constellation": "iridium", "ground_stations": stations, "committee": committee, **tables})
+
+
+@pytest.mark.parametrize("share", [None, 0.5])
+def test_a_moved_host_leaves_no_follower_behind(share):
+    scenario = own_chain(follower=[{"on": "terrestrial"}])
+    for each in (scenario, move_hosts(scenario, share)):
+        assert build_world(each, warn=False).hosts[4:] == ("net/London", "net/Dublin")
+
+
+def test_lasers_keep_a_rate_that_the_user_gave_them():
+    usual, own = own_chain(network={"terrestrial_rate_gbps": 2}), own_chain(network={"isl_rate_gbps": 0.001})
+    assert [move_hosts(each, None).network.isl_rate_gbps for each in (usual, own)] == [2, 0.001]
+    assert ["the fibre's rate" in next(note_move(each, None)).text for each in (usual, own)] == [True, False]

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.cities import GATEWAYS, find_city
+from quorbit.scenario.epoch_keys import Follower
 from quorbit.scenario.host_values import StationHost, station_hosts, values_of_hosts
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.network_keys import GroundStationTable
@@ -90,13 +91,26 @@ def _network_in_orbit(scenario: Scenario, share: float | None) -> dict[str, Any]
     sites = [each.model_copy(update={"fibre_only": True}) for each in scenario.ground_station if each not in gateways]
     keys: dict[str, Any] = {"hybrid": bool(gateways)}
     if has_rates_per_message(scenario):
-        keys |= {"isl_rate_gbps": scenario.network.terrestrial_rate_gbps, "terrestrial_rate_of": "link"}
-    listed = {"on": TERRESTRIAL, "select": tuple(choose_followers(scenario, None, 0)[0]), "count": None}
+        keys["terrestrial_rate_of"] = "link"
+        if not has_laser_rate(scenario):
+            keys["isl_rate_gbps"] = scenario.network.terrestrial_rate_gbps
     return {
         "ground_station": (*sites, *gateways) if gateways else (),
-        "follower": tuple(each.model_copy(update=listed) for each in scenario.follower[:1]),
+        "follower": _listed_followers(scenario),
         "network": scenario.network.model_copy(update=keys),
     }
+
+
+def _listed_followers(scenario: Scenario) -> tuple[Follower, ...]:
+    """Name the followers one by one, so that none appears at a gateway or at a station that a host has left."""
+    hosts = {f"net/{seat.host.station.name}" for seat in seats_of(scenario)}
+    endpoints, _ = choose_followers(scenario, None, 0)
+    select = tuple(endpoint for endpoint in endpoints if endpoint not in hosts)
+    return (Follower(on=TERRESTRIAL, select=select),) if select else ()
+
+
+def has_laser_rate(scenario: Scenario) -> bool:
+    return "isl_rate_gbps" in scenario.network.model_fields_set
 
 
 def has_rates_per_message(scenario: Scenario) -> bool:

@@ -35,7 +35,13 @@ from quorbit.study.sentences.orbit_verdict import (
 from quorbit.study.study_file import Study
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.variants import Variant
-from quorbit.study.worlds.host_moves import PLACE_TARGETS, gateways_of, has_rates_per_message, move_hosts
+from quorbit.study.worlds.host_moves import (
+    PLACE_TARGETS,
+    gateways_of,
+    has_laser_rate,
+    has_rates_per_message,
+    move_hosts,
+)
 
 CONSTELLATIONS: Final = {ON_GROUND: "", FILED: "starlink", FLOWN: "starlink_2026"}
 ORBIT_REPEAT: Final = 6
@@ -115,7 +121,8 @@ def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
     if scenario.network.limits_hosts:
         text += " Hosts keep their stakes, uplinks, processors and parameters."
     elif has_rates_per_message(scenario):
-        text += " Hosts keep their stakes, processors and parameters, and lasers get the fibre's rate."
+        rate = "the rate of network.isl_rate_gbps" if has_laser_rate(scenario) else "the fibre's rate"
+        text += f" Hosts keep their stakes, processors and parameters, and lasers get {rate}."
     else:
         text += ' Hosts keep their stakes, processors and parameters, but model = "links" has only rates of links.'
     if gateways := gateways_of(scenario, share):
