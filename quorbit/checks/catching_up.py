@@ -24,6 +24,8 @@ from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.network_load import NetworkMetrics
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Duplicate
+from quorbit.network.spreading.gossip import GossipRules
+from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.node.cpu import Work
 from quorbit.scenario.quantities import milliseconds
 from quorbit.time_units import format_duration
@@ -149,11 +151,15 @@ class _Judge:
     def _told_ns(self, backlog: _Backlog, since_ns: int) -> int:
         """Return the time of the next block after `since_ns`. Nothing else is sure to tell a host that it is behind."""
         if not self.setup.facts.has_leaders:  # a block on a shorter branch tells nothing
-            return int(backlog.first_ns[backlog.first_ns > since_ns + self.retry_ns].min(initial=backlog.until_ns))
+            since_ns = int(backlog.first_ns[backlog.first_ns > since_ns + self.retry_ns].min(initial=backlog.until_ns))
+            if not backlog.avoided:
+                return since_ns
         for block in backlog.blocks:
             proposed_ns = int(self.ledger.proposed_ns[self.ledger.row(block.id)])
-            if proposed_ns >= since_ns and _voters(self.setup, epoch_of(block))[block.proposer] not in backlog.avoided:
-                return proposed_ns
+            proposer = _voters(self.setup, epoch_of(block))[block.proposer]
+            may_withhold = not self.setup.facts.has_leaders and proposer not in self.setup.honest
+            if proposed_ns >= since_ns and proposer not in backlog.avoided and not may_withhold:
+                return proposed_ns + _building_ns(self.setup, proposer)
         return backlog.until_ns
 
 
@@ -268,11 +274,21 @@ def _disturbances(setup: Setup, end_ns: int) -> Iterator[tuple[Episode, frozense
 
 def _avoidable_peers(setup: Setup, backlog: _Backlog) -> frozenset[int]:
     """Return the other hosts that network faults strike, unless this host may depend on them for its blocks."""
-    # Peers may relay all of a host's blocks, or be alone with the longest branch.
-    if setup.facts.forks or setup.scenario.network.dissemination != "unicast":
-        return frozenset()
     struck = (hosts for _, hosts in _disturbances(setup, backlog.until_ns) if hosts and backlog.host not in hosts)
-    return frozenset[int]().union(*struck)
+    avoided = frozenset[int]().union(*struck)
+    if not avoided or setup.scenario.network.dissemination == "unicast":
+        return avoided
+    return avoided if _gossip_bypasses(setup, backlog._replace(avoided=avoided)) else frozenset()
+
+
+def _gossip_bypasses(setup: Setup, backlog: _Backlog) -> bool:
+    """Return True if no avoided host is this host's gossip peer, and its sources are connected without them."""
+    if not isinstance(setup.messaging.spreading, GossipRules) or setup.config.membership is not None:
+        return False
+    peers = setup.messaging.peers()
+    sources = list(_sources(setup, backlog).values())
+    islands = components(adjacency(peers)[np.ix_(sources, sources)])
+    return backlog.avoided.isdisjoint(peers[backlog.host]) and len(set(islands.tolist())) == 1
 
 
 def _calm_since_ns(setup: Setup, backlog: _Backlog) -> int:

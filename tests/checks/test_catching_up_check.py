@@ -93,6 +93,39 @@ def test_a_fault_of_another_replica_excuses_nothing(kind):
     assert "replica 3" in warning(serving_from(9), fault=faults, duration_s=6)
 
 
+@pytest.mark.parametrize(("struck", "warns"), [(6, True), (2, False)])
+def test_under_gossip_only_a_fault_of_a_peer_is_an_excuse(struck, warns, tmp_path):
+    (tmp_path / "ring.csv").write_text("from,to\n" + "".join(f"{host},{(host + 1) % 7}\n" for host in range(7)))
+    gossip = {"dissemination": "gossip", "gossip": {"peers_file": str(tmp_path / "ring.csv")}}
+    changes = {
+        "duration_s": 7,
+        "committee": [{"on": "laboratory", "count": 7}],
+        "network": {"model": "fixed", "delay_ms": 2, **gossip},
+        "fault": [crash(3, 0.2, 1), {"kind": "slow", "target": f"replica/{struck}", "delay_ms": 1}],
+    }
+    assert bool(warning(serving_from(9), **changes)) == warns
+
+
+def test_a_fault_of_another_miner_excuses_nothing():
+    changes = returning_miner(12, crash(3, 50, 200), {"kind": "loss", "target": "replica/2", "rate": 0.03})
+    assert "replica 3" in warning(serving_from(999, LongestChain), **changes)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"kind": "loss", "rate": 0.5},
+        {"kind": "slow", "delay_ms": 30_000},
+        {"kind": "partition", "window_s": [190, 330]},
+    ],
+)
+def test_no_honest_miner_is_blamed_for_the_fault_of_another(fault):
+    for seed in range(40):
+        changes = returning_miner(seed, crash(3, 50, 200), fault | {"target": "replica/2"})
+        assert CATCHING_UP not in simulate(make_scenario(tables(**changes))).safety.failures(), seed
+
+
 def test_the_clock_starts_at_the_next_block_whatever_sets_the_pace():
     committee = [{"on": "laboratory", "count": 5, "parameters": {"timeout_commit_ms": 5000}}]
     consensus = {"protocol": "tendermint", "delta_ms": 100}
