@@ -68,7 +68,9 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
         found += _describe_open_rates(metric, runs)
     for key, among in metric.among:
         went_on = {name: rows for name, rows in valid.items() if name not in stopped}
-        progress = {name: each for name, rows in went_on.items() if (each := _measure_progress(rows, key, among))}
+        progress = {
+            name: each for name, rows in went_on.items() if (each := _measure_progress(metric, rows, key, among))
+        }
         best = max((each.of_due for each in progress.values()), default=0.0)
         for name, each in progress.items():
             if each.of_due < MIN_RANKED_SHARE * best:
@@ -94,13 +96,15 @@ class _Progress:
     due: float
     """The share of all blocks or transactions that were submitted early enough to finish before the run ended."""
     overloaded: bool
+    is_steady: bool = False
+    """True if the metric leaves out a warm-up that all runs have completed."""
 
     @property
     def of_due(self) -> float:
         return min(1.0, self.share / self.due) if self.due else 1.0
 
 
-def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
+def _measure_progress(metric: Metric, rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
     """Compare the fraction of blocks or transactions that became final in some runs with the fraction that had time to.
 
     `rows` has a summary per run. `key` names the count of finished items, and `among.key` the count of all items.
@@ -113,7 +117,8 @@ def _measure_progress(rows: Sequence[Row], key: str, among: OutOf) -> _Progress 
     due = sum(_count_due(row.numbers, key, among) for row in rows)
     overloaded = among.things == "transactions" and 2 * sum(row.overloaded for row in rows) > len(rows)
     overloaded |= all(_is_busy(row) and 1 - _last_final_share(row) >= STOPPED_TAIL_SHARE for row in rows)
-    return _Progress(sum(row.numbers[key] for row in rows) / total, due / total, overloaded)
+    is_steady = metric.key.startswith("running.") and all(row.numbers.get("running.warm_up_s") for row in rows)
+    return _Progress(sum(row.numbers[key] for row in rows) / total, due / total, overloaded, is_steady)
 
 
 def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
@@ -133,7 +138,7 @@ def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
 def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Iterator[Caveat]:
     kinds: dict[str, dict[str, float]] = {"overloaded": {}, "incomplete": {}, "short": {}}
     for name, each in progress.items():
-        if each.overloaded or each.of_due < COMPLETE or each.due < MIN_RANKED_SHARE:
+        if each.overloaded or each.of_due < COMPLETE or (each.due < MIN_RANKED_SHARE and not each.is_steady):
             kind = "overloaded" if each.overloaded else "incomplete" if each.of_due < COMPLETE else "short"
             kinds[kind][name] = each.due if kind == "short" else each.share
     for kind, shares in kinds.items():

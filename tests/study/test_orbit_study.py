@@ -138,3 +138,20 @@ def test_lasers_keep_a_rate_that_the_user_gave_them():
     usual, own = own_chain(network={"terrestrial_rate_gbps": 2}), own_chain(network={"isl_rate_gbps": 0.001})
     assert [move_hosts(each, None).network.isl_rate_gbps for each in (usual, own)] == [2, 0.001]
     assert ["the fibre's rate" in next(note_move(each, None)).text for each in (usual, own)] == [True, False]
+
+
+@pytest.mark.validate
+def test_the_verdict_says_so_if_losses_cannot_be_compared(tmp_path, capsys):
+    small = ["committee.count=7", "consensus.protocol=pbft", "duration_s=12"]
+    options = ["--share", "0.3", "--repeat", "1", "--workers", "1", "--out", str(tmp_path), "--set", *small]
+    assert main(["compare", "cosmos_hub", "--worlds", *options]) == 0
+    assert "their losses cannot be compared" in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.validate
+def test_ethereums_own_duration_is_not_called_too_short(tmp_path, capsys):
+    options = ["--repeat", "1", "--workers", "1", "--out", str(tmp_path), "--set", "committee.count=6"]
+    assert main(["sweep", "ethereum", *options]) == 0
+    text = " ".join(capsys.readouterr().out.split())
+    assert "steady finality is 15." in text
+    assert "too short" not in text

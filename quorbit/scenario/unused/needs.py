@@ -74,7 +74,7 @@ STATION_IN_USE: Final = Needs(
 )
 STATION_WITH_REPLICA: Final = Needs(
     lambda station, used: station.name in used.replica_stations,
-    "at a station without a replica; name it in committee.select",
+    "at a station without a replica; name it in committee.select, or move its replica with quorbit compare --worlds",
 )
 LINKED_STATION: Final = Needs(
     # A station that nothing uses is either named as a whole, or a spare entry of a catalogue.

@@ -108,7 +108,8 @@ def _describe_losses(comparison: Comparison) -> str:
             f" against {_percent(moved[ON_GROUND])} before the move; for the others it is {_percent(others[FILED])}"
             f" and {_percent(others[FLOWN])}, against {_percent(others[ON_GROUND])}."
         )
-    return ""
+    has_both_sides = all(_stakes(runs[FILED][0], moved=side) for side in (True, False))
+    return "The moved hosts or the others made no block, so their losses cannot be compared." if has_both_sides else ""
 
 
 def _percent(shares: Sequence[float]) -> str:
