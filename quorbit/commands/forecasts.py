@@ -78,7 +78,7 @@ def suggest_sensitivity(
     result: "Result", sweep: str, cpu_s: float, *, may_shorten: bool, cheaper: str
 ) -> Iterator[str]:
     """Yield the lines that suggest the command `sweep` after a run that took `cpu_s`, with the clause `cheaper`."""
-    from quorbit.study.sensitivity.run_lengths import estimate_runs
+    from quorbit.virtual.sensitivity_cost import estimate_runs
 
     cost = _name_cost(cpu_s * estimate_runs(result, may_shorten=may_shorten))
     yield f"which assumptions decide it{cost}: {sweep}"

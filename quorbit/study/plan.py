@@ -29,7 +29,6 @@ from quorbit.study.saturation.curves import add_knees, check_saturable, cross_wi
 from quorbit.study.saturation.knee import LATENCY, THROUGHPUT, Knee
 from quorbit.study.sensitivity.changes import cross_with_changes, default_metric_of, shorten_runs
 from quorbit.study.sensitivity.effects import add_sensitivity
-from quorbit.study.sensitivity.run_lengths import REPEAT
 from quorbit.study.sensitivity.variant_assumptions import describe_assumptions
 from quorbit.study.stored_study import digest_of
 from quorbit.study.study_file import Study, read_study, unread_warnings
@@ -39,6 +38,7 @@ from quorbit.study.variants import design_of
 from quorbit.study.worlds import orbit_study
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.virtual.repeatability import find_nondeterminism
+from quorbit.virtual.sensitivity_cost import REPEAT
 
 _NO_OBJECTS: Final[Mapping[str, ResultFunction]] = MappingProxyType({})
 _LONGEST_NAME = 60

@@ -49,6 +49,8 @@ ELSEWHERE = {
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     "study/worlds/orbit_study.py",  # test_orbit_study.py follows its advice
     "scenario/checks/committee.py",  # test_merge.py follows its advice
+    "checks/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
+    "study/caveats.py",  # it repeats that advice
     "scenario/load.py",  # test_layers.py follows its advice
     "commands/forecasts.py",  # test_cost_forecast.py follows its advice
     "virtual/cost_advice.py",  # test_cost_forecast.py runs its command

@@ -21,11 +21,11 @@ from quorbit.study.design import Design, Factor, Level
 from quorbit.study.findings import Caveat, Change
 from quorbit.study.metric import Metric
 from quorbit.study.row import Job, Row
-from quorbit.study.sensitivity.run_lengths import LEAST_BLOCKS, LEAST_LATENCIES, LEAST_MINED, is_steady
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.sweep import Sweep
 from quorbit.study.variants import Variant
 from quorbit.time_units import format_duration
+from quorbit.virtual.sensitivity_cost import LEAST_BLOCKS, LEAST_LATENCIES, LEAST_MINED, is_steady
 from quorbit.world.build import build_world
 
 AS_WRITTEN: Final = "as written"

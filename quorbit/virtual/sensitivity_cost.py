@@ -1,4 +1,4 @@
-"""How many runs a sensitivity study makes, and how long they are. It imports little, as each run reads it."""
+"""How many runs a sensitivity study makes, and how long they are. Each run uses this to name that cost."""
 
 from typing import Final
 
