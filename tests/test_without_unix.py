@@ -29,6 +29,8 @@ LACKING = {
 for module, names in LACKING.items():
     for name in names:
         vars(module).pop(name, None)
+import multiprocessing.heap
+multiprocessing.heap.Arena._dir_candidates = []  # on Windows, Python's shared memory does not call statvfs
 multiprocessing.set_start_method("spawn")
 multiprocessing.get_all_start_methods = lambda: ["spawn"]
 find = builtins.__import__

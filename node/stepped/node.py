@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import os
-import resource
 import sys
 import time
 from collections import Counter
@@ -60,6 +59,8 @@ class SteppedNode:
             order = _decode_order(self._exchange(reply))
 
     def _usage(self) -> Usage:
+        import resource  # Windows lacks it, but can import this module
+
         peak_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
         return Usage(time.process_time(), peak_bytes / 1e6, dict(self._refused))
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import resource
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -58,6 +57,8 @@ class _Stores:
     """The replicas' SQLite files, of which only as many are open as the system allows."""
 
     def __init__(self, folder: Path) -> None:
+        import resource  # Windows lacks it, but can import this module
+
         self._folder = folder
         self._open: dict[int, SqliteStore] = {}
         files, most = resource.getrlimit(resource.RLIMIT_NOFILE)
