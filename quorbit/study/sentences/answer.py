@@ -33,6 +33,8 @@ CONFIRMATION: Final = "workload.confirmation_ms.p50"
 MINING_INTERVAL: Final = "consensus.mining_interval_ms"
 LONGER: Final = 1.1
 """Finality misleads if it is within this factor of the best, while transactions take longer by more than this."""
+MOST_UNDECIDED: Final = 0.1
+"""With a larger share of undecided runs, the success rate of the decided ones is too biased for a trend."""
 _ONLY_SHIFTED: Final = 'the placement (but select = "spread" keeps nearly the same distances)'
 
 
@@ -82,12 +84,19 @@ def _describe_results(writer: Writer) -> list[str]:
     design = writer.design
     if not any(estimate.count for estimate in writer.estimates.values()):
         return [f"No run has a value of {writer.noun}."]
+    if writer.metric.is_success and len(writer.estimates) > 1 and _has_open_rates(writer.comparison):
+        return ["The success rates cannot be compared, because the undecided runs may all have failed."]
     found = [compare_across(writer, index) for index in design.categories] if design.others else []
     if design.axis.numeric:
         protocols_first = len(design.factors) == 2 and design.factors[design.others[0]].key == PROTOCOL
         found.insert(int(protocols_first), describe_trends(writer))
     first, *others = list(filter(None, found)) or describe_ranking(writer)
     return [with_mining_interval(first, writer.comparison), *others]
+
+
+def _has_open_rates(comparison: Comparison) -> bool:
+    variants = comparison.runs.values()
+    return any(sum(row.outcome == UNDECIDED for row in rows) > MOST_UNDECIDED * len(rows) for rows in variants)
 
 
 # What happened
