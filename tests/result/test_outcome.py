@@ -82,7 +82,7 @@ def test_a_run_that_ends_during_timeouts_is_undecided_and_leaves_the_success_rat
     assert short.outcome.remedy in study.answer
     assert "Undecided in 2 of 4 runs, so 25 to 75 % of them succeed" in as_markdown(study)
     rows = [row_of(each, "", name, number) for name in "ab" for number, each in enumerate(results)]
-    assert "success rates cannot be compared" in analyse(rows, "success_rate", ()).answer
+    assert "success rates cannot be compared" in analyse(rows, "success_rate", ()).verdict
 
 
 def test_a_chain_that_is_silent_long_after_its_timeouts_has_stopped():

@@ -86,8 +86,8 @@ def test_a_gap_of_hours_between_commits_is_stated_even_without_a_fault(one_trans
 @pytest.mark.parametrize(("share", "explained"), [(0.9, True), (1.0, False), (1.1, False)])
 def test_a_confirmation_before_the_transaction_is_final_is_explained(one_transaction, share, explained):
     latency_ms = one_transaction.consensus.transaction_latency_ms
-    workload = replace(one_transaction.workload, confirmation_ms=replace(latency_ms, p50=share * latency_ms.p50))
-    text = answer(replace(one_transaction, workload=workload)).text
+    running = replace(one_transaction.running, confirmation_ms=replace(latency_ms, p50=share * latency_ms.p50))
+    text = answer(replace(one_transaction, running=running)).text
     assert ("Transaction latency is longer" in text) == explained
 
 
