@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from quorbit import Observer, ScenarioError, make_scenario, simulate
-from quorbit.example_menu import example_names
+from quorbit.example_menu import Example, example_names
 from quorbit.fuzz.draw import draw_handovers
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.comparison import NAME
@@ -13,7 +13,7 @@ from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
-from tests.cases import SHARE, sample
+from tests.cases import sample
 from tests.laws.harness import BASES, SEED, Case, Tally, draw_change, draw_fault, rng_for
 
 pytestmark = [pytest.mark.validate, pytest.mark.falls_behind]
@@ -52,10 +52,9 @@ def assert_same_on_nodes(world):
 
 @pytest.mark.parametrize("name", example_names())
 def test_examples(name):
-    if (scenario := Case(name).try_load()) is None:
-        pytest.skip("it needs files of one's own")
-    if name in ("million/1m", "million/starmind") and SHARE < 1:
-        pytest.skip("a million satellites take minutes, and their smaller versions run")
+    if Example(name).missing_keys():
+        pytest.skip("it needs the user's own element sets")
+    scenario = Case(name).load()
     assert_same_on_nodes(shortened(scenario, sample(500, 2500)))
 
 
