@@ -64,7 +64,7 @@ class RegionRates(Rates):
 
 @dataclass(frozen=True)
 class HostLimits:
-    """The limits that senders take with them to any place, in ns per byte; 0 is no limit."""
+    """The rate limits that senders keep at any endpoint, in ns per byte; 0 is no limit."""
 
     uplink_ns_per_byte: tuple[float, ...]
     """For each sender, the limit that all its connections share."""
