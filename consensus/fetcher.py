@@ -7,7 +7,7 @@
 3. If a fetch meets another one for the same data, the older one goes on.
 4. A peer without the data stays silent, and after a partition most peers may lack it. So after each silent turn the
    fetch returns to one of the peers that named the data, to each in turn. A return ends after one timeout, whatever
-   that peer sends, and the cyclic order then goes on where it was.
+   that peer sends, and the cyclic order then goes on where it was. Autobahn's fetches make no such returns.
 
 So whatever they send, f Byzantine peers keep a fetch from an honest peer for at most f times `Timing.liar_ns`. Each
 honest peer without the data adds two timeouts. If an honest peer has named the data, at most f + 1 of those come first.

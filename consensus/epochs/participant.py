@@ -37,6 +37,12 @@ cannot stop the chain, because it lapses while the chain stands still, so a lock
 A peer that sends blocks slowly cannot hold a host back either, because the host regularly asks the other voters in turn
 for blocks that are overdue. A follower does so only if its newest block is old; without epochs, the voters in turn send
 it an old proof instead. No epoch is skipped, so a committee without a quorum stops the chain.
+
+**Delays.** The *retry timeout* is the sum of the block interval, the view timeout and 2Δ. A leader that backdates its
+blocks delays a handover by one retry timeout, and each further one by a few view timeouts. In PBFT, each block in
+progress can add another timeout. A new voter waits for the state for about nine retry timeouts, plus the time that the
+download would take at 100 Mbit/s, and then starts again with another host. A voter that is down at the end of its epoch
+must first fetch the blocks that it missed, and may have to start over if it crashes again.
 """
 
 from __future__ import annotations
