@@ -38,7 +38,10 @@ _LIKE_BITCOIN: Final = ("zcash", "litecoin", "dogecoin")
 
 
 class RealChain(Table):
-    """The public chain that the scenario stands for. A run's answer quotes this table."""
+    """The public chain that the scenario stands for. A run's answer quotes this table.
+
+    With this table, a shell and ground stations, `network.hybrid` is true by default.
+    """
 
     name: Annotated[Text, Label("Real chain")]
     """Name of the chain in sentences."""

@@ -448,7 +448,7 @@ class Scenario(Table):
     table changes the chain's table of its name, or adds one. With a shell, `network.hybrid` becomes true. If the file
     names no chain, `--set chain=NAME` replaces the file's protocol, committees, workload and network, except for the
     satellites' links. Loading fills in those keys and leaves this one empty."""
-    real_chain: Annotated[RealChain | None, DESCRIPTION] = None
+    real_chain: Annotated[RealChain | None, QUESTION] = None
     """What is known about the chain that the scenario stands for; `chain` fills it in."""
     consensus: Consensus = Field(default_factory=Consensus.model_construct)
     """The protocol and its parameters."""
