@@ -2,7 +2,7 @@
 rules.
 
 `python -m benchmarks.simblock [E1 …]` prints a table and exits with 1 if anything is outside its tolerance. The
-reference data (nodes, edges, tables, summaries) lie beside a checkout, in `shared/truth/simblock`.
+reference data and its method are in `tests/reference`.
 
 `python -m benchmarks.simblock --speed COMMAND...` runs a SimBlock that you have built, set to 300 peers and 1,000
 blocks, and Quorbit in turn, and compares the CPU time of both.
@@ -10,6 +10,7 @@ blocks, and Quorbit in turn, and compares the CPU time of both.
 
 from __future__ import annotations
 
+import csv
 import json
 import math
 import subprocess
@@ -19,7 +20,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
-from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -31,7 +31,7 @@ from benchmarks.trees import WORKING, machine, timed
 from quorbit import Result, Scenario, simulate
 from quorbit.scenario import make_scenario
 
-TRUTH: Final = Path(__file__).resolve().parents[2] / "shared" / "truth" / "simblock"
+REFERENCE: Final = Path(__file__).parent.parent / "tests" / "reference" / "simblock"
 REGIONS: Final = Path(__file__).parent.parent / "scenarios" / "data" / "internet_2019.csv"
 BLOCK_BYTES: Final = 535_000
 COMPACT_BYTES: Final = 18_000
@@ -44,10 +44,6 @@ RELEASED: Final = 0.05
 """The relative tolerance for means compared with the replay in which uplinks are released after transmission."""
 STANDARD_ERRORS: Final = 3
 """The tolerance for stale rates, in combined standard errors."""
-_REPLAYED: Final = {
-    "E1 released": {"p50": 668.0, "p90": 1273.0, "mean": 721.0},
-    "E4 released": {"p50": 2322.0, "p90": 3806.0, "mean": 2488.0},
-}
 _CONFIRMATIONS: Final = 6
 SPEED_BLOCKS: Final = 1_000
 SPEED_PAIRS: Final = 3
@@ -59,7 +55,7 @@ _OVERHEAD_BYTES: Final = 208
 class Experiment:
     """The settings of one experiment of SimBlock, or of the replay of its rules."""
 
-    graph: str
+    compact: bool
     interval_s: float
     blocks: int
     """The number of blocks to simulate per seed."""
@@ -67,47 +63,41 @@ class Experiment:
 
 
 EXPERIMENTS: Final = {
-    "E1": Experiment("E1_N300_cbr_600s_s10", 600, 1_000),
-    "E4": Experiment("E4_N300_nocbr_600s_s10", 600, 1_000),
-    "E6": Experiment("E1_N300_cbr_600s_s10", 15, 3_334),
-    "E7": Experiment("E4_N300_nocbr_600s_s10", 15, 3_334),
+    "E1": Experiment(compact=True, interval_s=600, blocks=1_000),
+    "E4": Experiment(compact=False, interval_s=600, blocks=1_000),
+    "E6": Experiment(compact=True, interval_s=15, blocks=3_334),
+    "E7": Experiment(compact=False, interval_s=15, blocks=3_334),
     # Over 1,000 blocks the miners' locations shift the p90 by 2 %, and the result is near the tolerance.
-    "E1 released": Experiment("E1_N300_cbr_600s_s10", 600, 3_000, "until_sent"),
-    "E4 released": Experiment("E4_N300_nocbr_600s_s10", 600, 1_000, "until_sent"),
+    "E1 released": Experiment(compact=True, interval_s=600, blocks=3_000, uplink="until_sent"),
+    "E4 released": Experiment(compact=False, interval_s=600, blocks=1_000, uplink="until_sent"),
 }
 
 
-def scenario_of(experiment: Experiment, seed: int, folder: Path, blocks: int | None = None) -> Scenario:
-    """Build the scenario of `experiment`, long enough for about `blocks` blocks. Its peer list is written into
-    `folder`."""
-    truth = TRUTH / experiment.graph
-    peers = folder / "peers.csv"
-    edges = json.loads((truth / "edges.json").read_text())
-    peers.write_text("# replicas\n" + "".join(f"{one - 1},{other - 1}\n" for one, other in edges))
-    tables = json.loads((TRUTH / "simblock_tables.json").read_text())
-    defaults = tables["defaults"]
+def _read_table(name: str) -> list[dict[str, str]]:
+    with (REFERENCE / name).open(encoding="utf-8") as lines:
+        return list(csv.DictReader(lines))
+
+
+def scenario_of(experiment: Experiment, seed: int, blocks: int | None = None) -> Scenario:
+    """Build the scenario of `experiment`, for about `blocks` blocks. Its constants are SimBlock's defaults."""
     committee = [
         {
             "on": "laboratory",
             "count": 1,
-            "weight": float(power),
-            "region": tables["regions"][region],
-            "receiver": ("churn" if churn else "control") if compact else "whole",
+            "weight": float(node["mining_power"]),
+            "region": node["region"],
+            "receiver": node["receiver"] if experiment.compact else "whole",
         }
-        for _, region, _, power, compact, churn in json.loads((truth / "nodes.json").read_text())["nodes"]
+        for node in _read_table("nodes.csv")
     ]
+    missing = [float(row["share_of_block"]) for row in _read_table("missing.csv") for _ in range(int(row["weight"]))]
     receivers = [
-        {
-            "name": kind,
-            "misses": defaults[f"cbr_failure_rate_{kind}"],
-            "missing": tables[f"cbr_failure_block_fraction_{kind}"],
-        }
-        for kind in ("control", "churn")
+        {"name": "control", "misses": 0.13, "missing": [0.01]},
+        {"name": "churn", "misses": 0.27, "missing": missing},
     ]
     blocks = blocks or experiment.blocks
     return make_scenario(
         {
-            "title": experiment.graph,
             "seed": seed,
             "duration_s": blocks * experiment.interval_s,
             "consensus": {
@@ -120,10 +110,15 @@ def scenario_of(experiment: Experiment, seed: int, folder: Path, blocks: int | N
                 "model": "internet",
                 "regions_file": str(REGIONS),
                 "uplink": experiment.uplink,
-                "small_message_ms": defaults["control_message_extra_ms"] - defaults["processing_time_ms"],
-                "processing_us_per_hop": defaults["processing_time_ms"] * 1_000,
+                "small_message_ms": 8,  # 10 ms with the processing
+                "processing_us_per_hop": 2_000,
                 "dissemination": "gossip",
-                "gossip": {"peers_file": str(peers), "push": 0, "lazy": len(committee), "retry_ms": 0},
+                "gossip": {
+                    "peers_file": str(REFERENCE / "peers.csv"),
+                    "push": 0,
+                    "lazy": len(committee),
+                    "retry_ms": 0,
+                },
                 "compact": {
                     "enabled": True,
                     "reference_bytes": COMPACT_BYTES - _OVERHEAD_BYTES,
@@ -145,8 +140,8 @@ def spread_of(result: Result) -> dict[str, float]:
     """Return block propagation statistics in ms: percentiles over all arrivals, and medians over blocks.
 
     Only final blocks count that reached every replica before their children did. A SimBlock node does not request a
-    block after its child has arrived (`simblock_tables.json`, relay), so SimBlock's statistics omit such blocks. At 15
-    s between blocks, one in nine is overtaken somewhere, and including those raises the pooled median by 2 %.
+    block after its child has arrived, so SimBlock's statistics omit such blocks.
+    At 15 s between blocks, one in nine is overtaken somewhere, and including those raises the pooled median by 2 %.
     """
     final = result.blocks["final"].to_numpy(zero_copy_only=False)
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
@@ -203,43 +198,27 @@ class Row(NamedTuple):
 
 def measure(experiment: Experiment, seed: int, blocks: int | None = None) -> Measured:
     """Simulate `experiment` with one seed, and return its statistics."""
-    with TemporaryDirectory() as folder:
-        result = simulate(scenario_of(experiment, seed, Path(folder), blocks))
+    result = simulate(scenario_of(experiment, seed, blocks))
     stale_rate = result.to_dict()["consensus"]["stale_rate"]
     return Measured(spread_of(result), stale_rate["count"], stale_rate["of"])
 
 
 def targets_of(name: str) -> dict[str, float]:
-    """Return the reference statistics of the experiment `name`.
-
-    They are SimBlock's results on the same graph if those exist, and otherwise its mean over three graphs. For released
-    uplinks they are the replay's results (`forks-and-metrics.md`, 2.3).
-    """
-    if name in _REPLAYED:
-        return _REPLAYED[name]
-    if name in ("E1", "E4"):
-        found = json.loads((TRUTH / EXPERIMENTS[name].graph / "summary.json").read_text())
-        pooled, per_block = found["pooled_ms"], {key: found[f"{key}_ms"]["median"] for key in ("t90", "t99", "t100")}
-    else:
-        found = _aggregate(name)
-        pooled = {key: found["pooled_ms"][key]["mean"] for key in ("p50", "p90", "mean")}
-        per_block = {key: value["mean_over_seeds_of_median"] for key, value in found["per_block_ms"].items()}
-    return {
-        **{key: pooled[key] for key in ("p50", "p90", "mean")},
-        **{key.upper(): per_block[key] for key in ("t90", "t99", "t100")},
-    }
+    """Return the reference's propagation statistics for the experiment `name`, in ms."""
+    return dict(_reference_of(name)["spread_ms"])
 
 
 def rows_of(name: str, runs: Sequence[Measured]) -> Iterator[Row]:
     """Yield a row for each statistic of the experiment `name`, which compares `runs` with the reference."""
+    replayed = EXPERIMENTS[name].uplink == "until_sent"
     for statistic, target in targets_of(name).items():
         values = [run.spread[statistic] for run in runs]
         measured = sum(values) / len(values)
         off, worst = measured / target - 1, max((value / target - 1 for value in values), key=abs)
-        ok = abs(off) <= RELEASED if name in _REPLAYED else abs(off) <= AVERAGED and abs(worst) <= EACH
+        ok = abs(off) <= RELEASED if replayed else abs(off) <= AVERAGED and abs(worst) <= EACH
         yield Row(statistic, target, measured, off, worst, ok)
     if name in ("E6", "E7"):
-        found = _aggregate(name)
+        found = _reference_of(name)
         target, se = found["stale_fraction"], found["stale_se"]
         blocks = sum(run.blocks for run in runs)
         rate = sum(run.stale for run in runs) / blocks
@@ -247,9 +226,9 @@ def rows_of(name: str, runs: Sequence[Measured]) -> Iterator[Row]:
         yield Row("stale", target, rate, off, off, abs(off) <= STANDARD_ERRORS)
 
 
-def _aggregate(name: str) -> dict[str, Any]:
-    found: dict[str, dict[str, Any]] = json.loads((TRUTH / "aggregate.json").read_text())
-    return next(value for key, value in found.items() if key.startswith(f"{name}_"))
+def _reference_of(name: str) -> dict[str, Any]:
+    found: dict[str, dict[str, Any]] = json.loads((REFERENCE / "results.json").read_text())
+    return found[name]
 
 
 def compare_speed(simblock: Sequence[str]) -> int:

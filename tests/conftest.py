@@ -12,8 +12,6 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.shared import element_sets
-
 pytest_plugins = ["tests.cpu_report"]
 
 # Both limits are in wall time, so a busy machine would fail tests. Where CI is set, the parent profile is "ci".
@@ -79,13 +77,17 @@ def _hosts_catch_up(request: pytest.FixtureRequest) -> Generator[None]:
     assert not sentences
 
 
-@pytest.fixture(params=["Iridium excerpt", "Iridium"])
-def iridium_file(request: pytest.FixtureRequest) -> Path:
-    """Real element sets: the excerpt in the repository, then the full file where the reference data is present."""
-    return element_sets(request.param)
+@pytest.fixture(scope="session")
+def scattered_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A TLE file of 30 polar satellites that form no planes."""
+    from tests.network.element_files import scattered_orbits, tle_file
+
+    return tle_file(tmp_path_factory.mktemp("scattered"), scattered_orbits())
 
 
-@pytest.fixture(params=["Starlink excerpt", "Starlink"])
-def starlink_file(request: pytest.FixtureRequest) -> Path:
-    """The same for Starlink. Two satellites of each file cannot be propagated."""
-    return element_sets(request.param)
+@pytest.fixture(scope="session")
+def decaying_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A TLE file of 27 satellites: two planes of 12, two that have re-entered, and one that decays in 100 days."""
+    from tests.network.element_files import decaying_orbits, tle_file
+
+    return tle_file(tmp_path_factory.mktemp("decaying"), decaying_orbits())

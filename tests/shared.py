@@ -1,4 +1,4 @@
-"""Reference data that lives beside a checkout and is not part of it."""
+"""Other projects' files, which may lie beside a checkout. Figures that we computed are in `tests/reference`."""
 
 from pathlib import Path
 
@@ -16,11 +16,5 @@ def shared(relative: str) -> Path:
 
 
 def element_sets(name: str) -> Path:
-    """Return a file of NORAD's element sets of 14 September 2022: Iridium, OneWeb or Starlink.
-
-    Two excerpts are in the repository: "Iridium excerpt" has the first ten sets, and "Starlink excerpt" the first six
-    and two pieces of debris that are about to re-enter.
-    """
-    if name.endswith(" excerpt"):
-        return Path(__file__).parent / "network" / f"{name.lower().replace(' ', '_')}.tle"
+    """Return a file of NORAD's element sets of 14 September 2022: Iridium, OneWeb or Starlink."""
     return shared(f"data/tle/{name}.tle")

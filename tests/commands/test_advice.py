@@ -32,7 +32,6 @@ FILES = {
     "elements.toml": "duration_s = 0.1\ncommittee = [{ on = 's1', count = 1 }]\n[[shell]]\npattern = 'elements'\n"
     "[consensus]\nprotocol = 'longest_chain'\n[expect]\nprogress = false\n",
 }
-ELEMENTS = shlex.quote(str(Path(__file__).parents[1] / "network/iridium_excerpt.tle"))
 ADVISING = {
     "study/saturation/curves.py": "sweep traced.toml --saturate --repeat 1",
     "study/plan.py": "sweep programs.toml --repeat 1",
@@ -100,19 +99,19 @@ def test_no_advice_of_a_setting_is_left_out():
 
 @pytest.mark.validate
 @pytest.mark.parametrize("command", ADVISING.values())
-def test_an_advised_setting_makes_the_command_work(command, capsys):
+def test_an_advised_setting_makes_the_command_work(command, capsys, scattered_file):
     assert main(command.split()) == 2
     advice = re.search(r"--set .*", capsys.readouterr().err)[0]
-    advice = advice.replace("NAME", "pbft").replace("PATH", ELEMENTS)
+    advice = advice.replace("NAME", "pbft").replace("PATH", shlex.quote(str(scattered_file)))
     assert main([*command.split(), *shlex.split(advice)]) == 0
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("command", "stream", "quick", "code"), [each for each in PRINTING.values() if each])
-def test_a_printed_command_does_what_it_promises(command, stream, quick, code, capsys):
+def test_a_printed_command_does_what_it_promises(command, stream, quick, code, capsys, scattered_file):
     assert main(command.split()) == 0
     advice = re.findall(r"quorbit (.*--set .*)", getattr(capsys.readouterr(), stream))[-1]
-    assert main([*shlex.split(advice.replace("PATH", ELEMENTS)), *quick.split()]) == code
+    assert main([*shlex.split(advice.replace("PATH", shlex.quote(str(scattered_file)))), *quick.split()]) == code
 
 
 def test_a_study_given_to_run_names_the_command_that_takes_it(capsys, monkeypatch):

@@ -85,9 +85,9 @@ def test_data_is_told_with_the_code_that_was_asked_for(capsys):
     assert capsys.readouterr().out.startswith("Any 2 of 4 columns rebuild the data.")
 
 
-def test_satellites_without_planes_are_told_of_too(capsys, iridium_file):
-    iridium = ["starlink_elements", "--set", f"shell.0.file={iridium_file}", "committee.count=10"]
-    assert main(["sky", *iridium, "--domains", "--data", "2/4"]) == 0
+def test_satellites_without_planes_are_told_of_too(capsys, scattered_file):
+    scattered = ["starlink_elements", "--set", f"shell.0.file={scattered_file}", "committee.count=10"]
+    assert main(["sky", *scattered, "--domains", "--data", "2/4"]) == 0
     shown = capsys.readouterr().out
     assert "planes  " not in shown
     assert "Their satellites are in no recognised plane." in shown

@@ -58,8 +58,8 @@ def test_the_semi_major_axis_is_as_asked(altitude_km, inclination_deg):
     assert model.no_kozai == pytest.approx(kozai_mean_motion_rad_min(altitude_km, inclination_deg), rel=1e-15)
 
 
-def test_elements_and_walkers_together_move_as_they_do_apart(iridium_file):
-    elements = ElementShell("iridium", iridium_file)
+def test_elements_and_walkers_together_move_as_they_do_apart(scattered_file):
+    elements = ElementShell("scattered", scattered_file)
     start = datetime(2022, 9, 15, tzinfo=UTC)
     together = Constellation([walker(), elements, walker("s2")], start)
     apart = [Constellation([shell], start) for shell in (walker(), elements, walker("s2"))]
@@ -67,7 +67,7 @@ def test_elements_and_walkers_together_move_as_they_do_apart(iridium_file):
     alone_km = np.concatenate([single.positions_itrs_km(77.7) for single in apart])
     assert np.array_equal(together.positions_itrs_km(77.7), alone_km)
     assert set(together.plane_of[6:-6]) == {NO_PLANE}
-    assert together.endpoints[6] == "sat/iridium/24793"
+    assert together.endpoints[6] == "sat/scattered/101"
 
 
 @pytest.mark.validate
@@ -77,8 +77,6 @@ def test_elements_and_walkers_together_move_as_they_do_apart(iridium_file):
         ("Starlink", 3021, ["2 of 3023 satellites left out: 2 with a mean altitude"]),
         ("Iridium", 31, []),
         ("OneWeb", 426, []),
-        ("Starlink excerpt", 6, ["2 of 8 satellites left out: 2 with a mean altitude"]),
-        ("Iridium excerpt", 10, []),
     ],
 )
 def test_real_files_fly_at_their_median_epoch(name, flying, warnings):
@@ -87,6 +85,15 @@ def test_real_files_fly_at_their_median_epoch(name, flying, warnings):
     assert constellation.start.date() == datetime(2022, 9, 14).date()
     assert len(constellation.warnings) == len(warnings)
     assert all(text in said for text, said in zip(warnings, constellation.warnings, strict=True))
+    assert not np.isnan(constellation.positions_itrs_km(0)).any()
+
+
+def test_generated_files_fly_at_their_median_epoch(decaying_file):
+    constellation = Constellation([ElementShell("s", decaying_file)])
+    assert len(constellation) == 25
+    assert constellation.start == datetime(2022, 9, 14, 12, tzinfo=UTC)
+    (warning,) = constellation.warnings
+    assert "2 of 27 satellites left out: 2 with a mean altitude" in warning
     assert not np.isnan(constellation.positions_itrs_km(0)).any()
 
 
@@ -193,8 +200,8 @@ def test_nothing_left(tmp_path):
 
 
 @pytest.mark.validate
-def test_a_satellite_that_decays_on_the_way_is_nowhere(starlink_file):
-    constellation = Constellation([ElementShell("s", starlink_file)])
+def test_a_satellite_that_decays_on_the_way_is_nowhere(decaying_file):
+    constellation = Constellation([ElementShell("s", decaying_file)])
     later_km = constellation.positions_itrs_km(100 * 86_400.0)
     assert 0 < np.isnan(later_km).any(axis=1).sum() < len(constellation)
 

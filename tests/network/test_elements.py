@@ -47,9 +47,7 @@ def test_two_and_three_lines(tmp_path):
     assert epoch_of(bare[1]).replace(microsecond=0) == datetime(2000, 6, 27, 18, 50, 19, tzinfo=UTC)
 
 
-@pytest.mark.parametrize(
-    ("name", "count"), [("Starlink", 3023), ("Iridium", 31), ("OneWeb", 426), ("Iridium excerpt", 10)]
-)
+@pytest.mark.parametrize(("name", "count"), [("Starlink", 3023), ("Iridium", 31), ("OneWeb", 426)])
 def test_real_files(name, count):
     file = element_sets(name)
     assert len(read_elements(file).models) == count
@@ -160,7 +158,7 @@ def test_omm_json_is_a_list_of_objects(tmp_path, text):
 
 
 def omm_records(file):
-    return [export_omm(model, f"IRIDIUM {model.satnum}") for model in read_elements(file).models[:4]]
+    return [export_omm(model, f"MADE {model.satnum}") for model in read_elements(file).models[:4]]
 
 
 def as_json(records, folder):
@@ -195,11 +193,11 @@ def as_xml(records, folder):
 
 
 @pytest.mark.parametrize("write", [as_json, as_csv, as_xml])
-def test_omm_flies_as_its_tle(tmp_path, write, iridium_file):
-    file = write(omm_records(iridium_file), tmp_path)
+def test_omm_flies_as_its_tle(tmp_path, write, scattered_file):
+    file = write(omm_records(scattered_file), tmp_path)
     start = datetime(2022, 9, 15, tzinfo=UTC)
     from_omm = Constellation([ElementShell("s", file)], start)
-    from_tle = Constellation([ElementShell("s", iridium_file)], start)
+    from_tle = Constellation([ElementShell("s", scattered_file)], start)
     assert tuple(from_omm.endpoints) == from_tle.endpoints[:4]
     apart_km = from_omm.positions_itrs_km(60) - from_tle.positions_itrs_km(60)[:4]
     assert np.abs(apart_km).max() < 1e-4
@@ -222,16 +220,16 @@ def test_a_catalogue_number_that_is_none(tmp_path):
     ]
 
 
-def test_omm_epochs_in_other_spellings(tmp_path, iridium_file):
-    records = omm_records(iridium_file)[:2]
+def test_omm_epochs_in_other_spellings(tmp_path, scattered_file):
+    records = omm_records(scattered_file)[:2]
     records[0]["EPOCH"], records[1]["EPOCH"] = "2022-09-14T12:00:00", "2022-09-14T12:00:00.000000Z"
     assert {epoch_of(model) for model in read_elements(as_json(records, tmp_path)).models} == {
         datetime(2022, 9, 14, 12, tzinfo=UTC)
     }
 
 
-def test_broken_omm(tmp_path, iridium_file):
-    records = omm_records(iridium_file)
+def test_broken_omm(tmp_path, scattered_file):
+    records = omm_records(scattered_file)
     del records[1]["MEAN_MOTION"]
     records[2]["ECCENTRICITY"] = "many"
     assert mistakes_of(as_json(records, tmp_path)) == [

@@ -6,7 +6,6 @@ run at that n, which lies within 5 % of the limit given beside it.
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Sequence
 from functools import cache
@@ -15,12 +14,12 @@ from math import inf
 import numpy as np
 import pytest
 
+from benchmarks.simblock import REFERENCE
 from quorbit.network.arrays import IntArray
 from quorbit.network.spreading.dissemination import complete_graph
 from quorbit.network.spreading.gossip import GossipRules, regular_peers
 from tests.cases import sample
 from tests.network.spreading import Line, Party, steady
-from tests.shared import shared
 
 N = 1_000
 EVERYBODY = complete_graph(N)
@@ -153,11 +152,11 @@ def graphs() -> list[tuple[int, int, list[list[int]]]]:
 
 
 def simblocks_graph() -> tuple[int, int, list[list[int]]]:
-    edges = json.loads((shared("truth/simblock") / "E4_N300_nocbr_600s_s10" / "edges.json").read_text())
+    edges = np.loadtxt(REFERENCE / "peers.csv", dtype=int, delimiter=",").tolist()
     peers: list[list[int]] = [[] for _ in range(300)]
     for one, other in edges:
-        peers[one - 1].append(other - 1)
-        peers[other - 1].append(one - 1)
+        peers[one].append(other)
+        peers[other].append(one)
     return 300, len(edges), [sorted(some) for some in peers]
 
 

@@ -185,10 +185,10 @@ def test_planes_precess(constellation):
 
 
 # Stardust puts every satellite at about 412 km.
-def test_every_element_set_flies_on_its_own_orbit(iridium_file):
-    constellation = Constellation([ElementShell("iridium", iridium_file)])
+def test_every_element_set_flies_on_its_own_orbit(scattered_file):
+    constellation = Constellation([ElementShell("scattered", scattered_file)])
     radius_km = np.linalg.norm(constellation.positions_teme_km(0), axis=1)
-    for radius, model in zip(radius_km, read_elements(iridium_file).models, strict=True):
+    for radius, model in zip(radius_km, read_elements(scattered_file).models, strict=True):
         axis_km = (398600.8 / (model.no_kozai / 60) ** 2) ** (1 / 3)
         assert abs(radius - axis_km) < axis_km * model.ecco + 15
 

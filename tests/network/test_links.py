@@ -122,10 +122,10 @@ def nearest_by_hand(position_km, count, limits):
 
 
 @pytest.mark.parametrize("limits", [IslLimits(), IslLimits(1500), IslLimits(grazing_altitude_km=700)])
-def test_nearest_is_either_ends_choice(limits, iridium_file):
-    constellation = Constellation([ElementShell("iridium", iridium_file)])
+def test_nearest_is_either_ends_choice(limits, scattered_file):
+    constellation = Constellation([ElementShell("scattered", scattered_file)])
     policy = IslPolicy("nearest", isl_per_satellite=3)
-    links = Topology(constellation, rules=LinkRules({"iridium": policy}, limits)).links_at(30)
+    links = Topology(constellation, rules=LinkRules({"scattered": policy}, limits)).links_at(30)
     assert {tuple(pair) for pair in links.isl.tolist()} == nearest_by_hand(
         constellation.positions_itrs_km(30), 3, limits
     )
@@ -188,10 +188,10 @@ def test_an_empty_file_of_pairs_is_no_shell_without_links(tmp_path):
 
 
 @pytest.mark.validate
-def test_pairs_of_satellites_that_were_left_out(tmp_path, starlink_file):
+def test_pairs_of_satellites_that_were_left_out(tmp_path, decaying_file):
     file = tmp_path / "pairs.csv"
     file.write_text("0,1\n1,2\n")
-    constellation = Constellation([ElementShell("s", starlink_file)])
+    constellation = Constellation([ElementShell("s", decaying_file)])
     gone = sorted(int(name) for name in constellation.left_out[0] if name.isdigit())
     file.write_text(f"{gone[0]},{gone[0] + 1}\n0,1\n")
     rules = LinkRules({"s": IslPolicy("pairs", pairs_file=file)}, NO_LIMITS)
@@ -200,11 +200,11 @@ def test_pairs_of_satellites_that_were_left_out(tmp_path, starlink_file):
     assert not len(topology.permanent)  # element sets have no planes to stay within
 
 
-def test_policies_that_cannot_be(iridium_file):
-    iridium = Constellation([ElementShell("iridium", iridium_file)])
+def test_policies_that_cannot_be(scattered_file):
+    scattered = Constellation([ElementShell("scattered", scattered_file)])
     walker = Constellation([shell(2, 3)], START)
     for constellation, rules, what in (
-        (iridium, {"iridium": IslPolicy("plus_grid")}, "plus_grid needs the planes of a Walker shell"),
+        (scattered, {"scattered": IslPolicy("plus_grid")}, "plus_grid needs the planes of a Walker shell"),
         (walker, {"s2": IslPolicy()}, "shell 's2' is unknown"),
         (walker, {"s1": IslPolicy(links_to=("s2",))}, "shell 's2' is unknown"),
         (walker, {"s1": IslPolicy(links_to=("s1",))}, "links_to must name other shells"),

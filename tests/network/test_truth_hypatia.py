@@ -2,6 +2,7 @@
 
 Hypatia computes with PyEphem: its Earth constants put ISLs up to 12.5 m off, and its WGS72 stations, turned by UTC
 where we turn by UT1, up to 186 m off ours. The tolerances are those differences and nothing more.
+`tests/reference/README.md` says how the figures were computed.
 """
 
 import csv
@@ -9,6 +10,8 @@ from collections import defaultdict
 from datetime import UTC, datetime
 from functools import cache
 from math import pi, radians
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import numpy as np
 import pytest
@@ -22,9 +25,8 @@ from quorbit.network.space.gsl import GslPolicy
 from quorbit.network.space.isl import IslPolicy
 from quorbit.network.space.links import LinkRules, Topology
 from tests.network.element_files import element_file
-from tests.shared import shared
 
-FOLDER = "truth/hypatia-starlink-550"
+FOLDER = Path(__file__).parents[1] / "reference" / "hypatia"
 MOST_GSL_KM = 1089.686418
 
 FIFTEEN_METRES_KM = 0.015
@@ -34,27 +36,41 @@ FOUR_MICROSECONDS_NS = 4_000
 
 
 def rows(name):
-    with (shared(FOLDER) / name).open(encoding="utf-8") as lines:
+    with (FOLDER / name).open(encoding="utf-8") as lines:
         return list(csv.DictReader(lines))
 
 
 @cache
 def stations():
-    with (shared(FOLDER) / "ground_stations.txt").open(encoding="utf-8") as lines:
-        return [GroundStation(row[1], float(row[2]), float(row[3])) for row in csv.reader(lines)]
+    return [
+        GroundStation(f"city{row['gid']}", float(row["latitude_deg"]), float(row["longitude_deg"]))
+        for row in rows("stations.csv")
+    ]
+
+
+def shell_from_definition(folder):
+    """Build Hypatia's +Grid of 72 planes with 22 satellites, in which odd planes are shifted by half a slot."""
+    start, models, pairs = datetime(2000, 1, 1, tzinfo=UTC), [], []
+    for plane, slot in np.ndindex(72, 22):
+        anomaly, node = radians(round((slot + plane % 2 / 2) * 360 / 22, 4)), radians(plane * 5)
+        models.append(Satrec())
+        models[-1].sgp4init(WGS72, "i", 1, 0, 0, 0, 0, 1e-7, 0, radians(53), anomaly, 15.19 * pi / 720, node)
+        here = plane * 22 + slot
+        pairs += [f"{here},{plane * 22 + (slot + 1) % 22}", f"{here},{(here + 22) % 1584}"]
+    (folder / "isls.csv").write_text("\n".join(pairs))
+    rules = LinkRules(
+        isl={"hypatia": IslPolicy(kind="pairs", pairs_file=folder / "isls.csv")},
+        gsl=GslPolicy(max_range_km=MOST_GSL_KM),
+    )
+    return Topology(
+        Constellation([ElementShell("hypatia", element_file(folder, start, models))], start), stations(), rules
+    )
 
 
 @cache
 def topology():
-    folder = shared(FOLDER)
-    constellation = Constellation(
-        [ElementShell("hypatia", folder / "tles.txt")], start=datetime(2000, 1, 1, tzinfo=UTC)
-    )
-    rules = LinkRules(
-        isl={"hypatia": IslPolicy(kind="pairs", pairs_file=folder / "isls.txt")},
-        gsl=GslPolicy(max_range_km=MOST_GSL_KM),
-    )
-    return Topology(constellation, stations(), rules)
+    with TemporaryDirectory() as folder:
+        return shell_from_definition(Path(folder))
 
 
 def every_second(endpoints):
@@ -169,52 +185,3 @@ def test_positions_of_sgp4_itself():
     for row in rows("sgp4_teme_positions_t100.csv"):
         theirs_km = [float(row[axis]) for axis in ("x_km", "y_km", "z_km")]
         assert np.abs(ours_km[int(row["sat"])] - theirs_km).max() < 1e-5  # a centimetre: printed digits
-
-
-# A sample that needs no reference data. The values are what Hypatia's satgenpy (github.com/snkas/hypatia, commit
-# 0ac531c) computes for its shell "Starlink-550", 100 s after the epoch.
-CITIES = [
-    GroundStation("tokyo", 35.6895, 139.69171),
-    GroundStation("delhi", 28.66667, 77.21667),
-    GroundStation("shanghai", 31.22222, 121.45806),
-    GroundStation("sao_paulo", -23.5475, -46.63611),
-]
-ISL_KM = {(0, 1): 1961.122546, (0, 22): 1423.406552, (0, 1562): 780.199558, (791, 813): 783.120197}
-FROM_TOKYO_KM = {
-    360: 1059.307, 404: 607.228, 425: 620.816, 469: 982.416, 883: 825.843, 904: 548.598, 926: 896.213, 948: 903.581,
-    970: 985.925,
-}  # fmt: skip
-RTT_MS = {
-    (0, 1): 75.686557, (0, 2): 14.052202, (0, 3): 139.39472, (1, 2): 49.58642, (1, 3): 170.288979, (2, 3): 137.542094,
-}  # fmt: skip
-
-
-def shell_from_definition(folder):
-    """Build Hypatia's +Grid of 72 planes with 22 satellites, in which odd planes are shifted by half a slot."""
-    start, models, pairs = datetime(2000, 1, 1, tzinfo=UTC), [], []
-    for plane, slot in np.ndindex(72, 22):
-        anomaly, node = radians(round((slot + plane % 2 / 2) * 360 / 22, 4)), radians(plane * 5)
-        models.append(Satrec())
-        models[-1].sgp4init(WGS72, "i", 1, 0, 0, 0, 0, 1e-7, 0, radians(53), anomaly, 15.19 * pi / 720, node)
-        here = plane * 22 + slot
-        pairs += [f"{here},{plane * 22 + (slot + 1) % 22}", f"{here},{(here + 22) % 1584}"]
-    (folder / "isls.csv").write_text("\n".join(pairs))
-    rules = LinkRules(
-        isl={"hypatia": IslPolicy(kind="pairs", pairs_file=folder / "isls.csv")},
-        gsl=GslPolicy(max_range_km=MOST_GSL_KM),
-    )
-    return Topology(Constellation([ElementShell("hypatia", element_file(folder, start, models))], start), CITIES, rules)
-
-
-def test_a_sample_of_links_and_round_trips(tmp_path):
-    shell = shell_from_definition(tmp_path)
-    links = shell.links_at(100)
-    isl_km = dict(zip(map(tuple, links.isl.tolist()), links.isl_km, strict=True))
-    assert {pair: isl_km[pair] for pair in ISL_KM} == pytest.approx(ISL_KM, abs=FIFTEEN_METRES_KM)
-    gsl_km = {satellite: km for (city, satellite), km in zip(links.gsl.tolist(), links.gsl_km, strict=True) if not city}
-    assert gsl_km == pytest.approx(FROM_TOKYO_KM, abs=TWO_HUNDRED_METRES_KM)
-    endpoints = [f"gs/{city.name}" for city in CITIES]
-    plan = OrbitDelays(endpoints, shell, update_interval_ns=SECOND_NS, reconfiguration_interval_ns=SECOND_NS)
-    delay_ns = plan.at(100 * SECOND_NS).delay_ns
-    rtt_ms = {pair: (delay_ns + delay_ns.T)[pair] / 1e6 for pair in RTT_MS}
-    assert rtt_ms == pytest.approx(RTT_MS, abs=THREE_MICROSECONDS_NS / 1e6)

@@ -11,7 +11,6 @@ import pytest
 
 from benchmarks.simblock import EXPERIMENTS, Measured, measure, rows_of, targets_of
 from quorbit import load_scenario, simulate
-from tests.shared import shared
 
 BLOCKS = 200
 OFF = 0.06
@@ -19,12 +18,7 @@ OFF = 0.06
 
 
 @pytest.fixture(scope="module")
-def reference() -> None:
-    shared("truth/simblock")
-
-
-@pytest.fixture(scope="module")
-def held(reference: None) -> Measured:
+def held() -> Measured:
     return measure(EXPERIMENTS["E1"], 1, BLOCKS)
 
 
@@ -34,14 +28,12 @@ def near(measured: Measured, name: str) -> bool:
 
 
 @pytest.mark.validate
-@pytest.mark.usefixtures("reference")
 def test_compact_blocks_spread_as_in_simblock(held: Measured) -> None:
     """E1."""
     assert near(held, "E1"), held
 
 
 @pytest.mark.validate
-@pytest.mark.usefixtures("reference")
 def test_whole_blocks_spread_as_in_simblock() -> None:
     """E4."""
     measured = measure(EXPERIMENTS["E4"], 1, BLOCKS)
@@ -49,7 +41,6 @@ def test_whole_blocks_spread_as_in_simblock() -> None:
 
 
 @pytest.mark.validate
-@pytest.mark.usefixtures("reference")
 def test_they_fork_as_often_as_in_simblock_when_blocks_come_every_15_s() -> None:
     """E7: about one in six is stale."""
     measured = measure(EXPERIMENTS["E7"], 1, 2 * BLOCKS)
@@ -59,7 +50,6 @@ def test_they_fork_as_often_as_in_simblock_when_blocks_come_every_15_s() -> None
 
 
 @pytest.mark.validate
-@pytest.mark.usefixtures("reference")
 def test_an_uplink_that_is_released_when_the_block_is_sent_makes_compact_blocks_faster(held: Measured) -> None:
     """The mutant of E1, and the second gate: by a third at the median, by almost half at nine in ten."""
     released = measure(EXPERIMENTS["E1 released"], 1, BLOCKS)
@@ -69,7 +59,7 @@ def test_an_uplink_that_is_released_when_the_block_is_sent_makes_compact_blocks_
 
 
 def test_whole_blocks_spread_as_in_simblock_on_a_graph_of_our_own() -> None:
-    """E4 without the reference data. The times are the means over three runs of SimBlock (commit 5fc7f9f)
+    """E4 with the example. The times are the means over three runs of SimBlock (commit 5fc7f9f)
     with 300 peers and 1,000 blocks. Its peers have uneven degrees, and ours have 17 each."""
     changes = ["duration_s=30_000", "network.uplink=until_arrival", "network.compact.enabled=false"]
     spread_ms = simulate(load_scenario("internet_gossip", changes)).to_dict()["propagation"]["pooled_ms"]

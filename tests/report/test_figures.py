@@ -278,14 +278,13 @@ def test_the_busiest_tenth_of_the_lasers_stands_out() -> None:
     assert len(line.get_xdata()) // 3 >= chart.busy.sum()
 
 
-def test_satellites_of_element_sets_stand_where_their_orbits_are(iridium_file) -> None:
-    changes = [f"shell.0.file={iridium_file}", "duration_s=1"]
-    if "excerpt" in iridium_file.name:  # so few satellites form no planes
-        changes += ["committee.count=10", "shell.0.isl=nearest", "consensus.protocol=pbft"]
+def test_satellites_of_element_sets_stand_where_their_orbits_are(scattered_file) -> None:
+    changes = [f"shell.0.file={scattered_file}", "duration_s=1"]
+    changes += ["committee.count=10", "shell.0.isl=nearest", "consensus.protocol=pbft"]
     result = simulate(load_scenario("starlink_elements", changes))
     chart = laser_map(result)
     assert chart is not None
-    lines = iridium_file.read_text().splitlines()
+    lines = scattered_file.read_text().splitlines()
     node_deg = {f"sat/flying/{int(line[2:7])}": float(line[17:25]) for line in lines if line.startswith("2 ")}
     for endpoint, (across, _) in chart.sky.place.items():
         # Epochs are days before the start, in which the planes have turned a little.

@@ -24,7 +24,6 @@ from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.fault_targets import Target
 from tests.network.element_files import element_file, orbits
-from tests.shared import element_sets
 
 SHELL = {"name": "s1", "planes": 12, "satellites_per_plane": 10, "altitude_km": 1200, "inclination_deg": 60}
 QUITO = {"name": "quito", "latitude_deg": -0.18, "longitude_deg": -78.47, "elevation_mask_deg": 10}
@@ -283,26 +282,27 @@ def test_faults_that_strike_nothing():
     )
 
 
-def elements(file=None, **keys):
-    return [{"name": "x", "pattern": "elements", "file": str(file or element_sets("Starlink"))} | keys]
+def elements(file, **keys):
+    return [{"name": "x", "pattern": "elements", "file": str(file)} | keys]
 
 
-@pytest.mark.validate
-def test_what_only_the_geometry_finds_is_told_at_once(tmp_path):
+def test_what_only_the_geometry_finds_is_told_at_once(tmp_path, decaying_file):
     pairs = tmp_path / "pairs.csv"
     pairs.write_text("0,1\n0,99999\n")
-    told = problems({"on": "x", "count": 3022}, {"on": "x", "select": ["sat/x/44238"]}, shell=elements(isl=str(pairs)))
+    told = problems(
+        {"on": "x", "count": 26}, {"on": "x", "select": ["sat/x/101"]}, shell=elements(decaying_file, isl=str(pairs))
+    )
     assert told == (
         f"scenario: shell[0].isl: {pairs}:2: '99999' must be a satellite's endpoint or its index",
-        "scenario: committee[0].count = 3022: must be at most 2529, "
+        "scenario: committee[0].count = 26: must be at most 24, "
         'the satellites of shell "x" that are in an orbital plane at the start',
     )
 
 
-def test_a_member_that_cannot_be_flown(starlink_file):
-    constellation = in_orbit(build_world(scenario({"on": "x", "count": 4}, shell=elements(starlink_file))))
+def test_a_member_that_cannot_be_flown(decaying_file):
+    constellation = in_orbit(build_world(scenario({"on": "x", "count": 4}, shell=elements(decaying_file))))
     lost = next(name for name in sorted(constellation.left_out[0]) if name.startswith("sat/"))
-    told = problems({"on": "x", "select": [lost, constellation.endpoints[0]]}, shell=elements(starlink_file))
+    told = problems({"on": "x", "select": [lost, constellation.endpoints[0]]}, shell=elements(decaying_file))
     assert told == (
         f'scenario: committee[0].select[0] = "{lost}": was left out: its element set is unusable at the start time',
     )
@@ -352,7 +352,7 @@ def test_planes_of_element_sets_have_names(tmp_path):
         scenario({"on": "x"}, shell=[flying], fault=[fault | {"target": "plane/x/5"}])
 
 
-def test_warnings():
+def test_warnings(decaying_file):
     lone = scenario({"on": "s1", "count": 4}, shell=[SHELL | {"isl": "none"}])
     assert build_world(lone).warnings == (
         "at the start 12 of 12 routes between replicas do not exist: sat/s1/00/00 to sat/s1/03/00, sat/s1/00/00 to"
@@ -378,8 +378,8 @@ def test_warnings():
     replaced, missing = build_world(masked).warnings
     assert replaced.startswith("ground_station.elevation_mask_deg (of pole) has no effect with network.gsl_max_range")
     assert missing.endswith("; no satellite is within network.gsl_max_range_km = 600 of gs/pole")
-    starlink = build_world(scenario({"on": "x", "count": 2}, shell=elements()))
-    assert "2 of 3023 satellites left out" in starlink.warnings[0]
+    decaying = build_world(scenario({"on": "x", "count": 2}, shell=elements(decaying_file)))
+    assert "2 of 27 satellites left out" in decaying.warnings[0]
 
 
 @pytest.mark.parametrize(
