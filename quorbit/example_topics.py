@@ -29,6 +29,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         "starlink_elements": 30,
         "etcd_in_orbit": 300,
         "ethereum_in_orbit": 240,
+        "litecoin_in_orbit": 130,
     },
     "Up to a million satellites": {
         **dict.fromkeys(("million/1k", "million/10k", "million/starmind_1k", "million/starmind_10k"), 3),
