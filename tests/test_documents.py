@@ -133,9 +133,10 @@ def test_the_references_are_what_the_code_prints(file: str, text: Callable[[], s
 
 
 def test_the_table_of_published_experiments_has_the_values_that_their_runs_are_held_to() -> None:
-    page = (ROOT / "docs/trust.md").read_text(encoding="utf-8").replace(",", "")
-    rows = re.findall(r"\| `(\w+)` \| ([\d.]+)(?: ms| %)? \| ([\d.]+)", page)
+    pages = "".join((ROOT / "docs" / name).read_text(encoding="utf-8") for name in ("trust.md", "real-chains.md"))
+    rows = re.findall(r"\| `(\w+)` \| ([\d.]+)(?: ms| %)? \| ([\d.]+)", pages.replace(",", ""))
     shown = {name: (float(theirs), float(ours)) for name, theirs, ours in rows}
     files = {file.stem: tomllib.loads(file.read_text("utf-8")) for file in (ROOT / "scenarios/papers").glob("*.toml")}
     published = {name: tables["published"] for name, tables in files.items() if "published" in tables}
-    assert shown == {name: (each["value"], each["ours"]) for name, each in published.items()} != {}
+    due = {name: each for name, each in published.items() if each.get("target", True) or name in shown}
+    assert shown == {name: (each["value"], each["ours"]) for name, each in due.items()} != {}

@@ -46,6 +46,7 @@ ours_within_percent = 1
 
 
 STARLINK = ("starlink_jul_2025", "starlink_nov_2026", "starlink_nov_2026_flown")
+CHAINS_PAGE = Path(__file__).parents[2] / "docs/real-chains.md"
 
 
 def measured_on_starlink(name):
@@ -58,9 +59,10 @@ def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None
         **{"bitcoin_median": 454, "bitcoin_stale": pytest.approx(100 * 57 / 45_000, abs=5e-4)},
         **{"bitcoin_2014_median": 4063, "bitcoin_2014_stale": 1, "zcash_stale": 4.86},
         **{"cardano_median": 309, "cardano_p90": 675, "cardano_p99": 3108},
+        **{"cardano_block_t90": 472, "cardano_far_pool": 790},
         **{"cosmos_hub_2019": 6500, "cosmos_hub_2020": 7240},
         "ethereum_2015_stale": pytest.approx(100 * 20_750 / 300_750, abs=0.01),
-        **{"ethereum_blocks": 816, "ethereum_attestations": 831},
+        **{"ethereum_blocks": 816, "ethereum_attestations": 831, "ethereum_late_blocks": 21.9},
         "ethereum_orphans": pytest.approx(100 * 487 / 184_000, abs=0.005),
         "ethereum_wrong_heads": pytest.approx(
             100 - np.average([99.4, 99.7, 99.3, 88.8, 2.1, 0.02], weights=[779, 12_653, 6769, 1298, 18, 21]), abs=0.005
@@ -153,7 +155,7 @@ def test_a_rate_is_judged_by_a_factor_and_a_time_without_its_fixed_part():
 
 @pytest.mark.parametrize("name", example_menu.published_names())
 def test_the_page_shows_the_errors_of_real_chains_and_marks_the_fits(name):
-    experiment, page = Experiment.named(name), (Path(__file__).parents[2] / "docs/trust.md").read_text("utf-8")
+    experiment, page = Experiment.named(name), CHAINS_PAGE.read_text("utf-8")
     published = experiment.published
     if load_scenario(Path(experiment.study.scenario), experiment.study.settings).real_chain and published.target:
         (row,) = re.findall(rf"^\| `{name}` \|.*$", page, re.MULTILINE)
@@ -162,6 +164,16 @@ def test_the_page_shows_the_errors_of_real_chains_and_marks_the_fits(name):
         assert ("miss" in error, "fit" in kind) == (not published.is_hit(published.ours), bool(published.fitted))
     else:
         assert not published.fitted or name == "starlink_nov_2026_flown"
+
+
+def test_the_page_counts_its_hits_fits_and_misses():
+    page = CHAINS_PAGE.read_text("utf-8")
+    shown = [Experiment.named(name).published for name in example_menu.published_names() if f"| `{name}` |" in page]
+    targets = [each for each in shown if each.target]
+    hits = [each for each in targets if each.is_hit(each.ours)]
+    fits = [each for each in hits if each.fitted]
+    assert f"Of {len(targets)} targets, {len(hits)} are hit and {len(targets) - len(hits)} are missed." in page
+    assert f"{len(fits)} of the hits" in page
 
 
 FIRST_RUNS = Path(__file__).with_name("first_runs.json")

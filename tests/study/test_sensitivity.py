@@ -51,7 +51,7 @@ def made_up(plan, finality_ms, repeat=3):
 
 def test_each_large_effect_in_the_docs_is_declared_with_an_alternative():
     page = (Path(__file__).parents[2] / "docs/limits.md").read_text(encoding="utf-8")
-    named = re.findall(r"^\*\*(.+?)\.\*\*", page.split("## Large effects")[1].split("\n## ")[0], re.MULTILINE)
+    named = re.findall(r"^\| \*\*(.+?)\.\*\*", page.split("## Defaults")[1].split("\n## ")[0], re.MULTILINE)
     scenario = load_scenario("clients_hotstuff", BYZANTINE)
     declared = {each.topic for each in list_assumptions(scenario) if each.alternatives or each.fitted}
     assert len(named) >= 7

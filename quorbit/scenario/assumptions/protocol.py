@@ -63,7 +63,7 @@ def building(scenario: Scenario) -> Assumption | None:
         source = "Fitted to the stale rates of real mining chains, as in the example bitcoin."
         other = Alternative(f"{_BUILD_MS} ms to build a block", [f"{key}={_BUILD_MS}"], source)
         return Assumption("A miner builds on a new block at once.", key, [other] if has_connections(scenario) else ())
-    source = "The value of the example bitcoin is fitted, and good to a factor of 1.5."
+    source = "The value of the example bitcoin is fitted. A real chain's may differ by more than is tried here."
     others = [
         Alternative(f"{name} the time to build a block", _scale(scenario, {"build_ms": build_ms}, factor), source)
         for name, factor in (("1.5 times", 1.5), ("two thirds of", 1 / 1.5))
