@@ -279,6 +279,11 @@ class BlockMetrics:
             conflicts=int((per_height > 1).sum()),
         )
 
+    @cached_property
+    def rows_to_head(self) -> list[int]:
+        """The rows of the final chain, and of the blocks above it that most stake follows when the run ends."""
+        return self._follow_stake(self.chain.rows.tolist())
+
     def _rows_down_from(self, row: int) -> list[int]:
         rows = []
         while row >= 0:

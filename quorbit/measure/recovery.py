@@ -9,9 +9,9 @@ import numpy as np
 
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.metrics import BlockMetrics, is_stale
-from quorbit.measure.result_structs import MORE, ReportPart, Unit
+from quorbit.measure.result_structs import MORE, Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS
-from quorbit.network.arrays import NEVER_NS, BoolArray
+from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 
 
 class FaultRecovery(ReportPart, frozen=True, kw_only=True):
@@ -26,8 +26,15 @@ class FaultRecovery(ReportPart, frozen=True, kw_only=True):
     """Time from the fault's end until an honest replica committed a block that none had committed before; null if that
     never happened."""
     level_ms: Annotated[float | None, Unit("ms")]
-    """Time to catch up: from the fault's end until every honest replica had committed a block proposed after that end.
-    Replicas that were down when the fault ended are excluded. It is null if some replica never caught up."""
+    """Time from the fault's end until every honest replica had committed a block proposed after that end.
+    It includes that block's time to finality. Replicas that were down when the fault ended are excluded. It is null if
+    the run ended first."""
+    missed_blocks: int | None = None
+    """Number of blocks that one of those replicas lacked at the fault's end, on the chain that the run ends with. Runs
+    that were stored by 1.1.0 or earlier do not have it."""
+    received_ms: Annotated[float | None, Unit("ms"), Beside("missed_blocks")] = None
+    """Time to catch up: from the fault's end until those replicas had received the `missed_blocks`. It is 0 if there
+    are none, and null if the run ended first."""
 
 
 def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: int) -> FaultRecovery:
@@ -48,12 +55,25 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
     struck = honest[proposers] & (proposed_ns > settled_ns) & (proposed_ns < end_ns)
     up = honest & ledger.up_within(end_ns, end_ns)
     since_ns = committed_ns[proposed_ns >= end_ns][:, up].min(axis=0, initial=NEVER_NS)
+    missed_ns = _missed_arrivals_ns(metrics, up, end_ns)
     return FaultRecovery(
         committed_blocks=int(((first_ns >= begin_ns) & (first_ns < end_ns)).sum()),
         lost_blocks=int((struck & is_stale(heights, np.isin(np.arange(len(heights)), metrics.chain.main_rows))).sum()),
         resumed_ms=_elapsed_ms(end_ns, int(first_ns[first_ns >= end_ns].min(initial=NEVER_NS))),
         level_ms=_elapsed_ms(end_ns, int(since_ns.max()) if up.any() else NEVER_NS),
+        missed_blocks=len(missed_ns),
+        received_ms=_elapsed_ms(end_ns, int(missed_ns.max(initial=end_ns))),
     )
+
+
+def _missed_arrivals_ns(metrics: BlockMetrics, up: BoolArray, end_ns: int) -> IntArray:
+    """Return when the last of the replicas `up` received each block that some of them lacked at `end_ns`."""
+    # Nobody needs to fetch a stale block, so only the chain counts.
+    ledger, rows = metrics.ledger, metrics.rows_to_head
+    # A protocol need not report the arrival of a block before it commits it.
+    held_ns = np.where(ledger.held_ns == NOT_YET, ledger.committed_ns, ledger.held_ns)[rows][:, up]
+    last_ns: IntArray = np.where(held_ns == NOT_YET, NEVER_NS, held_ns).max(axis=1, initial=0)
+    return last_ns[(ledger.proposed_ns[rows] < end_ns) & (last_ns > end_ns)]
 
 
 def _elapsed_ms(end_ns: int, at_ns: int) -> float | None:

@@ -25,6 +25,7 @@ from quorbit.report.number_format import (
     rate_parts,
     time_text,
 )
+from quorbit.report.run_tables import describe_throughput, is_overloaded
 from quorbit.result.outcome import SPLIT, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.scenario.assumptions.replicas import describe_relaying
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
@@ -85,6 +86,10 @@ class Answer(NamedTuple):
         """Return a copy of this summary, with the non-empty `sentences` appended to its details."""
         return self._replace(details=(*self.details, *filter(None, sentences)))
 
+    def led_by(self, first: Answer | None) -> Answer:
+        """Return this summary as further details of `first`, or unchanged if that is None."""
+        return self if first is None else first.with_details(self.headline, *self.details)
+
 
 def answer(result: Result) -> Answer:
     """Summarise a run in a headline and a few sentences.
@@ -109,24 +114,56 @@ def _describe_relaying(result: Result) -> str:
 
 
 def _describe_run(result: Result) -> Answer:
-    """Summarise a run in words. Its outcome chooses the headline, unless the run is invalid or another check failed."""
+    """Summarise a run in words. Failed checks come first, then reversals, a stop, overload and uneven losses."""
     outcome, first = result.outcome, result.safety.first_violation
     if outcome.kind == UNSAFE and (first is None or first.sentence != outcome.detail):
         return Answer("", "Safety failed", f": {outcome.detail}.")
     explained = outcome.is_interrupted and (outcome.detail or outcome.at_s is not None)
     # A violation without a time is something that never happened, which the stop explains.
     if first is not None and not (explained and first.at_s is None):
-        return _describe_violation(first).with_details(_describe_short_start(result))
+        found = _describe_violation(first).with_details(_describe_short_start(result))
+        return found if outcome.kind == UNSAFE else found.led_by(_describe_reversals(result))
     if result.invalid:
         return Answer("This run is ", "invalid", f": {result.invalid}.")
-    if explained:
-        return _describe_stop(result)
-    found = _describe_measurements(result)
+    found = _describe_stop(result) if explained else _describe_progress(result).led_by(_describe_overload(result))
+    return found.led_by(_describe_reversals(result))
+
+
+def has_reversals(result: Result) -> bool:
+    """Return True if final blocks were reversed. While a chain is split, each side still keeps its own."""
+    return bool(result.consensus.reversed_blocks) and result.outcome.kind != SPLIT
+
+
+def _describe_reversals(result: Result) -> Answer | None:
+    if not has_reversals(result):
+        return None
+    count = result.consensus.reversed_blocks or 0
+    among = f"of {result.consensus.committed_blocks:,} that became final{describe_depth(result)} at some replica"
+    return Answer("", counted(count, "final block"), f" {'was' if count == 1 else 'were'} reversed, {among}.")
+
+
+def shows_overload(result: Result) -> bool:
+    """Return True if the backlog grew, and the printed throughput is below the offered load."""
+    committed, offered = result.running.transactions_per_s, result.workload.submitted_per_s
+    if not committed or not offered:
+        return False
+    return is_overloaded(result) and committed < (1 - NOTABLE_FAILED) * offered
+
+
+def _describe_overload(result: Result) -> Answer | None:
+    if not shows_overload(result):
+        return None
+    # A fault or a lack of contact does this even under a light load. The run's warning names the cause.
+    return Answer("The chain ", "did not keep up", f" with its load: it committed {describe_throughput(result)}.")
+
+
+def _describe_progress(result: Result) -> Answer:
+    outcome, found = result.outcome, _describe_measurements(result)
     if outcome.kind != UNEVEN:
         return found
     losses = Answer("Losses are ", "uneven", f": {outcome.detail}.")
     if not _has_paused(result):
-        return losses.with_details(found.headline, *found.details)
+        return found.led_by(losses)
     details = (each for each in found.details if not each.startswith(_NOTHING_NEW))
     paused = Answer("Finality ", f"paused for {time_text(_pauses_ns(result).max() / MS)}", ".")
     return paused.with_details(losses.headline, found.headline, *details)
@@ -193,6 +230,7 @@ def _describe_measurements(result: Result) -> Answer:
     return found.with_details(
         _describe_timers(result),
         _describe_fault_cost(result) if result.active_faults else "",
+        _describe_spared_leader(result),
         f"{named_replicas(silent).capitalize()} committed nothing." if silent else "",
     )
 
@@ -409,6 +447,18 @@ def _describe_fault_cost(result: Result) -> str:
     if stall_s is None:
         return f"New blocks were committed at the usual pace all the time{lost}."
     return f"{_NOTHING_NEW} {format_seconds(stall_s, 0.01)}{lost}."
+
+
+def _describe_spared_leader(result: Result) -> str:
+    """Name a stable leader if only others crashed, because such a run says nothing about the loss of a leader."""
+    events = result.events.select(["event", "replica"]).to_pylist()
+    crashed = {each["replica"] for each in events if each["event"] == "crash"}
+    leaders, views = (set(result.blocks[name].to_pylist()) for name in ("proposer", "view"))
+    is_stable = len(leaders) == len(views) == 1 < len(result.blocks)
+    # A leader that crashed before its first block shows only as a view change.
+    if not crashed or not is_stable or crashed & leaders or result.consensus.view_changes:
+        return ""
+    return f"The crashed {named_replicas(crashed)} never led: {named_replicas(leaders)} was the leader throughout."
 
 
 def _pauses_ns(result: Result) -> IntArray:

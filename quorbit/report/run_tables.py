@@ -219,7 +219,8 @@ def add_faults(table: Table, result: Result) -> None:
             targets += f", for {fault.window_s[1] - fault.window_s[0]:.6g} s every {fault.every_s:g} s"
         table.add_row(f"Fault: {fault.behaviour or fault.kind}", f"{targets}: {effect}")
         if fault.recovery is not None:
-            table.add_row("", _recovery(fault.recovery))
+            for line in _recovery(fault.recovery):
+                table.add_row("", line)
     if (found := result.consensus.downtime) is not None and found.at_once:
         table.add_row("Replicas down", _downtime(found))
 
@@ -229,14 +230,16 @@ def _downtime(found: Downtime) -> str:
     return f"{at_once}; no quorum for {format_seconds(found.without_quorum_s)}" if found.without_quorum_s else at_once
 
 
-def _recovery(found: FaultRecovery) -> str:
-    caught_up = (
-        "not all replicas caught up"
-        if found.level_ms is None
-        else f"all replicas had caught up {format_precise_time(found.level_ms)}"
-    )
-    blocks = f"{counted(found.committed_blocks, 'block')} committed during the fault, {number(found.lost_blocks)} lost"
-    return f"{blocks}; {caught_up} after it"
+def _recovery(found: FaultRecovery) -> Iterator[str]:
+    yield f"{counted(found.committed_blocks, 'block')} committed during the fault, {number(found.lost_blocks)} lost"
+    if found.received_ms:
+        yield f"{format_precise_time(found.received_ms)} after it, all replicas had the blocks that they had missed"
+    elif found.missed_blocks:
+        yield "the run ended before all replicas had the blocks that they had missed"
+    if found.level_ms is None:
+        yield "the run ended before a new block was final at all replicas"
+    else:
+        yield f"{format_precise_time(found.level_ms)} after it, a new block was final at all replicas"
 
 
 def _add_blocks(table: Table, result: Result) -> None:

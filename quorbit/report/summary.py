@@ -14,6 +14,7 @@ from quorbit.report.answer import (
     client_wait_parts,
     describe_depth,
     describe_long_stall,
+    has_reversals,
     shown_propagation,
     violation_text,
 )
@@ -132,6 +133,8 @@ def count_checks(result: Result) -> str:
         return f"All {passed} checks passed, but none of them demands progress to the end."
     if passed == len(applied) > 1 and result.outcome.kind == SPLIT:
         return f"All {passed} checks passed, but none of them demands that the two sides agree."
+    if passed == len(applied) > 1 and has_reversals(result) and result.scenario.expect.reversals_at_most is None:
+        return f"All {passed} checks passed, but none of them limits reversals; expect.reversals_at_most does."
     if passed == len(applied) > 1:
         return f"All {passed} checks passed."
     return f"{passed} of {counted(len(applied), 'check')} passed."
@@ -140,7 +143,7 @@ def count_checks(result: Result) -> str:
 def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
     safety, stall = result.safety, describe_long_stall(result)
     if not verbose:
-        went_on = not stall and not result.outcome.is_interrupted
+        went_on = not stall and not result.outcome.is_interrupted and not has_reversals(result)
         style = "green" if all(check.ok for check in safety.checks) and went_on else ""
         yield Text.assemble(
             (count_checks(result), style),

@@ -15,8 +15,8 @@ from typing import Final
 
 from quorbit.checks.caveats import CLUSTERED, RunCaveat
 from quorbit.measure.result_structs import OutOf
-from quorbit.report.number_format import named_replicas
-from quorbit.result.outcome import STOPPED, UNDECIDED
+from quorbit.report.number_format import counted, named_replicas
+from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
 from quorbit.scenario.labels import Label
 from quorbit.study.design import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning
@@ -27,6 +27,7 @@ from quorbit.time_units import format_duration
 Runs = Mapping[str, Sequence[Row]]
 """The runs of each variant."""
 
+REVERSED: Final = "reversed"
 STOPPED_TAIL_SHARE: Final = 0.25
 """The fraction of a run, at its end, that must pass without a final block for the run to count as stopped. Another
 variant must also have kept finalising blocks."""
@@ -79,6 +80,7 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
     if metric.among:
         found += _describe_undecided(valid)
+    found += _find_reversals(runs)
     found += [*_collect_run_caveats(runs), *_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
     if len(runs) > 1:
         clustered = (name for caveat in found if caveat.kind == CLUSTERED for name in caveat.variants)
@@ -257,6 +259,17 @@ def _collect_run_caveats(runs: Runs) -> Iterator[Caveat]:
             found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
     for text, (caveat, names) in found.items():
         yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=caveat.kind != CLUSTERED)
+
+
+def _find_reversals(runs: Runs) -> Iterator[Caveat]:
+    counts = {
+        name: sum(bool(row.numbers.get("consensus.reversed_blocks")) and row.outcome != SPLIT for row in rows)
+        for name, rows in runs.items()
+    }
+    if names := [name for name, count in counts.items() if count]:
+        made = counted(sum(len(runs[name]) for name in names), "run")
+        clause = f"final blocks were reversed in {sum(counts.values())} of {made}"
+        yield Caveat(REVERSED, names, clause, f"F{clause[1:]}.", comparable=True)
 
 
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:

@@ -42,10 +42,14 @@ def test_replica_3_is_cut_off_from_100_to_200_ms() -> None:
     for block, others_ms, late_ms in ((a, 80, 90), (b, 150, 230), (c, 210, 230), (d, 240, 260)):
         story.committed(block, {0: others_ms, 1: others_ms, 2: others_ms, 3: late_ms})
     found = recovered(story, 100, 200)
-    assert found == FaultRecovery(committed_blocks=1, lost_blocks=2, resumed_ms=10, level_ms=60)
+    assert found == FaultRecovery(
+        committed_blocks=1, lost_blocks=2, resumed_ms=10, level_ms=60, missed_blocks=2, received_ms=30
+    )
     # Nobody minds a liar's blocks, nor when it is level.
     without_3 = recovered(story, 100, 200, honest=(0, 1, 2))
-    assert without_3 == FaultRecovery(committed_blocks=1, lost_blocks=1, resumed_ms=10, level_ms=40)
+    assert without_3 == FaultRecovery(
+        committed_blocks=1, lost_blocks=1, resumed_ms=10, level_ms=40, missed_blocks=1, received_ms=10
+    )
 
 
 def test_who_is_down_when_the_fault_ends_is_not_waited_for() -> None:
@@ -56,8 +60,22 @@ def test_who_is_down_when_the_fault_ends_is_not_waited_for() -> None:
     assert recovered(story, 100, 200).level_ms == 60
 
 
+def test_missed_blocks_count_before_they_are_final() -> None:
+    story = Story()
+    a = story.proposed(120, by=0)
+    story.held(a, {1: 130, 2: 130})
+    story.adopted(0, a)
+    found = recovered(story, 100, 200)
+    assert (found.missed_blocks, found.to_dict()["received_ms"]) == (1, None)
+    story.held(a, {3: 225})
+    found = recovered(story, 100, 200)
+    assert (found.received_ms, found.level_ms) == (25, None)
+
+
 def test_without_any_block_nothing_recovers() -> None:
-    assert recovered(Story(), 0, 50) == FaultRecovery(committed_blocks=0, lost_blocks=0, resumed_ms=None, level_ms=None)
+    assert recovered(Story(), 0, 50) == FaultRecovery(
+        committed_blocks=0, lost_blocks=0, resumed_ms=None, level_ms=None, missed_blocks=0, received_ms=0
+    )
 
 
 def streamlet(*faults: dict[str, Any]) -> Result:
@@ -71,7 +89,9 @@ def test_streamlet_after_a_split_in_the_middle() -> None:
     with the third of them, 2 epochs + 2δ later, a block is final for everybody."""
     result = streamlet(partition([0, 1], 0.4, 0.8))
     assert not failed(result)
-    expected = FaultRecovery(committed_blocks=0, lost_blocks=10, resumed_ms=100, level_ms=100)
+    expected = FaultRecovery(
+        committed_blocks=0, lost_blocks=10, resumed_ms=100, level_ms=100, missed_blocks=0, received_ms=0
+    )
     assert result.faults[0].recovery == expected
 
 

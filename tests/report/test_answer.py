@@ -247,3 +247,26 @@ def test_the_table_says_what_follows_from_contacts_also_if_nothing_was_sent() ->
     text = StringIO()
     Console(file=text, width=150).print(render_summary(result, verbose=True))
     assert "block interval" in text.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("protocol", "crashed", "begin_s", "leader"),
+    [
+        *(("raft", 0, 0.3, 1), ("raft", 1, 0.3, None), ("raft", 1, 0, None), ("tendermint", 3, 0.3, None)),
+        *(("pbft", 3, 0.3, 0), ("pbft", 3, 0, 0), ("pbft", 0, 0, None)),
+    ],
+)
+def test_a_stable_leader_is_named_if_only_others_crashed(protocol, crashed, begin_s, leader):
+    fault = {"kind": "crash", "target": f"replica/{crashed}", "window_s": [begin_s, 0.8]}
+    result = run_matrix(protocol, constant(4, 10), 1.2, consensus={"delta_ms": 20.0}, fault=[fault])
+    told = [each for each in answer(result).details if "never led" in each]
+    expected = f"The crashed replica {crashed} never led: replica {leader} was the leader throughout."
+    assert told == ([] if leader is None else [expected])
+
+
+@pytest.mark.parametrize(("offered_per_s", "overloaded"), [(300, False), (400, True)])
+def test_an_overloaded_run_says_so_first(offered_per_s, overloaded):
+    """Ten transactions every 30 ms are 333 per second."""
+    workload = {"transactions_per_s": offered_per_s, "transaction_bytes": 100, "block_max_bytes": 1000}
+    result = run_matrix("pbft", constant(4, 10), 4.0, workload=workload)
+    assert answer(result).headline.startswith("The chain did not keep up with its load: it committed 33") == overloaded

@@ -4,6 +4,7 @@ import re
 
 import numpy as np
 import pytest
+from msgspec.structs import replace
 
 from quorbit.study.analysis import analyse
 from quorbit.study.comparison import Comparison
@@ -125,3 +126,12 @@ def test_an_overloaded_chain_has_not_stopped(more, kind):
 def test_a_ratio_names_its_reference_if_several_variants_lead(vary, means, says):
     values = [(0.99 * mean, mean, 1.01 * mean) for mean in means]
     assert says in analyse(*rows_of([*vary, "consensus.protocol=pbft,raft,simplex"], values)).verdict
+
+
+@pytest.mark.parametrize(("outcome", "told"), [("healthy", True), ("split", False)])
+def test_one_reversal_opens_the_verdict_unless_the_chain_is_still_split(outcome, told):
+    rows, *rest = rows_of([TWO], [(10, 11, 12), (20, 21, 22)])
+    rows[-1] = replace(rows[-1], outcome=outcome, numbers={FINALITY: 22.0, "consensus.reversed_blocks": 1.0})
+    study = analyse(rows, *rest)
+    assert ("final blocks were reversed in 1 of 3 runs" in study.verdict.split(".")[0]) == told
+    assert [each.variants for each in study.caveats if each.kind == "reversed"] == [[rows[-1].variant]] * told

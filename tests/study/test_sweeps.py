@@ -383,7 +383,7 @@ def test_a_number_that_varies_makes_curves() -> None:
         ("network.messages", "Messages"),
         ("consensus.stale_blocks", "Stale blocks"),
         ("consensus.transactions_per_s", "Throughput (tx/s)"),
-        ("faults.1.recovery.level_ms", "Time to catch up after fault 1 (ms)"),
+        ("faults.1.recovery.level_ms", "Time to a new final block after fault 1 (ms)"),
     ],
 )
 def test_metrics_have_names_for_people(metric: str, label: str) -> None:

@@ -18,8 +18,10 @@ from quorbit.report.answer import (
     client_wait_parts,
     describe_long_stall,
     describe_propagation,
+    has_reversals,
     has_stalled,
     other_violations,
+    shows_overload,
 )
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.message_picker import message_picker
@@ -155,15 +157,16 @@ def _header_context(result: Result) -> dict[str, Any]:
     replicas = counted(result.committee_size, "replica")
     run = f"{scenario.consensus.protocol}, {replicas}, {format_duration(result.engine.virtual_s)}"
     no_blocks = [] if len(result.blocks) else ["No block was proposed in this run, so there are no figures of blocks."]
+    is_troubled = has_stalled(result) or has_reversals(result)
     return {
         "title": scenario.title or scenario.consensus.protocol,
         "question": scenario.question or scenario.title,
         "expectation": scenario.expectation,
-        "tone": "bad" if not result.ok or result.invalid else "neutral" if has_stalled(result) else "good",
+        "tone": "bad" if not result.ok or result.invalid else "neutral" if is_troubled else "good",
         "verdict": _verdict(result),
         "passed": f"{count_checks(result)} {describe_long_stall(result)}".strip(),
         "long_stall": bool(describe_long_stall(result)) or result.outcome.is_interrupted,
-        "uneven": result.outcome.kind in (SPLIT, UNEVEN),
+        "uneven": result.outcome.kind in (SPLIT, UNEVEN) or has_reversals(result) or shows_overload(result),
         "violated": bool(safety.violations),
         "violations": other_violations(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
@@ -180,6 +183,8 @@ def _verdict(result: Result) -> str:
         return "As expected"
     if result.outcome.kind == SPLIT:
         return "The replicas disagree"
+    if has_reversals(result):
+        return "Final blocks were reversed"
     return "No safety violation, but long waits" if describe_long_stall(result) else "No safety violation"
 
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from quorbit.checks.caveats import CLUSTERED
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNEVEN, UNSAFE
-from quorbit.study.caveats import advise_duration, format_times
+from quorbit.study.caveats import REVERSED, advise_duration, format_times
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import PROTOCOL, join_words
 from quorbit.study.findings import WARNED, Caveat
@@ -127,6 +127,11 @@ def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
         if kind != UNEVEN:
             told = (each for each in writer.caveats if each.kind in ("stopped", "failed", kind))
             writer.named += [each for each in told if runs.keys() >= set(each.variants)]
+    for caveat in writer.caveats:
+        if caveat.kind == REVERSED:
+            text = writer.design.qualify(writer.design.describe(caveat.variants), caveat.summary)
+            (following if opening else opening).append(Sentence(Importance.ESSENTIAL, text))
+            writer.named.append(caveat)
     return opening, following
 
 
