@@ -197,3 +197,19 @@ def test_a_footnote_on_short_runs_gives_the_share_that_raised_it():
 def test_a_spread_committee_is_not_said_to_vary_its_placement_freely():
     rows = [Row(key="", variant="a", repetition=at, ok=True, numbers={FINALITY: 100.0}) for at in range(2)]
     assert "keeps nearly the same distances" in analyse(rows, FINALITY, ("places",), spread=True).scope
+
+
+@pytest.mark.parametrize("second", ["title=Aa,Bb", "committee.count=4,7,10"])
+@pytest.mark.parametrize("step_ms", [0, 100])
+def test_caveats_do_not_crowd_out_a_factor_that_matters(second, step_ms):
+    design = planned(("consensus.protocol=pbft,raft", second))
+    rows = [
+        Row(key="", variant=name, repetition=at, ok=True, timers="a pace", numbers=numbers | {WAIT: 900 + 900 * slow})
+        for name, (slow, level) in design.variants.items()
+        for at in range(3)
+        for numbers in [{FINALITY: 300 + step_ms * level + at}]
+    ]
+    main, timers, waiting = analyse(rows, FINALITY, ("start",), design).sentences
+    assert "a pace" in timers
+    assert "also wait" in waiting
+    assert bool(re.search(r"matters \(PBFT: 301.0 .* against [45]01.0 ", main)) == bool(step_ms)

@@ -19,7 +19,7 @@ from quorbit.study.findings import WARNED, Caveat
 from quorbit.study.paces import PACES
 from quorbit.study.repetition import CAN_VARY
 from quorbit.study.row import Row
-from quorbit.study.sentences.main_results import compare_across, describe_ranking, describe_trends
+from quorbit.study.sentences.main_results import compare_across, describe_effect, describe_ranking, describe_trends
 from quorbit.study.sentences.orbit_verdict import describe_move
 from quorbit.study.sentences.wording import Writer
 from quorbit.time_units import format_duration
@@ -58,7 +58,8 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
     writer = Writer(comparison)
     opening, following = describe_outcomes(writer)
     moved = describe_move(writer, notes)
-    main, *further = moved or _describe_results(writer)
+    results = dict.fromkeys(moved) if moved else _describe_results(writer)
+    main, *further = results
     offered = [
         *opening,
         Sentence(Importance.ESSENTIAL, main),
@@ -69,7 +70,12 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         *_mention_waiting(writer),
         *_mention_caveats(writer),
     ]
-    return choose_sentences(offered, notes), [*writer.find_clusters(), *writer.find_wide_intervals()]
+    chosen = choose_sentences(offered, notes)
+    # Caveats can crowd out the sentence on a factor. If its effect is clear, it joins the main sentence.
+    left_out = [factor for text, factor in results.items() if factor is not None and text not in chosen]
+    effects = "".join(describe_effect(writer, factor) for factor in left_out)
+    sentences = [f"{main.removesuffix('.')}{effects}." if effects and text == main else text for text in chosen]
+    return sentences, [*writer.find_clusters(), *writer.find_wide_intervals()]
 
 
 def choose_sentences(offered: Sequence[Sentence], notes: Sequence[Caveat] = ()) -> list[str]:
@@ -80,18 +86,20 @@ def choose_sentences(offered: Sequence[Sentence], notes: Sequence[Caveat] = ()) 
     return [each.text for each in offered if each in kept]
 
 
-def _describe_results(writer: Writer) -> list[str]:
+def _describe_results(writer: Writer) -> dict[str, int | None]:
+    """Return the sentences on the results, the main one first, each with the index of its factor if it has one."""
     design = writer.design
     if not any(estimate.count for estimate in writer.estimates.values()):
-        return [f"No run has a value of {writer.noun}."]
+        return {f"No run has a value of {writer.noun}.": None}
     if writer.metric.is_success and len(writer.estimates) > 1 and _has_open_rates(writer.comparison):
-        return ["The success rates cannot be compared, because the undecided runs may all have failed."]
-    found = [compare_across(writer, index) for index in design.categories] if design.others else []
+        return {"The success rates cannot be compared, because the undecided runs may all have failed.": None}
+    found = [(compare_across(writer, index), index) for index in design.categories] if design.others else []
     if design.axis.numeric:
         protocols_first = len(design.factors) == 2 and design.factors[design.others[0]].key == PROTOCOL
-        found.insert(int(protocols_first), describe_trends(writer))
-    first, *others = list(filter(None, found)) or describe_ranking(writer)
-    return [with_mining_interval(first, writer.comparison), *others]
+        found.insert(int(protocols_first), (describe_trends(writer), design.main))
+    factors = {text: index for text, index in found if text}
+    first, *others = factors or describe_ranking(writer)
+    return {with_mining_interval(first, writer.comparison): None} | {text: factors.get(text) for text in others}
 
 
 def _has_open_rates(comparison: Comparison) -> bool:

@@ -111,6 +111,26 @@ def compare_across(writer: Writer, factor: int) -> str:
     return design.qualify(where, "; ".join(filter(None, clauses)))
 
 
+def describe_effect(writer: Writer, factor: int) -> str:
+    """Return a clause with the largest relative effect of `factor`; "" unless it has a clear one at most points."""
+    design, estimates = writer.design, writer.estimates
+    groups = [
+        [name for name in group if estimates[name].count > 1 and not writer.find_doubt(name)]
+        for group in design.groups(factor)
+    ]
+    differences = [writer.comparison.find_differences(group) for group in groups if group[1:]]
+    if 2 * sum(map(bool, differences)) <= len(differences):
+        return ""
+    clause = f"; the {design.factors[factor].label.noun} matters"
+    if len(design.factors) > 2:  # an example for each would make the verdict too long
+        return clause
+    pairs = sorted(sorted((estimates[name].mean, name) for name in pair) for some in differences for pair in some)
+    (_, low), (_, high) = min(pairs, key=lambda pair: pair[0][0] / (pair[1][0] or 1))
+    where = design.label(low, [1 - factor])
+    values = " against ".join(f"{writer.value(name)} for {design.label(name, [factor])}" for name in (low, high))
+    return f"{clause} ({where}: {values})"
+
+
 def _describe_changing_lead(writer: Writer, factor: int, rankings: Sequence[Sequence[Contender]]) -> str:
     """Count the points at which each value of `factor` leads."""
     if not rankings:
