@@ -29,6 +29,7 @@ from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, shells_of
 from quorbit.time_units import format_duration
 from quorbit.world.host_rates import mesh_factor, uplinks_gbps
+from quorbit.world.missing_routes import keys_for_waiting
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
@@ -112,12 +113,12 @@ def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
     if found is not None:
         rate = Label("", "Mbit/s").value(float(f"{8e3 / found.ns_per_byte:.4g}"))
         when = f" within {_format_time(found.span_ns)}" if found.span_ns < metrics.duration_ns else ""
-        key = "network.store_and_forward = true" if setup.scenario.network.laboratory else 'network.model = "links"'
+        key = keys_for_waiting(setup.scenario) if setup.scenario.network.laboratory else 'network.model = "links"'
         yield RunCaveat(
             kind="overloaded_link",
             summary="a link carries more than its rate",
             detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}{when}",
-            remedy=f"messages do not queue at links in this model, so set {key}",
+            remedy="messages do not queue at links in this model" + (key and f", so set {key}"),
         )
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.missing_routes import describe_uncovered_stations
+from quorbit.world.network_objects import build_delay_map
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics
@@ -103,12 +104,21 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
     n = setup.hosts
     targets = slice(n) if table.replica is None else slice(table.replica, table.replica + 1)
     lacks = "they wait for a route" if late else "it had no route"
+    intact = build_delay_map(setup.scenario, world.whole_plan.endpoints, world.topology, (), n)
+
+    def could_send(at_ns: int) -> bool:
+        return world.network.contacts is not None or bool(intact.at(max(0, at_ns)).reachable[n + client, targets].any())
+
+    # An outage can only take away a route that the client would have without it.
     outages = [
         (effect.name, any(table.at in episode.target.endpoints for episode in episodes))
         for effect, episodes in zip(effects, world.episodes, strict=True)
         if FAULTS[effect.kind].harms == "places"
+        if episodes and episodes[0].window.begin_ns < world.network.duration_ns
+        if could_send(episodes[0].window.begin_ns)
     ]
-    if own := [name for name, strikes in outages if strikes]:
+    own = [name for name, strikes in outages if strikes]
+    if own and intact.at(0).reachable[n + client, targets].any():
         return f"{lacks} because of the {own[0]}"
     suspects = f"; the {outages[0][0]} may be the cause" if outages else ""
     if world.whole_plan.at(0).reachable[n + client, targets].any():

@@ -247,7 +247,7 @@ def _too_few_routes(setup: Setup, metrics: BlockMetrics) -> Cause | None:
         return None
     few = f"{together} of {committee.n} replicas are" if together > 1 else "no two replicas are"
     text = f"{few} connected at the start, and a quorum is {committee.quorum}"
-    if (found := explain_missing_isls(world.scenario, world.plan.endpoints)) is not None:
+    if (found := explain_missing_isls(world.scenario, world.plan.endpoints, world.topology)) is not None:
         return Cause(f"{found[0]}, so {text}", found[1])
     return Cause(text, "quorbit sky shows the links")
 

@@ -12,9 +12,10 @@ from quorbit.network.delay_map import DelayMap, Outage
 from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology
-from quorbit.scenario import Scenario
+from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import in_short
-from quorbit.world.network_objects import build_delay_map
+from quorbit.world.network_objects import build_delay_map, rules_of
 
 PAIRS_NAMED: Final = 3
 """Number of missing routes or stations that a warning names; the rest are counted."""
@@ -33,9 +34,11 @@ def missing_routes(scenario: Scenario, plan: DelayMap, topology: Topology | None
     together = largest_connected_group(reachable)
     sparse = topology is not None and 2 * together <= count
     blind = "" if topology is None else describe_uncovered_stations(plan.endpoints, topology)
-    wait = "; with network.store_and_forward = true messages wait for a contact" if sparse else ""
-    if sparse and (found := explain_missing_isls(scenario, plan.endpoints)) is not None:
-        wait = "; {}, so {}".format(*found)
+    advice = ""
+    if sparse and (found := explain_missing_isls(scenario, plan.endpoints, topology)) is not None:
+        advice = "; {}, so {}".format(*found)
+    elif sparse and (keys := keys_for_waiting(scenario)):
+        advice = f"; with {keys} messages wait for a contact"
     connected = (
         f"{together:,} of {count:,} replicas are connected to each other"
         if together > 1
@@ -44,22 +47,59 @@ def missing_routes(scenario: Scenario, plan: DelayMap, topology: Topology | None
     yield (
         f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named};"
         f" {connected}"
-        f"{blind and f'; {blind}'}{wait}"
+        f"{blind and f'; {blind}'}{advice}"
     )
 
 
-def explain_missing_isls(scenario: Scenario, endpoints: Sequence[str]) -> tuple[str, str] | None:
+def explain_missing_isls(
+    scenario: Scenario, endpoints: Sequence[str], topology: Topology | None
+) -> tuple[str, str] | None:
     """Return a cause and a remedy for missing routes between `endpoints`, or None unless no shell has ISLs.
 
     It is for networks in which messages do not wait for contacts.
     """
     network = scenario.network
-    if not scenario.shell or any(shell.isl != "none" for shell in scenario.shell):
+    if topology is None or any(shell.isl != "none" for shell in scenario.shell):
         return None
     cause = _NO_ISLS_ANYWHERE if scenario.shell[1:] else _NO_ISLS
     if not network.hybrid and all(endpoint.startswith("gs/") for endpoint in endpoints):
-        return cause, "set network.hybrid = true to join the stations by fibre"
-    return cause, "set network.store_and_forward = true to let messages wait for a contact"
+        fibre = ['network.terrestrial = "fibre"'] if network.terrestrial == "none" else []
+        if keys := _join_if_valid(scenario, ["network.hybrid = true", *fibre]):
+            return cause, f"set {keys} to join the stations by fibre"
+    if keys := _keys_for_isls(scenario, endpoints, topology):
+        return cause, f"set {keys} to add such links"
+    if topology.stations and (keys := keys_for_waiting(scenario)):
+        return cause, f"set {keys} to let messages wait for a contact"
+    return cause, "add such links and more satellites, or add ground stations"
+
+
+def keys_for_waiting(scenario: Scenario) -> str:
+    """Return the settings that switch on store and forward, or "" if the scenario would be refused with them."""
+    keys = ["network.store_and_forward = true"]
+    if scenario.network.transport.kind != "none":
+        keys.append('network.transport.kind = "none"')
+    if scenario.network.model == "links":
+        keys.append('network.model = "latency"')
+    return _join_if_valid(scenario, keys)
+
+
+def _keys_for_isls(scenario: Scenario, endpoints: Sequence[str], topology: Topology) -> str:
+    """Return the settings that give each shell its usual ISLs, or "" unless these connect over 2/3 of `endpoints`."""
+    shells = [each.model_copy(update={"isl": type(each).model_fields["isl"].default}) for each in scenario.shell]
+    linked = scenario.model_copy(update={"shell": tuple(shells)})
+    topology = Topology(topology.constellation, topology.stations, rules_of(linked))
+    reachable = build_delay_map(linked, endpoints, topology, ()).at(0).reachable
+    if 3 * largest_connected_group(reachable) <= 2 * len(endpoints):
+        return ""
+    return _join_if_valid(scenario, [f'shell.{number}.isl = "{shell.isl}"' for number, shell in enumerate(shells)])
+
+
+def _join_if_valid(scenario: Scenario, settings: Sequence[str]) -> str:
+    try:
+        changed_scenario(scenario, settings)
+    except ScenarioError:
+        return ""
+    return " and ".join(settings)
 
 
 def blames_missing_isls(text: str) -> bool:

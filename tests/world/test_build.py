@@ -357,8 +357,7 @@ def test_warnings(decaying_file):
     assert build_world(lone).warnings == (
         "at the start 12 of 12 routes between replicas do not exist: sat/s1/00/00 to sat/s1/03/00, sat/s1/00/00 to"
         " sat/s1/06/00, sat/s1/00/00 to sat/s1/09/00 and 9 more; no two replicas are connected;"
-        " the shell has no inter-satellite links, so set network.store_and_forward = true to let messages wait for a"
-        " contact",
+        ' the shell has no inter-satellite links, so set shell.0.isl = "plus_grid" to add such links',
     )
     assert build_world(scenario({"on": "s1", "count": 4})).warnings == ()
     polar = {"name": "pole", "latitude_deg": 90, "longitude_deg": 0}
