@@ -213,6 +213,11 @@ class Header:
     def only(self, names: Collection[str]) -> Header:
         return replace(self, matches={name: found for name, found in self.matches.items() if name in names})
 
+    def _fallback_for(self, column: Column) -> str:
+        """Return the heading that is read as `column`, or "" unless it is one of that column's fallbacks."""
+        heading = self.names[self.places[column.name]] if column.name in self.matches else ""
+        return heading if name_key(heading) in map(name_key, column.fallbacks) else ""
+
     def unread(self) -> Iterator[tuple[str, str]]:
         """Yield (name, hint) for each ignored column. The hint corrects a likely misspelling, or is empty."""
         read = {match.place for matches in self.matches.values() for match in matches}
@@ -228,8 +233,11 @@ class Header:
                 continue
             key = name_key(name)
             hints = [_hint(column, column.unit) for column in missing if key in map(name_key, column.perhaps)]
-            is_known = any(column.match(_words(name)) for column in self.columns.values())
-            if not hints and not is_known and len(key) >= _LONG_ENOUGH:
+            known = next((column for column in self.columns.values() if column.match(_words(name))), None)
+            if known is not None and (rival := self._fallback_for(known)):
+                yield name, f'"{rival}" is read as {known.name}; call this column {known.name} to read it instead'
+                continue
+            if not hints and known is None and len(key) >= _LONG_ENOUGH:
                 hints = [spellings[close] for close in get_close_matches(key, spellings, n=1, cutoff=_CLOSE)]
             yield name, f"call it {' or '.join(hints)} if it is that" if hints else ""
 

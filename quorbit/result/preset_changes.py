@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Final
 
 from quorbit.example_menu import Example
 from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.chains import preset_name_of
+from quorbit.scenario.cities import find_city
+from quorbit.scenario.host_sites import apportion
+from quorbit.scenario.host_values import StationHost, station_hosts
+from quorbit.scenario.merge.layers import tables_at
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.name_lookup import place_of
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.run_settings import Setup
 
 _NOT_THE_CHAIN: Final = ("title", "question", "expectation", "seed", "duration_s", "duration_blocks", "expect")
+_OF_STATIONS: Final = {"weight": "stakes", "uplink_mbps": "uplinks"}
 _ARRAYS: Final = {"client": "clients", "follower": "followers", "shell": "satellites"}
 
 
@@ -30,10 +35,10 @@ def list_preset_changes(setup: Setup) -> list[str] | None:
     if scenario.consensus.protocol != preset.consensus.protocol:
         changes.append(f"{scenario.consensus.protocol} instead of {preset.consensus.protocol}")
     changes += [f"{fault.kind} fault" for fault in scenario.fault if not fault.of_dish]
-    changes += _describe_tables(scenario, preset)
+    changes += _describe_tables(scenario, name)
     changes += _changed_keys(ours, theirs, ())
     changes += [words for key, words in _ARRAYS.items() if getattr(scenario, key)]
-    if any(station.is_gateway for station in scenario.ground_station):
+    if scenario.shell and any(station.is_gateway for station in scenario.ground_station):
         changes.append("ground stations")
     return list(dict.fromkeys(changes))
 
@@ -64,18 +69,31 @@ def _describe_move(setup: Setup) -> Iterator[str]:
         yield f"{len(moved):,} of {setup.hosts:,} hosts in orbit"
 
 
-def _describe_tables(scenario: Scenario, preset: Scenario) -> Iterator[str]:
-    before = {table.name: table for table in preset.committee}
+def _describe_tables(scenario: Scenario, preset: str) -> Iterator[str]:
+    before = {table.name: table for table in _load_preset(preset).committee}
+    cities = {table["name"]: table["cities"] for table in tables_at(Example(preset).tables, "committee")}
     for number, table in enumerate(scenario.committee):
         name = table.name or str(number)
         if (old := before.pop(name, None)) is None:
             yield f'new committee table "{name}"'
             continue
-        ours, theirs = (each.model_dump(mode="json", exclude={"select"}) for each in (table, old))
+        hosts = station_hosts(scenario, number)
+        # A station's value wins over that of its table, which then says nothing about the hosts.
+        own = [key for key in _OF_STATIONS if any(getattr(host.station, key) is not None for host in hosts)]
+        ours, theirs = (each.model_dump(mode="json", exclude={"select", *own}) for each in (table, old))
+        ours["count"] = len(hosts) or table.count
         yield from _changed_keys(ours, theirs, ("committee", name))
-        if table.select != old.select and (table.count, table.on) == (old.count, old.on):
+        yield from (f'own {_OF_STATIONS[key]} of "{name}"' for key in own)
+        if not _are_in_cities(hosts, cities[name]):
             yield f'other locations of "{name}"'
     yield from (f'no committee table "{name}"' for name in before)
+
+
+def _are_in_cities(hosts: Sequence[StationHost], shares: Mapping[str, float]) -> bool:
+    """Return True if `shares` would place as many hosts at the same positions. Their names depend on other tables."""
+    cities = (find_city(city) or {} for city in apportion(shares, len(hosts)))
+    usual = [(city.get("latitude_deg"), city.get("longitude_deg")) for city in cities]
+    return usual == [(host.station.latitude_deg, host.station.longitude_deg) for host in hosts]
 
 
 def _changed_keys(ours: Any, theirs: Any, path: KeyPath) -> Iterator[str]:

@@ -131,7 +131,8 @@ def expand_chain(tables: dict[str, Any], name: object, lines: Mapping[KeyPath, i
 def join_hosts_to_satellites(tables: dict[str, Any]) -> None:
     """Let a real chain's hosts on fibre reach the satellites, through the scenario's other stations."""
     network = tables.setdefault("network", {})
-    if "real_chain" in tables and tables.get("shell") and tables.get("ground_station") and isinstance(network, dict):
+    has_fibre = isinstance(network, dict) and network.get("terrestrial") != "none"
+    if "real_chain" in tables and tables.get("shell") and tables.get("ground_station") and has_fibre:
         network.setdefault("hybrid", True)
 
 

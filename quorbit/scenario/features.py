@@ -168,7 +168,10 @@ EXCLUSIONS: Final = (
         'use dissemination = "unicast" or "gossip"',
     ),
     Exclusion(
-        (Feature.TRANSPORT,), (Feature.STORE_AND_FORWARD,), "a connection needs a route in both directions at once"
+        (Feature.TRANSPORT,),
+        (Feature.STORE_AND_FORWARD,),
+        "a connection needs a route in both directions at once",
+        'set network.transport.kind = "none"',
     ),
     Exclusion(
         (Feature.TRANSPORT,),

@@ -38,7 +38,7 @@ from quorbit.scenario.files.data_files import read_stations
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
-from quorbit.scenario.merge.conflicts import PROTOCOL, settle_conflicts
+from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
 from quorbit.scenario.merge.layers import Layers, name_shells, table_at, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol, read_shared_pace
@@ -202,7 +202,7 @@ def _build(
     mistakes += [each for each in reader.mistakes if "chain" not in tables or each.path[0] != "committee"]
     mistakes += cross_check(draft)
     if mistakes or layers.problems:
-        raise sources.error(mistakes, layers.problems)
+        raise sources.error([advise_on_relays(layers, each) for each in mistakes], layers.problems)
     draft._sources = replace(sources, warnings=(*sources.warnings, *reader.warnings))
     draft._duration_blocks = duration_blocks
     draft._excused = handed_over | copied

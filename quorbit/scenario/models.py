@@ -182,7 +182,8 @@ class CommitteeTable(Table):
     `select`, and leaves it empty. If `--set` or a study's variant gives the group a `select` or another location,
     this key is dropped, and the group keeps its size and its weights."""
     count: Annotated[Count | None, Label("Committee size", counts="replicas"), QUESTION] = None
-    """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory"."""
+    """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory".
+    As an exception to the minimum, 0 drops one of several tables, such as a preset's."""
     offset: Annotated[NonNegativeInteger | None, Label("Placement offset"), DRAWN] = None
     """select = "spread": Number of endpoints by which the selection is shifted, wrapping around at the end. select =
     "stratified" or "random": Seed of the selection, instead of the scenario's seed."""

@@ -78,7 +78,7 @@ def _round_trip_warnings(scenario: Scenario, file: Path) -> Iterator[str]:
     in fibre."""
     labels = Places(scenario).labels_in(read_rtts(file))
     unlisted = [station.name for station in scenario.ground_station if station.name not in labels]
-    if unlisted and scenario.network.hybrid:
+    if unlisted and (scenario.network.hybrid or scenario.program):
         yield f"{file}: has no round-trip times for {in_short(unlisted, 3)}; no fibre leads there"
     stations = [station for station in stations_of(scenario) if station.name in labels]
     one_way_ns, km = terrestrial_delays_ns(scenario, stations), great_circle_km(stations)

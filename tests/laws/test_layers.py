@@ -47,7 +47,8 @@ def as_file(name, change):
     for index, table in tables.get("committee", {}).items():
         table["name"] = Example(name).tables["committee"][int(index)]["name"]
     return {
-        key: [*value.values()] if isinstance(value, dict) and "0" in value else value for key, value in tables.items()
+        key: [*value.values()] if isinstance(value, dict) and value.keys() & {"0", "1"} else value
+        for key, value in tables.items()
     }
 
 
@@ -124,6 +125,7 @@ def test_many_changes_mean_the_same_however_they_are_made(name, tmp_path):
     swaps = [{"consensus.protocol": protocol} for protocol in BUILT_IN]
     changes = [*COMPOSED, *swaps, *draw_changes(name, sample(40, 300))]
     if name == "bitcoin":  # only miners can do without stake
+        changes.append({"committee.1.count": 0})
         changes = [
             each | {"committee.0.count": 10, "committee.1.weight": 0.01} if "consensus.protocol" in each else each
             for each in changes

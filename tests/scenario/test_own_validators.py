@@ -5,6 +5,7 @@ import pytest
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.report.stake_rows import stake_rows
 from quorbit.scenario.cities import suggest_city
+from quorbit.scenario.overrides import Setting
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
 
@@ -101,3 +102,35 @@ def test_the_summary_says_who_got_what_stake():
 def test_too_many_hosts_are_refused_before_they_are_placed():
     with pytest.raises(ScenarioError, match="at most 50,000 replicas"):
         load_scenario("cardano", set={"committee.0.count": 99_999})
+
+
+def test_a_column_that_another_one_hides_is_explained(tmp_path):
+    rows = ",city,lat,lon\nx,Ulm,1,2\ny,Rom,3,4"
+    world = world_of(tmp_path, f"moniker{rows}")
+    assert world.hosts == ("net/Ulm", "net/Rom")  # as in 1.1.0, whose scenarios refer to these names
+    assert '"moniker" ("city" is read as name; call this column name to read it instead)' in world.warnings[0]
+    assert world_of(tmp_path, f"name{rows}").hosts == ("net/x", "net/y")
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("chain", ["bitcoin", "cardano", "cosmos_hub", "ethereum"])
+def test_the_changes_from_the_preset_are_those_of_the_hosts(tmp_path, chain):
+    world = world_of(tmp_path, "lat,lon,stake\n1,2,4\n3,4,3\n5,6,3\n7,8,3", chain, duration_s=0.01)
+    count, *others = simulate(world.scenario).preset_changes
+    assert count == "committee.producers.count = 4"
+    assert others == ['own stakes of "producers"', 'other locations of "producers"']
+    for settings, moved in ((SIX, True), ({"committee.0.count": 6}, False)):
+        changes = simulate(load_scenario(chain, ["duration_s=0.01"], set=settings)).preset_changes
+        assert [each for each in changes if "locations" in each] == ['other locations of "producers"'] * moved
+
+
+def test_a_count_of_0_drops_a_table_and_later_tables_keep_their_lines(tmp_path):
+    file = tmp_path / "own.toml"
+    own = 'name = "own"\non = "terrestrial"\ncities = { Lima = 2 }\nweight = -1'
+    file.write_text(f'chain = "bitcoin"\n[[committee]]\nname = "relays"\ncount = 0\n[[committee]]\n{own}')
+    with pytest.raises(ScenarioError, match=r"own.toml:9: committee\[1\].weight = -1"):
+        load_scenario(file)
+    assert [table.name for table in load_scenario(file, ["committee.own.weight=1"]).committee] == ["producers", "own"]
+    assert load_scenario(file, ["committee.own.weight=1", "committee.relays.count=3"]).committee[1].count == 3
+    of_study = Setting.read("committee.1.weight=7")._replace(is_quiet=True)
+    assert load_scenario(file, [of_study]).committee[1].weight == 7

@@ -88,10 +88,18 @@ def _check_network_model(places: Places, block: CommitteeTable, path: KeyPath) -
     elif block.on == TERRESTRIAL and isinstance(network.terrestrial, Path):
         matrix = _read_matrix(read_rtts, network.terrestrial)
         known = places.labels_in(matrix)
-        unknown = [name for name in places.station_names if name not in known and matrix.labelled]
+        own = (places.station_names[at] for at in _stations_of(places, block))
+        unknown = [name for name in own if name not in known and matrix.labelled]
         if unknown:
             text = f"{network.terrestrial.name} has no round-trip times for {', '.join(unknown[:3])}"
             yield Mistake((*path, "on"), text, block.on)
+
+
+def _stations_of(places: Places, block: CommitteeTable) -> list[int]:
+    """Return the indices of the stations that a table on the ground lists, or from which it selects."""
+    stations = places.draft.ground_station
+    listed = None if isinstance(block.select, str) else {endpoint.partition("/")[2] for endpoint in block.select}
+    return [at for at, each in enumerate(stations) if (each.has_antenna if listed is None else each.name in listed)]
 
 
 def _check_region(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
@@ -128,10 +136,11 @@ def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Itera
     path, protocol = (*path, "weight"), places.draft.consensus.protocol
     if 0 in block.weights and facts_of(protocol) is not None and not is_lottery(protocol):
         text = f"must be more than 0 under {protocol}: only a miner can just relay; others are a [[follower]]"
+        remedy = ""
         if isinstance(block.weight, float) and (total := sum(sum(each.weights) for each in places.draft.committee)):
             key = f"committee.{path[1]}.weight"
-            text += f"; to let these vote with a small stake, add --set {key}={total / 10_000:.1g}"
-        yield Mistake(path, text, block.weight)
+            remedy = f"to let these vote with a small stake, add --set {key}={total / 10_000:.1g}"
+        yield Mistake(path, text, block.weight, remedy)
     elif block is places.draft.committee[0] and not any(any(each.weights) for each in places.draft.committee):
         yield Mistake(path, "must be more than 0 for some replica, or no block is ever mined", block.weight)
 
@@ -140,8 +149,7 @@ def _check_station_weights(places: Places, block: CommitteeTable, _: KeyPath) ->
     protocol, stations = places.draft.consensus.protocol, places.draft.ground_station
     if block.on not in (GROUND, TERRESTRIAL) or facts_of(protocol) is None:
         return
-    listed = None if isinstance(block.select, str) else {endpoint.partition("/")[2] for endpoint in block.select}
-    own = [at for at, each in enumerate(stations) if (each.has_antenna if listed is None else each.name in listed)]
+    own = _stations_of(places, block)
     relays = [at for at in own if stations[at].weight == 0]
     if not relays:
         return

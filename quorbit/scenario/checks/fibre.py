@@ -43,6 +43,6 @@ def check_gateways(places: Places) -> Iterator[Mistake]:
     on_fibre = [table.on == TERRESTRIAL for table in draft.committee]
     if draft.real_chain is None or not draft.shell or all(on_fibre) or not any(on_fibre):
         return
-    if not any(station.is_gateway for station in draft.ground_station):
+    if draft.network.terrestrial != "none" and not any(station.is_gateway for station in draft.ground_station):
         text = 'needs gateways to the hosts on fibre, such as ground_stations = ["New York", "London", "Singapore"]'
         yield Mistake(("committee", on_fibre.index(False), "on"), text)

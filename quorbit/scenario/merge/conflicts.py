@@ -6,6 +6,7 @@ A conflict within one layer is left for validation to report.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any, Final
 
 import numpy as np
@@ -18,7 +19,7 @@ from quorbit.scenario.access_presets import STARLINK_ACCESS
 from quorbit.scenario.compute import GroupCompute
 from quorbit.scenario.host_sites import MOST_SITES, read_cities
 from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
-from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.mistakes import Mistake, key_text
 from quorbit.scenario.name_lookup import GROUND, PLANE, TERRESTRIAL
 from quorbit.scenario.quantities import Count
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -43,6 +44,17 @@ def settle_conflicts(layers: Layers) -> None:
         _settle_placement(layers, ("committee", index))
         _fit_weights(layers, ("committee", index))
     _mark_variant(layers)
+
+
+def advise_on_relays(layers: Layers, mistake: Mistake) -> Mistake:
+    """Add a remedy to a mistake in an inherited table without stake, of which the user may not even know."""
+    path = mistake.path[:2]
+    table = table_at(layers.tables, *path)
+    is_inherited = {mistake.path, (*path, "name")} <= layers.inherited
+    if mistake.remedy or not is_inherited or path[0] != "committee" or table.get("weight") != 0:
+        return mistake
+    name = table["name"]
+    return replace(mistake, remedy=f'to run without the preset\'s table "{name}", add --set committee.{name}.count=0')
 
 
 def _settle_duration(layers: Layers) -> None:

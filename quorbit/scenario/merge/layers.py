@@ -51,8 +51,11 @@ class Layers:
         layers._expand_names(dict(lines), [each for each in settings if each.key in _EXPANSIONS])
         name_shells(tables)
         for setting in settings:
+            if setting.is_quiet:  # Quorbit numbers the tables as in the loaded scenario
+                layers._drop_empty_tables()
             if setting.key not in _EXPANSIONS:
                 layers._override(setting)
+        layers._drop_empty_tables()
         return layers
 
     def get(self, path: KeyPath) -> Any:
@@ -128,6 +131,19 @@ class Layers:
             self.drop(path)
         return {path: line for path, line in own.items() if self.get(path) is not None}
 
+    def _drop_empty_tables(self) -> None:
+        """Drop each committee table with count = 0, unless none would be left. Later tables keep their origins."""
+        counts = [self.get(("committee", index, "count")) for index in range(len(tables_at(self.tables, "committee")))]
+        empty = [index for index, count in enumerate(counts) if count == 0 and count is not False]
+        if len(empty) == len(counts):
+            return
+        for index in reversed(empty):
+            del self.tables["committee"][index]
+            self.lines = _without_table(self.lines, index)
+            self.overrides = _without_table(self.overrides, index)
+            self.inherited = set(_without_table(dict.fromkeys(self.inherited), index))
+            self._ranks = _without_table(self._ranks, index)
+
     def _override(self, setting: Setting) -> None:
         if (path := self._apply(self.tables, setting)) is None:
             return
@@ -149,6 +165,17 @@ class Layers:
             return None
         self.overrides[path] = setting.said
         return path
+
+
+def _without_table(by_key: Mapping[KeyPath, Any], index: int) -> dict[KeyPath, Any]:
+    kept = {}
+    for path, value in by_key.items():
+        number = path[1] if path[1:] and path[0] == "committee" else None
+        if not isinstance(number, int) or number < index:
+            kept[path] = value
+        elif number > index:
+            kept[("committee", number - 1, *path[2:])] = value
+    return kept
 
 
 def find_preset(tables: Mapping[str, Any]) -> dict[str, Any]:
