@@ -1,4 +1,4 @@
-"""Law 8: a message blames only what causes the trouble, and the setting that it advises removes that trouble.
+"""A law of messages: each blames only what causes the trouble, and the setting that it advises removes that trouble.
 
 The other laws set refused scenarios aside, and do not read the messages of those that run.
 """
@@ -10,6 +10,7 @@ import pytest
 from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.example_menu import Example, chain_names
 from quorbit.world.build import build_world
+from tests.cases import validated
 from tests.laws.harness import BASES, Case, as_options
 
 SETTING = re.compile(r'(?:set|with|and) ([a-z_]+(?:\.\w+)+) ?= ?("\w+"|[\w.]*\w)')
@@ -58,8 +59,7 @@ def test_an_inherited_table_that_does_not_fit_is_named_and_can_be_dropped(name, 
     assert len(build_world(follow(case, remedies)).hosts) == 4
 
 
-@pytest.mark.validate
-@pytest.mark.parametrize("network", NETWORKS, ids=str)
+@pytest.mark.parametrize("network", [NETWORKS[0], *validated(NETWORKS[1:])], ids=str)
 @pytest.mark.parametrize("base", [WITHOUT_LASERS, WITHOUT_LASERS.changed(STATIONS), FEW], ids=["sky", "ground", "few"])
 def test_the_advice_on_missing_routes_brings_routes(base, network):
     case = base.changed(network)
@@ -82,8 +82,7 @@ def test_no_setting_that_a_run_advises_is_refused(base):
         assert follow(base, remedy).resolved() != base.load().resolved()
 
 
-@pytest.mark.validate
-@pytest.mark.parametrize("window_s", [[0, 1], [1, 1.5]])
+@pytest.mark.parametrize("window_s", [*validated([[0, 1]]), [1, 1.5]])
 @pytest.mark.parametrize("target", ["gs/Nairobi", "replica/1"])
 def test_an_outage_is_not_blamed_for_what_is_lost_without_it(target, window_s):
     def losses(case):
