@@ -7,16 +7,19 @@ simulation then mines at the times at which the real miners did, so that the two
 from __future__ import annotations
 
 import argparse
+import json
 import re
 import sys
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
 
 from quorbit import Scenario, load_scenario, simulate
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters
+from quorbit.consensus.replica import Seat
 from quorbit.emulate.emulation import Emulation
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.emulate.event_times import EventRow, rows_in
@@ -37,6 +40,7 @@ NETWORKS: Final[Mapping[str, Mapping[str, Any]]] = {
     },
 }
 """Changes to the example."""
+NEVER_NS: Final = 10**17
 SETTLING_NS: Final = 5_000_000_000
 """Time that the simulation runs on after the last block, so that it arrives."""
 
@@ -44,8 +48,8 @@ SETTLING_NS: Final = 5_000_000_000
 class ReplayParameters(LongestChainParameters, frozen=True, kw_only=True):
     """The longest chain's keys, and when to mine."""
 
-    mined: str = ""
-    """The blocks in order of time, as REPLICA@NANOSECOND, separated by spaces."""
+    times_file: str = ""
+    """A JSON file with each block's miner and time in ns. The list is too long for a scenario's key."""
 
 
 class ReplayedMiner(LongestChain):
@@ -54,11 +58,13 @@ class ReplayedMiner(LongestChain):
     Parameters = ReplayParameters
     parameters: ReplayParameters
 
+    def __init__(self, seat: Seat) -> None:
+        super().__init__(seat)
+        blocks = json.loads(Path(self.parameters.times_file).read_bytes())
+        self._times_ns: Iterator[int] = (at_ns for miner, at_ns in blocks if miner == seat.me)
+
     def draw_instant(self) -> int:
-        pairs = (each.split("@") for each in self.parameters.mined.split())
-        own_ns = (int(at_ns) for miner, at_ns in pairs if int(miner) == self.me)
-        never_ns = 10**17
-        self._instant_ns = next((at_ns for at_ns in own_ns if at_ns > self._instant_ns), never_ns)
+        self._instant_ns = next(self._times_ns, NEVER_NS)
         self._instants += 1
         return self._instant_ns
 
@@ -86,12 +92,14 @@ class Outcome(NamedTuple):
 
 def replay(scenario: Scenario, mined: Sequence[EventRow]) -> Outcome:
     """Simulate `scenario` with the miners and times of `mined`."""
-    times = " ".join(f"{row.member}@{row.at_ns}" for row in mined)
     tables = tomllib.loads(scenario.toml())
     tables["consensus"]["protocol"] = "benchmarks.litecoin:ReplayedMiner"
-    tables["consensus"]["parameters"]["mined"] = times
     tables["duration_s"] = (mined[-1].at_ns + SETTLING_NS) / 1e9
-    result = simulate(make_scenario(tables))
+    with TemporaryDirectory() as folder:
+        file = Path(folder, "times.json")
+        file.write_text(json.dumps([(row.member, row.at_ns) for row in mined]), encoding="utf-8")
+        tables["consensus"]["parameters"]["times_file"] = str(file)
+        result = simulate(make_scenario(tables))
     blocks = result.blocks.to_pylist()
     in_order = sorted(blocks, key=lambda block: block["proposed_ns"])
     real = {block["block"]: row for block, row in zip(in_order, mined, strict=True)}

@@ -16,6 +16,14 @@ def test_a_replay_forks_only_while_a_block_is_under_way(second_ms, stale):
     assert list(outcome.arrivals_ns.values()) == pytest.approx([500e6] * 9, abs=1e6)
 
 
+@pytest.mark.validate
+def test_a_run_of_the_default_length_is_replayed_whole():
+    mined = [EventRow("mined", str(at_s), at_s % 4, at_s * 10**9, at_s % 4, 0) for at_s in range(1, 1501)]
+    outcome = replay(load_scenario("litecoin_in_orbit", set=NETWORKS["far"]), mined)
+    assert len(outcome.arrivals_ns) == 3 * 1500
+    assert not outcome.stale()
+
+
 def test_equal_counts_of_different_stale_blocks_are_told_apart():
     real = Outcome({"a": "", "b": "", "c": "a"}, {("a", 1): 7e6})
     simulated = Outcome({"a": "", "b": "", "c": "b"}, {("a", 1): 5e6, ("b", 0): 9e6})
