@@ -22,6 +22,7 @@ COMPOSED = (
     {"compute.preset": "radiation_hardened"},
     {"compute.preset": "server", "compute.verification": "batch"},
     {"network.access_preset": "starlink_2024"},
+    {"network.model": "contacts"},
     {"committee.0.count": 6},
     {"committee.0.cities": {"Lima": 1, "Perth": 2}},
     {"workload.block_bytes": 5000},

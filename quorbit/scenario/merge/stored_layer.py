@@ -20,8 +20,6 @@ from quorbit.scenario.workload import Workload
 _ALWAYS_STORED: Final = frozenset(
     {"seed", "shell", "ground_station", "network", "workload", "compute", "fault", "expect", "mqtt"}
 )
-_STATED: Final = ("round_trips", "store_and_forward")
-"""Keys that stay: writing the first silences a warning, and a contact plan changes the default of the second."""
 Tables = dict[str, Any]
 
 
@@ -67,8 +65,10 @@ def _remove_defaults(
 
     table = table_at(tables, *path)
     whole = loaded(without="")
+    # Writing the first key silences a warning, and a contact plan changes the default of the second.
+    stated = ("round_trips", "store_and_forward") if table.get("model") == "contacts" else ("round_trips",)
     for key in list(table):
-        if key not in _STATED and loaded(without=key) == whole:
+        if key not in stated and loaded(without=key) == whole:
             del table[key]
 
 
