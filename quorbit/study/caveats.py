@@ -230,7 +230,7 @@ def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     """Yield the range of success rates that a variant's undecided runs leave open: all of them may fail, or none."""
     found: dict[str, list[str]] = {}
     for name, rows in runs.items():
-        if undecided := sum(_is_open(row, metric) for row in rows):
+        if undecided := sum(is_open(row, metric) for row in rows):
             values = [row.numbers[metric.key] for row in rows if metric.key in row.numbers]
             total = len(values) + undecided
             low, high = (100 * (sum(values) + more) / total for more in (0, undecided))
@@ -240,7 +240,8 @@ def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
         yield Caveat(UNDECIDED, names, clause, f"U{clause[1:]}. The rate counts only decided runs.")
 
 
-def _is_open(row: Row, metric: Metric) -> bool:
+def is_open(row: Row, metric: Metric) -> bool:
+    """Return True if `metric` is the success rate, and the run was too short to have one."""
     return metric.is_success and row.outcome == UNDECIDED and metric.key not in row.numbers
 
 
@@ -296,7 +297,7 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     reasons: dict[str, dict[str, int]] = {}
     repetitions = len({row.repetition for rows in runs.values() for row in rows})
     for name, rows in runs.items():
-        lacking = [row for row in rows if metric.value(row.numbers, ok=row.ok) is None and not _is_open(row, metric)]
+        lacking = [row for row in rows if metric.value(row.numbers, ok=row.ok) is None and not is_open(row, metric)]
         if count := len(lacking) + repetitions - len(rows):
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
             similar = next((other for other in reasons if _normalise_warning(other) == _normalise_warning(why)), why)

@@ -14,7 +14,7 @@ import numpy as np
 from quorbit.measure.running_chain import warm_up_s_of
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import facts_of, reverts
-from quorbit.study.caveats import Caveats, Runs, find_caveats
+from quorbit.study.caveats import Caveats, Runs, find_caveats, is_open
 from quorbit.study.design import Design
 from quorbit.study.findings import Point
 from quorbit.study.metric import PREDICTED, RUNNING_FINALITY, Metric
@@ -253,7 +253,8 @@ class Comparison:
         # estimate.
         values = [value for value in self.values[name] if value is not None]
         if self.metric.is_success and values:
-            return estimate_success(sum(values), len(values))
+            undecided = sum(is_open(row, self.metric) for row in self.runs[name])
+            return estimate_success(sum(values), len(values), undecided)
         if self.metric.counts_forks and values and not any(values) and all(map(_cannot_fork, self.runs[name])):
             return Estimate(0.0, 0.0, 0.0, len(values))
         keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]

@@ -24,9 +24,14 @@ def judge_success(result: Result) -> float | None:
     return None if "model" in failed or result.outcome.kind == UNDECIDED else 1.0
 
 
-def estimate_success(successes: float, count: int) -> Estimate:
-    """Return the share of successes among `count` independent repetitions, with its 95 % Wilson interval."""
-    return Estimate(successes / count, *wilson(successes, count), count)
+def estimate_success(successes: float, count: int, undecided: int = 0) -> Estimate:
+    """Return the share of successes among `count` independent repetitions, with its 95 % Wilson interval.
+
+    Further runs that are `undecided` are no random sample, so the interval lets all of them fail, or all succeed.
+    """
+    low, _ = wilson(successes, count + undecided)
+    _, high = wilson(successes + undecided, count + undecided)
+    return Estimate(successes / count, low, high, count)
 
 
 def advise_repetitions(done: int) -> str:

@@ -83,6 +83,9 @@ def test_a_run_that_ends_during_timeouts_is_undecided_and_leaves_the_success_rat
     assert "Undecided in 2 of 4 runs, so 25 to 75 % of them succeed" in as_markdown(study)
     rows = [row_of(each, "", name, number) for name in "ab" for number, each in enumerate(results)]
     assert "success rates cannot be compared" in analyse(rows, "success_rate", ()).verdict
+    mostly_open = [results[1]] * 4 + [short] * 36
+    study = analyse([row_of(each, "", "a", number) for number, each in enumerate(mostly_open)], "success_rate", ())
+    assert (study.variants[0].start, study.variants[0].end) == pytest.approx((0.0396, 1), abs=1e-4)  # Wilson, 4 of 40
 
 
 def test_a_chain_that_is_silent_long_after_its_timeouts_has_stopped():
