@@ -7,7 +7,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
     "Real chains": {
         **dict.fromkeys(("bitcoin", "cardano", "cosmos_hub"), 5),
         **dict.fromkeys(("ethereum", "ethereum_weak_links", "ethereum_split"), 15),
-        "miner_in_orbit": 10,
+        **dict.fromkeys(("miner_in_orbit", "miner_with_relay"), 10),
     },
     "Start here": {"orbit_pbft": 2, "orbit_forks": 2, "orbit_clients": 2, "smoke": 1},
     "On an ideal network": {"starlink_shell1_hotstuff": 10, "iridium_forks": 5, "clients_hotstuff": 10},
@@ -56,6 +56,7 @@ TOPICS: Final[Mapping[str, Mapping[str, float]]] = {
         "claims/orbit_cosmos_hub": 120,
         **dict.fromkeys(("claims/orbit_ethereum", "claims/orbit_miner", "claims/dish_cardano"), 200),
         **dict.fromkeys(("claims/orbit_bitcoin", "claims/orbit_cardano"), 700),
+        **dict.fromkeys(("claims/narrow_link", "claims/narrow_link_counted"), 150),
         "claims/dish_ethereum": 1200,
         "claims/location_changes": 200,
         "claims/relay_remedies": 900,
