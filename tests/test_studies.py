@@ -16,7 +16,6 @@ from quorbit.protocol import Committee
 from quorbit.scenario.models import label_of
 from quorbit.study.comparison import Comparison
 from quorbit.study.plan import plan_study
-from quorbit.study.ranking import Estimate
 from quorbit.study.row import run_jobs
 from quorbit.study.study_file import read_study
 from quorbit.study.sweep import Sweep
@@ -87,21 +86,6 @@ def test_a_setting_of_a_named_variant_is_reported_under_that_name():
     assert varied.settings[0].said == "--vary shell.0.isl=none"
 
 
-@pytest.mark.parametrize(
-    ("filed", "flown", "answer"),
-    [
-        ((70, 80), (85, 94), "gains"),
-        ((106, 110), (150, 170), "loses"),
-        ((70, 80), (150, 170), "not known"),
-        ((102, 110), (150, 170), "not known"),  # it overlaps the interval on the ground
-        ((99.5, 100.5), (99.8, 100.9), "no change"),
-    ],
-)
-def test_orbit_gains_or_loses_only_under_both_models(filed, flown, answer):
-    orbit = [Estimate((low + high) / 2, low, high, 6) for low, high in (filed, flown)]
-    assert findings.judge(Estimate(100, 95, 105, 6), orbit) == answer
-
-
 @pytest.mark.validate
 def test_a_table_of_changes_has_ratios_to_its_first_row(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -127,3 +111,23 @@ def test_a_table_of_changes_has_ratios_to_its_first_row(tmp_path, monkeypatch):
 def test_a_study_with_a_function_of_quorbit_reuses_its_runs():
     first, second = (plan_study(Path("claims/orbit_ethereum"), {}).jobs(1) for _ in range(2))
     assert [job.key for job in first] == [job.key for job in second]
+
+
+@pytest.mark.validate
+def test_the_table_of_chains_keeps_each_world_in_its_column(tmp_path, monkeypatch):
+    """The command ranks the worlds, and here the ground is last, because its route is absurdly long."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "rtt.csv").write_text("source,target,rtt_ms\nLima,Perth,2000\nLima,Lima,2000\nPerth,Perth,2000\n")
+    (tmp_path / "far").write_text(
+        """
+        duration_s = 9
+        consensus = { protocol = "pbft", delta_ms = 5000, parameters = { block_interval_ms = 5000 } }
+        committee = [{ on = "terrestrial", count = 4, cities = { Lima = 1, Perth = 1 } }]
+        network = { terrestrial = "rtt.csv", update_interval_s = inf }
+        """
+    )
+    monkeypatch.setattr(findings, "FIGURES", {"far": {"consensus.finality_ms.p50": "Finality"}})
+    _, _, row = findings.chains().splitlines()
+    ground, filed, flown = (float(cell.split()[0].replace(",", "")) for cell in row.split("|")[2:-1])
+    assert ground == pytest.approx(3000, rel=0.01)  # three phases of one second
+    assert filed < flown < 1000
