@@ -99,6 +99,7 @@ def test_the_wheel_has_every_file_once_and_nothing_beside_the_package(checkout: 
     assert found.keys() == expected.keys()
     assert found == expected
     assert len(found) > 200
+    assert b"Brandon Rhodes" in found["quorbit/network/space/earth_rotation.license"]
 
 
 @pytest.mark.validate

@@ -23,8 +23,8 @@ if TYPE_CHECKING:  # Skyfield is imported lazily: networks without satellites do
 
 ROTATION: Final = Path(__file__).with_name("earth_rotation.npz")
 """Earth rotation for each day from 1973 to 2027, measured and predicted by the IERS, and all leap seconds. This is
-`iers.npz` of Skyfield 1.55, by Brandon Rhodes, under the MIT licence. It is bundled because each Skyfield release has a
-newer table, which would move ground stations by up to 15 m and change every digest."""
+`iers.npz` of Skyfield 1.55, by Brandon Rhodes, under the MIT licence in `earth_rotation.license`. It is bundled because
+each Skyfield release has a newer table, which would move ground stations by up to 15 m and change every digest."""
 
 
 @cache
