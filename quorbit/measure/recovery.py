@@ -27,8 +27,8 @@ class FaultRecovery(ReportPart, frozen=True, kw_only=True):
     never happened."""
     level_ms: Annotated[float | None, Unit("ms")]
     """Time from the fault's end until every honest replica had committed a block proposed after that end.
-    It includes that block's time to finality. Replicas that were down when the fault ended are excluded. It is null if
-    the run ended first."""
+    It includes that block's time to finality. Stale blocks, and replicas that were down when the fault ended, are
+    excluded. It is null if the run ended first."""
     missed_blocks: int | None = None
     """Number of blocks that one of those replicas lacked at the fault's end, on the chain that the run ends with. Runs
     that were stored by 1.1.0 or earlier do not have it."""
@@ -54,11 +54,13 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
     heights = np.array([block.height for block in ledger.blocks], dtype=np.int64)
     struck = honest[proposers] & (proposed_ns > settled_ns) & (proposed_ns < end_ns)
     up = honest & ledger.up_within(end_ns, end_ns)
-    since_ns = committed_ns[proposed_ns >= end_ns][:, up].min(axis=0, initial=NEVER_NS)
+    stale = is_stale(heights, np.isin(np.arange(len(heights)), metrics.chain.main_rows))
+    # After a partition, the losing side may still commit blocks of its own branch.
+    since_ns = committed_ns[(proposed_ns >= end_ns) & ~stale][:, up].min(axis=0, initial=NEVER_NS)
     missed_ns = _missed_arrivals_ns(metrics, up, end_ns)
     return FaultRecovery(
         committed_blocks=int(((first_ns >= begin_ns) & (first_ns < end_ns)).sum()),
-        lost_blocks=int((struck & is_stale(heights, np.isin(np.arange(len(heights)), metrics.chain.main_rows))).sum()),
+        lost_blocks=int((struck & stale).sum()),
         resumed_ms=_elapsed_ms(end_ns, int(first_ns[first_ns >= end_ns].min(initial=NEVER_NS))),
         level_ms=_elapsed_ms(end_ns, int(since_ns.max()) if up.any() else NEVER_NS),
         missed_blocks=len(missed_ns),

@@ -111,3 +111,14 @@ def test_what_nobody_has_decided_yet_is_not_lost() -> None:
     assert recovered(story, 100, 200).lost_blocks == 0
     story.committed(b, {0: 210, 1: 210, 2: 210, 3: 210})
     assert recovered(story, 100, 200).lost_blocks == 1
+
+
+def test_a_block_of_the_losing_side_is_no_recovery() -> None:
+    story = Story()
+    own, a = story.proposed(205, by=3), story.proposed(210, by=0)
+    story.committed(own, {3: 220})
+    story.committed(a, {0: 230, 1: 230, 2: 230})
+    story.committed(story.proposed(240, by=1, parent=a), {0: 250, 1: 250, 2: 250})
+    assert recovered(story, 100, 200).level_ms is None
+    story.committed(a, {3: 290})
+    assert recovered(story, 100, 200).level_ms == 90
