@@ -181,9 +181,14 @@ class CommitteeTable(Table):
     "ground". Without `count`, the shares are numbers of replicas. Loading turns this key into `ground_station` and
     `select`, and leaves it empty. If `--set` or a study's variant gives the group a `select` or another location,
     this key is dropped, and the group keeps its size and its weights."""
-    count: Annotated[Count | None, Label("Committee size", counts="replicas"), QUESTION] = None
+    count: Annotated[
+        Count | None,
+        WithJsonSchema({"type": "integer", "minimum": 0}),  # a table with 0 is dropped before validation
+        Label("Committee size", counts="replicas"),
+        QUESTION,
+    ] = None
     """Number of replicas. When left out, every endpoint at the location gets one. It is required for "laboratory".
-    As an exception to the minimum, 0 drops one of several tables, such as a preset's."""
+    A count of 0 drops one of several tables, such as a preset's."""
     offset: Annotated[NonNegativeInteger | None, Label("Placement offset"), DRAWN] = None
     """select = "spread": Number of endpoints by which the selection is shifted, wrapping around at the end. select =
     "stratified" or "random": Seed of the selection, instead of the scenario's seed."""

@@ -28,6 +28,9 @@ FILES = {
     "lab.toml": LAB,
     "programs.toml": LAB + "[[program]]\ncommand = ['sleep', '1']\n",
     "traced.toml": LAB + "[[client]]\nat = 'lab/0'\ntrace = 'trace.csv'\n",
+    "pools.toml": "chain = 'bitcoin'\nground_stations = ['Lima', 'Perth']\nnetwork.terrestrial = 'rtts.csv'\n"
+    "committee = [{ name = 'producers', select = 'all' }]\n",
+    "rtts.csv": "source,target,rtt_ms\nLima,Perth,300\n",
     "trace.csv": "at_s\n0.1\n",
     "elements.toml": "duration_s = 0.1\ncommittee = [{ on = 's1', count = 1 }]\n[[shell]]\npattern = 'elements'\n"
     "[consensus]\nprotocol = 'longest_chain'\n[expect]\nprogress = false\n",
@@ -36,6 +39,7 @@ ADVISING = {
     "study/saturation/curves.py": "sweep traced.toml --saturate --repeat 1",
     "study/plan.py": "sweep programs.toml --repeat 1",
     "scenario/key_validation.py": "run elements.toml",
+    "scenario/merge/conflicts.py": "run pools.toml",
 }
 """For each module that has an error with `--set`, a command that gets this error."""
 ELSEWHERE = {

@@ -6,6 +6,7 @@ from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.report.stake_rows import stake_rows
 from quorbit.scenario.cities import suggest_city
 from quorbit.scenario.overrides import Setting
+from quorbit.scenario.reference import scenario_schema
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
 
@@ -134,3 +135,24 @@ def test_a_count_of_0_drops_a_table_and_later_tables_keep_their_lines(tmp_path):
     assert load_scenario(file, ["committee.own.weight=1", "committee.relays.count=3"]).committee[1].count == 3
     of_study = Setting.read("committee.1.weight=7")._replace(is_quiet=True)
     assert load_scenario(file, [of_study]).committee[1].weight == 7
+
+
+def test_the_schema_allows_a_count_of_0():
+    assert scenario_schema()["$defs"]["CommitteeTable"]["properties"]["count"]["minimum"] == 0
+
+
+def test_an_override_of_a_dropped_table_is_reported():
+    dropped = ["committee.relays.count=0"]
+    assert not load_scenario("miner_with_relay", dropped)._sources.warnings
+    (warning,) = load_scenario("miner_with_relay", [*dropped, "committee.1.weight=50"])._sources.warnings
+    assert "committee[1].weight is not used: count = 0 drops that table" in warning
+
+
+def test_advice_works_after_a_table_was_dropped():
+    settings = ["committee.relays.count=0", "committee.mine.weight=0.0", "consensus.protocol=pbft"]
+    with pytest.raises(ScenarioError) as refused:
+        load_scenario("miner_with_relay", settings)
+    advice = str(refused.value).rpartition("add --set ")[2]
+    assert load_scenario("miner_with_relay", [*settings, advice]).committee[1].weight == 0.01
+    with pytest.raises(ScenarioError, match=r"no block is ever mined$"):
+        load_scenario("bitcoin", ["committee.producers.count=0"])

@@ -138,7 +138,7 @@ def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Itera
         text = f"must be more than 0 under {protocol}: only a miner can just relay; others are a [[follower]]"
         remedy = ""
         if isinstance(block.weight, float) and (total := sum(sum(each.weights) for each in places.draft.committee)):
-            key = f"committee.{path[1]}.weight"
+            key = f"committee.{block.name or path[1]}.weight"
             remedy = f"to let these vote with a small stake, add --set {key}={total / 10_000:.1g}"
         yield Mistake(path, text, block.weight, remedy)
     elif block is places.draft.committee[0] and not any(any(each.weights) for each in places.draft.committee):

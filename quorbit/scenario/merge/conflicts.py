@@ -53,6 +53,8 @@ def advise_on_relays(layers: Layers, mistake: Mistake) -> Mistake:
     is_inherited = {mistake.path, (*path, "name")} <= layers.inherited
     if mistake.remedy or not is_inherited or path[0] != "committee" or table.get("weight") != 0:
         return mistake
+    if len(tables_at(layers.tables, "committee")) == 1:  # the last table cannot be dropped
+        return mistake
     name = table["name"]
     return replace(mistake, remedy=f'to run without the preset\'s table "{name}", add --set committee.{name}.count=0')
 

@@ -138,6 +138,10 @@ class Layers:
         if len(empty) == len(counts):
             return
         for index in reversed(empty):
+            # Messages number the remaining tables, so a number copied from one may address this table by mistake.
+            inside = [path for path in self.overrides if path[:2] == ("committee", index) and path[2:]]
+            unused = [path for path in inside if path[2] != "count"]
+            self.report(unused, "count = 0 drops that table; overrides still count it when they number tables")
             del self.tables["committee"][index]
             self.lines = _without_table(self.lines, index)
             self.overrides = _without_table(self.overrides, index)
