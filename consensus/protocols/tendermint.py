@@ -14,6 +14,8 @@ Deviations:
   be lost. A replica that stays in one round too long resends its votes and its `Standing`: proofs of the newest
   decision, of its valid block and of the end of the round before. A proposer sends its `Standing` with an old block. A
   replica that has decided more answers with its own proofs; blocks are fetched.
+- CometBFT sends a peer that connects the proposal and votes that it lacks (`AddPeer` in its reactor.go). With
+  `fetch_on_restart`, a restarted replica asks for them with a `Fetch` of nil, and each replica sends its own.
 - Lemma 6 needs every polka to reach all replicas before the next round. So a replica that has seen a polka in a round
   that does not decide broadcasts it, and a proposer uses the newest polka that it has received.
 - Of two proposals or votes of one sender in one step the first counts, as in Malachite; certificates always count.
@@ -39,8 +41,8 @@ from typing import Annotated, ClassVar
 import msgspec
 
 from quorbit.consensus.chain import ChainReplica
-from quorbit.consensus.effects import Adopted, Broadcast, Effect, Entered, Persist, Reason, Send, SetTimer
-from quorbit.consensus.key_roles import Varied
+from quorbit.consensus.effects import Adopted, Broadcast, Entered, Persist, Reason, Send, SetTimer
+from quorbit.consensus.key_roles import PROTOCOL_RULE, Varied
 from quorbit.consensus.messages import (
     Ancestors,
     Block,
@@ -150,13 +152,16 @@ class TendermintParameters(BftParameters, frozen=True, forbid_unknown_fields=Tru
     timeout_commit_ms: Annotated[float, Varied("Pacing")] = 0
     """Time from a replica's own commit until it proposes the next block or starts to time out the proposal. CometBFT's
     default is 1,000. `block_interval_ms` counts from the previous proposal instead."""
+    fetch_on_restart: Annotated[bool, PROTOCOL_RULE] = False
+    """If true, a restarted replica gets the round's proposal and votes at once, as in CometBFT. Otherwise it waits
+    until the others resend their votes, which they do after all timeouts of a round plus 4 × `consensus.delta_ms`."""
 
     per_replica: ClassVar[tuple[str, ...]] = (
         *BftParameters.per_replica,
         *(f"timeout_{step}_ms" for step in (*STEPS, "growth", "commit")),
     )
     replace_timeout: ClassVar[tuple[str, ...]] = tuple(f"timeout_{step}_ms" for step in (*STEPS, "growth"))
-    """The parameters that default to a share of `consensus.timeout_ms`."""
+    """The parameters that default to a share of `consensus.timeout_ms`. The first is the wait for a leader."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -217,7 +222,10 @@ class Tendermint(ChainReplica):
         self._proposed: TendermintProposal | None = None
         self._waiting: dict[str, View] = {}
         self._relayed_view: View | None = None
-        self._timeouts = Timeouts(seat)
+        self._fetches_on_restart: bool = seat.parameters.fetch_on_restart
+        self._answered: set[ReplicaId] = set()
+        """The peers that have fetched this round since the last resend."""
+        self._timeouts = Timeouts(seat.parameters, timeout_ns(seat, TIMEOUT_DELTAS), seat.delta_ns)
         self._pace = ProposalPace.of(seat, self._timeouts.propose_ns)
         self._turn_began_ns = self._seen_ns = 0
 
@@ -263,6 +271,12 @@ class Tendermint(ChainReplica):
         self._begin_round()
         if again:
             self._resend()
+        if self._fetches_on_restart and again:
+            # It also asks itself, since a leader that has voted does not propose again.
+            request = Fetch(NIL, self.height, self.tree.final.height)
+            self.emit(*(Send(ReplicaId(peer), request) for peer in range(self.committee.n)))
+        elif self._fetches_on_restart:
+            self._persist_promise()  # to recognise a restart before the first vote
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
         if type(message) is Vote:
@@ -271,6 +285,8 @@ class Tendermint(ChainReplica):
             self._on_proposal(sender, message)
         elif type(message) is Standing:
             self._on_standing(sender, message)
+        elif type(message) is Fetch and message.block == NIL and self._fetches_on_restart:
+            self._send_round(sender)
         else:
             super().on_message(sender, message)
             self._decide_pending()
@@ -303,6 +319,7 @@ class Tendermint(ChainReplica):
 
     def _begin_round(self) -> None:
         self._turn_began_ns = self.now_ns
+        self._answered.clear()
         self.emit(Entered(self.view, timed_out=self.round_of(self.view) > 0))
         self._set_timer(REPEAT)
         if self.step == PROPOSE:
@@ -531,9 +548,18 @@ class Tendermint(ChainReplica):
 
     def _resend(self) -> None:
         """Broadcast the newest certificates and this round's votes, in case messages were lost."""
-        votes = [Vote(phase, self.view, self.height, block) for phase, block in self.cast.items()]
-        said: list[Effect] = [Broadcast(message) for message in (self.standing(), *votes)]
-        self.emit(*said)
+        self._answered.clear()
+        self.emit(*(Broadcast(message) for message in (self.standing(), *self._own_votes())))
+
+    def _own_votes(self) -> list[Vote]:
+        return [Vote(phase, self.view, self.height, block) for phase, block in self.cast.items()]
+
+    def _send_round(self, peer: ReplicaId) -> None:
+        """Send a restarted peer what this replica has said in this round; once per resend, since the peer may lie."""
+        proposed = [self._proposed] if self._proposed is not None and self._proposed.view == self.view else []
+        if peer not in self._answered:
+            self._answered.add(peer)
+            self.emit(*(Send(peer, message) for message in (self.standing(), *proposed, *self._own_votes())))
 
     def _on_standing(self, sender: ReplicaId, standing: Standing) -> None:
         """Handle a peer's status message `standing`."""
@@ -641,10 +667,7 @@ class Timeouts:
     """The durations of Tendermint's timers in each round: propose, prevote, precommit, and the resending of
     messages."""
 
-    def __init__(self, seat: Seat) -> None:
-        own: TendermintParameters = seat.parameters
-        first_ns = timeout_ns(seat, TIMEOUT_DELTAS)
-
+    def __init__(self, own: TendermintParameters, first_ns: int, delta_ns: int) -> None:
         def chosen(value_ms: float | None, default_ns: int) -> int:
             return default_ns if value_ms is None else round(value_ms * 1e6)
 
@@ -657,7 +680,7 @@ class Timeouts:
             PREVOTE: chosen(own.timeout_prevote_ms, first_ns // 2),
             PRECOMMIT: chosen(own.timeout_precommit_ms, first_ns // 2),
         }
-        self._repeat_ns = sum(self._first_ns.values()) + 4 * seat.delta_ns
+        self._repeat_ns = sum(self._first_ns.values()) + 4 * delta_ns
 
     def of(self, timer: str, round_number: int) -> int:
         """Return the duration in ns of the timer named `timer` in the given round."""

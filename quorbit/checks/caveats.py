@@ -62,7 +62,7 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
 
     kind: str
     """One of overloaded_link, no_transport, cold_connections, clustered, no_access_delay, unlimited_antennas,
-    unreachable, undelivered, split_gossip, unscaled_peers and full_uplinks."""
+    unreachable, undelivered, split_gossip, unscaled_peers, full_uplinks and short_timeout."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -170,7 +170,8 @@ def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     uplink_gbps = float(np.median(uplinks_gbps(setup.world))) if network.limits_hosts else network.terrestrial_rate_gbps
     if network.terrestrial_rate_of == "link":
         uplink_gbps = min(uplink_gbps, network.terrestrial_rate_gbps)
-    upload_ms = network.rules(GossipRules).peers * size_bytes * 8e-6 / uplink_gbps
+    peers = min(network.rules(GossipRules).peers, setup.hosts - 1)
+    upload_ms = peers * size_bytes * 8e-6 / uplink_gbps
     reach_ms = metrics.propagation().pooled_ms
     if reach_ms is not None and upload_ms > FULL_UPLINK * reach_ms.p50:
         yield RunCaveat(

@@ -9,15 +9,18 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 from math import ceil
 from statistics import median
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from quorbit.checks.caveats import RunCaveat
 from quorbit.checks.client_warnings import backlog_cause, client_warnings
 from quorbit.consensus.effects import Reason
 from quorbit.consensus.membership import epoch_of, timestamp_ns
+from quorbit.consensus.protocols.tendermint import REPEAT, TendermintParameters, Timeouts
 from quorbit.consensus.replica import Checkpoints
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.statistics import MS, reached_at
@@ -27,9 +30,10 @@ from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import PartitionedMempool
-from quorbit.scenario.quantities import seconds
+from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.time_units import format_duration
-from quorbit.world.run_settings import epoch_length_ns, view_ns_of
+from quorbit.world.run_settings import epoch_length_ns, leader_timeout, view_ns_of
 
 if TYPE_CHECKING:
     from quorbit.measure.block_ledger import Ledger
@@ -76,6 +80,7 @@ def cause_warnings(
     timeouts = oversized or list(_slow_transport_warning(setup, metrics))
     yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
     yield from list(_short_epoch_warning(setup, metrics)) or _late_epoch_warning(setup, metrics)
+    yield from _resend_warning(setup, metrics, effects)
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
     if workload.stable is False and not stopped:
@@ -147,21 +152,22 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
 
     If honest replicas have rejected each other's messages often enough to explain that, the warning names this instead.
     """
-    ledger, consensus, nothing_final = metrics.ledger, setup.scenario.consensus, metrics.finality_ms is None
+    ledger, nothing_final = metrics.ledger, metrics.finality_ms is None
     if setup.facts.timeout_deltas is None or not (ledger.view_changes_ns or nothing_final):
         return
-    calm_until_ns = min((seconds(fault.window_s[0]) for fault in setup.scenario.active_faults), default=NEVER_NS)
-    changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in _own_view_changes_ns(setup, metrics))
-    many = changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * np.sum(ledger.proposed_ns < calm_until_ns))
+    changes, many = _count_needless_timeouts(setup, metrics, lossy=lossy)
     if (many or nothing_final) and (rejection := _rejection_warning(setup, metrics, at_least=changes)):
         yield rejection
         return
-    if consensus.timeout_ms is None and not many:
+    key, value_ms = leader_timeout(setup)
+    if key == "consensus.delta_ms" and not many:
         return  # `short_delta_warning` warns about a Δ below the delays
     timeout_ns = epoch_length_ns(setup.scenario, setup.facts) or view_ns_of(setup.scenario, setup.facts)
-    timeout = f"the timeout of {timeout_ns / MS:g} ms that follows from consensus.delta_ms = {consensus.delta_ms:g}"
-    if consensus.timeout_ms is not None:
-        timeout = f"consensus.timeout_ms = {consensus.timeout_ms:.10g}"
+    timeout = f"{key} = {value_ms:.10g}"
+    if key == "consensus.delta_ms":
+        timeout = f"the timeout of {timeout_ns / MS:g} ms that follows from {timeout}"
+    elif key != "consensus.timeout_ms":
+        timeout_ns = milliseconds(value_ms)
     round_trip_ns = _round_trip_ns(setup)
     length = f" of up to {round_trip_ns / MS:.4g} ms" if round_trip_ns else ""
     round_trip = f"the round trip{length} between a leader and a quorum"
@@ -173,6 +179,49 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
     elif nothing_final and len(ledger.views) >= ENOUGH_VIEWS and timeout_ns < 2 * round_trip_ns:
         # Some protocols, such as Simplex, go on without a view change, and only withhold the last vote.
         yield f"{timeout} may be why no block became final in {len(ledger.views):,} views: {needs}"
+
+
+def _count_needless_timeouts(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> tuple[int, bool]:
+    """Return how many views timed out without a fault or a lost message, and whether those are many."""
+    calm_until_ns = min((seconds(fault.window_s[0]) for fault in setup.scenario.active_faults), default=NEVER_NS)
+    changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in _own_view_changes_ns(setup, metrics))
+    proposed = int(np.sum(metrics.ledger.proposed_ns < calm_until_ns))
+    return changes, changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * proposed)
+
+
+def timeout_caveats(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[RunCaveat]:
+    """Yield a footnote for a run whose figures include failed views. `cause_warnings` has the warning for it."""
+    if setup.facts.timeout_deltas is None or metrics.finality_ms is None:
+        return
+    changes, many = _count_needless_timeouts(setup, metrics, lossy=lossy)
+    if many and not _rejection_warning(setup, metrics, at_least=changes):
+        remedy = f"raise {leader_timeout(setup)[0]}"
+        yield RunCaveat(kind="short_timeout", summary="views timed out without a fault", detail="", remedy=remedy)
+
+
+def _resend_warning(setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultEffect]) -> Iterator[str]:
+    """Yield a warning if a round of Tendermint outlasted both a fault and the timer that resends lost votes."""
+    own, delta_ns = setup.config.parameters_of(0, setup.protocol), setup.config.delta_ns
+    if not isinstance(own, TendermintParameters):
+        return
+    resend_ns = Timeouts(own, view_ns_of(setup.scenario, setup.facts), delta_ns).of(REPEAT, 0)
+    steps_ns = sorted([0, *metrics.final_ns[1].tolist(), *metrics.ledger.view_changes_ns.values()])
+    stuck = [(begin_ns, end_ns) for begin_ns, end_ns in pairwise(steps_ns) if end_ns - begin_ns > resend_ns]
+    for effect in effects:
+        kind = FAULTS[effect.kind]
+        fetches = kind.stops_nodes and own.fetch_on_restart and effect.window_s[0] > 0
+        if fetches or effect.of_dish or not effect.count:
+            continue
+        healed_ns = [end_ns for _, end_ns in effect.struck_ns or ()] or map(seconds, effect.window_s[1:])
+        if any(begin_ns < at_ns < end_ns - delta_ns for at_ns in healed_ns for begin_ns, end_ns in stuck):
+            can_fetch = kind.stops_nodes and not own.fetch_on_restart
+            yield (
+                f"a timer may decide the recovery from the {effect.kind} fault: replicas resend lost votes only after a"
+                f" round's timeouts plus 4 × consensus.delta_ms, at first {format_duration(resend_ns / 1e9)};"
+                " CometBFT sends them as soon as a peer connects"
+                f"{', so set consensus.parameters.fetch_on_restart = true' if can_fetch else ''}"
+            )
+            return
 
 
 def _rejection_warning(setup: Setup, metrics: BlockMetrics, at_least: int) -> str:
@@ -271,11 +320,15 @@ def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[st
 
 
 def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator[str]:
-    """Yield a warning if sending the run's largest block over a new connection takes longer than the delay bound Δ.
+    """Yield a warning if sending the run's largest block over a new connection takes longer than the timeouts allow.
 
     The connection has the round-trip time `round_trip_ns`. Call this only if views timed out or no block became final.
     """
-    network, delta_ms = setup.scenario.network, setup.scenario.consensus.delta_ms
+    network = setup.scenario.network
+    key, limit_ms = leader_timeout(setup)
+    timeout = ""
+    if key == "consensus.timeout_ms":
+        key, limit_ms, timeout = "consensus.delta_ms", setup.scenario.consensus.delta_ms, " and leave out timeout_ms"
     rules = network.transport.rules
     if rules is None or not round_trip_ns or network.loss == 1:
         return
@@ -283,8 +336,7 @@ def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator
     path = Path(round_trip_ns / 2, round_trip_ns, loss=network.loss, end_ns=10 * setup.config.duration_ns)
     takes_ns = median(Connection(rules, random.Random(seed)).send(0, size_bytes, path) for seed in range(_DRAWS))
     takes_ms = float(f"{min(takes_ns, path.end_ns) / MS:.2g}")
-    if takes_ms > delta_ms:
-        timeout = "" if setup.scenario.consensus.timeout_ms is None else " and leave out timeout_ms"
+    if takes_ms > limit_ms:
         takes, remedy = f"about {takes_ms:,.0f} ms", f"set it to {ceil(1.5 * takes_ms)} or more{timeout}"
         if takes_ns >= path.end_ns:  # the transfer was not simulated to its end
             takes, remedy = (
@@ -293,5 +345,5 @@ def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator
             )
         yield (
             f"the transport is too slow for the timeouts: a block of {size_bytes:,} bytes takes {takes}"
-            f" over a cold connection, and consensus.delta_ms is {delta_ms:g}; {remedy}, or use smaller blocks"
+            f" over a cold connection, and {key} is {limit_ms:g}; {remedy}, or use smaller blocks"
         )

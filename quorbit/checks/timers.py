@@ -11,7 +11,7 @@ from quorbit.consensus.pace import units_per_s
 from quorbit.consensus.replica import Chained, Dag, LaneCuts
 from quorbit.measure.result_structs import LESS, ReportPart, Unit
 from quorbit.measure.statistics import MS, percentile
-from quorbit.world.run_settings import epoch_length_ns, view_ns_of
+from quorbit.world.run_settings import epoch_length_ns, leader_timeout, view_ns_of
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import BlockMetrics, PropagationMetrics
@@ -99,7 +99,5 @@ def _pace_setting(setup: Setup) -> str:
 
 
 def _timeout_setting(setup: Setup) -> str:
-    consensus = setup.scenario.consensus
-    if consensus.timeout_ms is None:
-        return f"consensus.delta_ms = {consensus.delta_ms:.10g}"
-    return f"consensus.timeout_ms = {consensus.timeout_ms:.10g}"
+    key, value_ms = leader_timeout(setup)
+    return f"{key} = {value_ms:.10g}"

@@ -13,7 +13,12 @@ from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.running_chain import final_after
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, IntArray
-from quorbit.report.chain_sentences import describe_predicted_losses, describe_real_chain, has_predicted_losses
+from quorbit.report.chain_sentences import (
+    describe_counted_losses,
+    describe_predicted_losses,
+    describe_real_chain,
+    has_predicted_losses,
+)
 from quorbit.report.head_sentences import describe_heads
 from quorbit.report.number_format import (
     counted,
@@ -503,7 +508,11 @@ def _describe_longest_chain(result: Result) -> Answer:
         return first.with_details(*(each.headline for each in others), basis, reach)
     miners, total = consensus.byzantine_revenue, consensus.byzantine_revenue_total
     if not miners or total is None:
-        return found.with_details(counts, reach)
+        tables = [Answer(*sentence) for sentence in describe_counted_losses(result)]
+        if tables:
+            found = Answer("In the whole chain, ", figure, found.after)
+        first, *others = *tables, found
+        return first.with_details(*(each.headline for each in others), counts, reach)
     who = f"The {len(miners):,} attackers" if miners[1:] else "The attacker"
     figure, counts = _split_rate(total, "final blocks")
     power = f" of the final blocks, with {format_percent(sum(each.power for each in miners))} of the power."

@@ -1,12 +1,13 @@
-"""The sentences of an answer on predicted stale rates, and on the real chain that a scenario stands for."""
+"""The sentences of an answer on the tables' stale rates, and on the real chain that a scenario stands for."""
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from quorbit.report.number_format import counted, describe_interval, format_percent, time_text
+from quorbit.report.number_format import counted, describe_interval, format_percent, rate_parts, time_text
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 MOST_TABLES: Final = 3
 """Number of tables whose losses are put beside those of the others."""
 MOST_CHANGES: Final = 3
+FEWEST_COUNTED, ADVISED_COUNTED = 20, 40
+"""A table's stale rate is given from the first number of its own blocks, and the advised run aims at the second."""
 
 
 def has_predicted_losses(consensus: ConsensusMetrics) -> bool:
@@ -31,9 +34,8 @@ def describe_predicted_losses(consensus: ConsensusMetrics) -> list[tuple[str, st
     if len(mining) == 1:
         rate = _format_rate(consensus.stale_rate.predicted or 0.0)
         return [("A predicted ", rate, f" of the blocks go stale{describe_interval(consensus)}.")]
-    weakest = sorted(mining, key=lambda name: mining[name].power_share)[:-1][:MOST_TABLES]
     sentences: list[tuple[str, str, str]] = []
-    for name in weakest:
+    for name in _weakest(mining):
         others = _format_rate(_mean_rate([share for other, share in mining.items() if other != name]))
         interval = "" if sentences else describe_interval(consensus)
         own, contact = _format_rate(mining[name].stale_rate.predicted or 0.0), mining[name].out_of_contact
@@ -46,6 +48,32 @@ def describe_predicted_losses(consensus: ConsensusMetrics) -> list[tuple[str, st
             )
         )
     return sentences
+
+
+def _weakest(mining: dict[str, CommitteeShare]) -> list[str]:
+    return sorted(mining, key=lambda name: mining[name].power_share)[:-1][:MOST_TABLES]
+
+
+def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
+    """Yield a sentence for each of the weakest tables: its counted stale rate, or the run that would count it."""
+    consensus, interval_ms = result.consensus, result.consensus.mining_interval_ms
+    if interval_ms is None or not any(table.name or table.parameters for table in result.scenario.committee):
+        return
+    mining = {name: share for name, share in (consensus.by_committee or {}).items() if share.power_share}
+    for name in _weakest(mining):
+        rate, power = mining[name].stale_rate, mining[name].power_share
+        # A table that was down has few blocks even in a long run, and a longer one would not help.
+        due = power * result.engine.virtual_s * 1e3 / interval_ms
+        if rate.of < FEWEST_COUNTED and due < ADVISED_COUNTED:
+            blocks = math.ceil(ADVISED_COUNTED / power) + (result.running.depth or 1)
+            why = f"there is no prediction, and it has {counted(rate.of, 'block')} to count"
+            advice = f"--set duration_blocks={blocks} gives it about {ADVISED_COUNTED}"
+            yield "This run is ", "too short to tell", f' what committee table "{name}" loses: {why}; {advice}.'
+        elif rate.of:
+            figure, *evidence = rate_parts(rate, "blocks")
+            yield f'Committee table "{name}" lost ', figure, f" of its blocks ({'; '.join(filter(None, evidence))})."
+        else:
+            yield f'Committee table "{name}" has ', "no block", " that became final or stale."
 
 
 def _mean_rate(shares: list[CommitteeShare]) -> float:

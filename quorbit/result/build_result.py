@@ -29,7 +29,7 @@ from quorbit.checks.invariants import (
 )
 from quorbit.checks.observers import Watch, setup_warnings
 from quorbit.checks.splits import find_split
-from quorbit.checks.stall_warnings import cause_warnings
+from quorbit.checks.stall_warnings import cause_warnings, timeout_caveats
 from quorbit.checks.stop_causes import Stop, find_stop, lost_quorum_warning
 from quorbit.checks.timers import find_timer_wait
 from quorbit.consensus.replica import Lottery
@@ -170,7 +170,7 @@ def build_result(setup: Setup, watch: Watch, mempool: Pool, account: EngineRepor
             *_run_warnings(setup, account, workload, catching_up, stop),
             *cause_warnings(setup, metrics, mempool, workload, network, account.effects, stopped=stop is not None),
         ],
-        caveats=caveats,
+        caveats=[*caveats, *timeout_caveats(setup, metrics, lossy=bool(network.drops))],
         recorded=watch.recorder.account(len(messages), len(recorded)),
         blocks=blocks,
         arrivals=arrivals_table(metrics),

@@ -25,6 +25,7 @@ class OutageFault(FaultKind):
     harms = "places"
     on_links = True
     counted = "pairs of replicas cut or detoured"
+    counted_with_clients = "routes from replicas or clients cut or detoured"
     counted_waiting = "one-way contacts missed or cut short"
     """Unit of the fault's effect count under store-and-forward, in place of `counted`."""
     no_effect_reason = "that inter-satellite link does not exist during the outage"

@@ -118,8 +118,9 @@ def fault_effects(
 
 def _unit(world: World, fault: Fault) -> str:
     kind = FAULTS[fault.kind]
-    waiting = kind is OutageFault and world.network.contacts is not None
-    return OutageFault.counted_waiting if waiting else kind.counted
+    if kind is OutageFault and world.network.contacts is not None:
+        return OutageFault.counted_waiting
+    return OutageFault.counted_with_clients if kind is OutageFault and world.scenario.client else kind.counted
 
 
 def count_unshared_crashes(crashes: Iterable[tuple[int, Window]], crashes_ns: Sequence[int]) -> Counter[int]:

@@ -28,7 +28,7 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Features, features_of
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.quantities import milliseconds, seconds
-from quorbit.scenario.shared_parameters import shared_parameters
+from quorbit.scenario.shared_parameters import keys_of_parameter, shared_parameters
 from quorbit.world.client_settings import SubmissionRules, application_config_of, submission_rules_of
 from quorbit.world.fault_effects import crashes_of, windows_down
 from quorbit.world.fault_targets import victims_of
@@ -354,6 +354,17 @@ def view_ns_of(scenario: Scenario, facts: ProtocolFacts) -> int:
     if timeout_ms is not None:
         return milliseconds(timeout_ms)
     return round((facts.timeout_deltas or 0) * milliseconds(scenario.consensus.delta_ms))
+
+
+def leader_timeout(setup: Setup) -> tuple[str, float]:
+    """Return the key that decides how long replicas wait for a leader, and its value in ms."""
+    scenario, consensus = setup.scenario, setup.scenario.consensus
+    for name in getattr(setup.protocol.Parameters, "replace_timeout", ())[:1]:
+        if (value_ms := shared_parameters(scenario).get(name)) is not None:
+            return " and ".join(keys_of_parameter(scenario, name)), value_ms
+    if consensus.timeout_ms is None:
+        return "consensus.delta_ms", consensus.delta_ms
+    return "consensus.timeout_ms", consensus.timeout_ms
 
 
 def _adversaries(world: World, number: int, fault: Fault, round_ns: int) -> Iterator[Adversary]:

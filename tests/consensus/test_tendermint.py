@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from quorbit.consensus.chain import FinalMark
+from quorbit.consensus.messages import Fetch
 from quorbit.consensus.protocols.tendermint import (
     NIL,
     PRECOMMIT,
@@ -646,6 +647,20 @@ def test_a_restarted_replica_says_its_votes_again_and_no_others() -> None:
     ]
     assert not [e for e in tell(replica, 1, proposal(OTHER)) if isinstance(e, Broadcast)]
     assert list(replica.fire("propose", PROPOSE_NS)) == []
+
+
+def test_a_peer_that_keeps_asking_for_the_round_gets_it_once_per_resend() -> None:
+    replica = Tendermint(seat(1, TendermintParameters(fetch_on_restart=True)))
+    replica.start({}, 0)
+    tell(replica, 1, proposal(FIRST))
+    request = Fetch(NIL, Height(1), Height(0))
+    said = (Standing(NOTHING_YET), proposal(FIRST), ballot(PREVOTE, 0, FIRST))
+    for peer in (2, 3):
+        assert tell(replica, peer, request) == [Send(ReplicaId(peer), message) for message in said]
+        assert tell(replica, peer, request) == []
+    replica.fire("repeat", REPEAT_NS)
+    assert len(tell(replica, 2, request)) == len(said)
+    assert tell(started(1), 2, request) == []
 
 
 def test_a_restarted_proposer_proposes_the_same_block_again() -> None:

@@ -9,9 +9,10 @@ import pytest
 
 from quorbit import ScenarioError, load_scenario, simulate
 from quorbit.example_menu import Example, chain_names
+from quorbit.report.answer import answer
 from quorbit.world.build import build_world
 from tests.cases import validated
-from tests.laws.harness import BASES, Case, as_options
+from tests.laws.harness import BASES, SMALL_PRESETS, Case, as_options
 
 SETTING = re.compile(r'(?:set|with|and) ([a-z_]+(?:\.\w+)+) ?= ?("\w+"|[\w.]*\w)')
 WITHOUT_LASERS = Case("orbit_clients", {"constellation": "iridium", "shell.0.isl": "none", "duration_s": 2})
@@ -92,3 +93,60 @@ def test_an_outage_is_not_blamed_for_what_is_lost_without_it(target, window_s):
     without = losses(base)
     assert any("gs/Nairobi" in text for text in without)
     assert losses(base.changed({"fault.0": {"kind": "outage", "target": target, "window_s": window_s}})) == without
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"fault.0": {"kind": "slow", "target": "mine", "delay_ms": 1000}},
+        {"fault.0": {"kind": "crash", "target": "mine", "window_s": [1]}},
+        {"committee.1.parameters.build_ms": 5000},
+    ],
+    ids=str,
+)
+def test_a_table_without_a_prediction_is_led_to_a_count(change):
+    mine = {"name": "mine", "on": "terrestrial", "count": 1, "cities": {"Nairobi": 1}, "weight": 1}
+    case = SMALL_PRESETS[1].changed({"committee.0.count": 4, "committee.0.weight": 1, "committee.1": mine} | change)
+    headline = answer(simulate(case.load())).headline
+    assert "too short to tell" in headline
+    assert '"mine"' in headline
+    (option,) = re.findall(r"--set (\w+=\d+)", headline)
+    result = simulate(load_scenario(case.name, [*as_options(case.settings), option]))
+    rate, found = result.consensus.by_committee["mine"].stale_rate, answer(result)
+    assert "mine" in found.headline
+    assert "too short" not in found.text
+    assert (f"{rate.count} of {rate.of} blocks" if rate.of else "no block") in found.text
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("timeout_ms", [20, 300])
+@pytest.mark.parametrize("delta_ms", [200, 1000])
+def test_the_timeout_that_is_blamed_is_the_one_that_decides(timeout_ms, delta_ms):
+    key = "consensus.parameters.timeout_propose_ms"
+    settings = {"duration_s": 40, "workload.block_bytes": 500_000, "consensus.delta_ms": delta_ms}
+    case = SMALL_PRESETS[2].changed(settings | {key: timeout_ms})
+    result = simulate(case.load())
+    (warning,) = (text for text in result.warnings if "timeout" in text)
+    assert key in warning
+    assert "delta_ms" not in warning
+    assert [key in each.remedy for each in result.caveats if each.kind == "short_timeout"] == [True]
+    mended = simulate(case.changed({key: 10_000}).load())
+    assert not mended.consensus.view_changes
+    assert "short_timeout" not in [each.kind for each in mended.caveats]
+
+
+@pytest.mark.validate
+def test_peers_that_do_not_exist_are_not_blamed_for_a_full_uplink():
+    case = SMALL_PRESETS[2].changed({"workload.block_bytes": 500_000, "committee.0.uplink_mbps": 10})
+    results = (simulate(case.changed({"network.gossip.peers": peers}).load()) for peers in (6, 16))
+    details = [each.detail for result in results for each in result.caveats if each.kind == "full_uplinks"]
+    assert details == ["a host takes 2.4 s to send a block to its peers"] * 2
+
+
+@pytest.mark.validate
+def test_the_outage_of_a_client_is_not_said_to_cut_replicas_off():
+    fault = {"kind": "outage", "target": "Nairobi", "window_s": [0.5, 1]}
+    result = simulate(Case("orbit_clients", {"duration_s": 1.5, "committee.0.count": 4, "fault.0": fault}).load())
+    effect = result.faults[0].effect
+    assert (effect.count, effect.unit) == (4, "routes from replicas or clients cut or detoured")

@@ -62,3 +62,34 @@ def test_all_hosts_have_the_longest_chain_within_three_blocks_after_a_partition(
     everywhere = np.isfinite(block_times(result).held_ms).all(axis=1)
     assert heights[everywhere].max(initial=0) >= heights[before].max() > 2, case
     assert result.consensus.heads is None or result.consensus.heads.off_chain_depth <= 1, case
+
+
+def hub_without_quorum(seed, kind, window_s, **settings):
+    fault = {"kind": kind, "target": ["replica/0", "replica/1", "replica/2"], "window_s": window_s}
+    small = {"committee.0.count": 7, "committee.0.weight": 1, "duration_s": window_s[1] + 40}
+    result = simulate(Case("cosmos_hub", {"seed": seed, **small, "fault.0": fault, **settings}).load())
+    assert result.ok
+    return result.consensus.longest_pause_ms, any("resend" in text and "delta_ms" in text for text in result.warnings)
+
+
+@pytest.mark.parametrize("window_s", [[3, 20], [8, 21], [15, 40], [20, 75]], ids=str)
+def test_the_assumed_delta_does_not_decide_when_restarted_validators_resume(window_s, seed):
+    """CometBFT has no Δ, and sends a peer that connects the votes that it lacks."""
+    (usual_ms, told), (other_ms, _) = (
+        hub_without_quorum(seed, "crash", window_s, **{"consensus.delta_ms": delta_ms}) for delta_ms in (1000, 2300)
+    )
+    assert usual_ms == pytest.approx(other_ms, abs=500)
+    assert not told
+
+
+@pytest.mark.parametrize(
+    ("kind", "begin_s", "settings"),
+    [("partition", 15, {}), ("crash", 0, {}), ("crash", 15, {"consensus.parameters.fetch_on_restart": False})],
+)
+def test_a_recovery_that_the_resend_timer_decides_says_so(kind, begin_s, settings, seed):
+    (short_ms, _), (long_ms, told) = sorted(
+        hub_without_quorum(seed, kind, [begin_s, 68], **settings, **{"consensus.delta_ms": delta_ms})
+        for delta_ms in (1000, 2300)
+    )
+    assert long_ms > short_ms + 1000
+    assert told
