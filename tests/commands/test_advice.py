@@ -55,6 +55,7 @@ ELSEWHERE = {
     "checks/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
     "study/caveats.py",  # it repeats that advice
     "scenario/load.py",  # test_layers.py follows its advice
+    "report/chain_sentences.py",  # test_advice_and_blame.py follows its advice
     "commands/forecasts.py",  # test_cost_forecast.py follows its advice
     "virtual/cost_advice.py",  # test_cost_forecast.py runs its command
     *(
