@@ -222,7 +222,6 @@ class Tendermint(ChainReplica):
         self._proposed: TendermintProposal | None = None
         self._waiting: dict[str, View] = {}
         self._relayed_view: View | None = None
-        self._fetches_on_restart: bool = seat.parameters.fetch_on_restart
         self._answered: set[ReplicaId] = set()
         """The peers that have fetched this round since the last resend."""
         self._timeouts = Timeouts(seat.parameters, timeout_ns(seat, TIMEOUT_DELTAS), seat.delta_ns)
@@ -271,11 +270,11 @@ class Tendermint(ChainReplica):
         self._begin_round()
         if again:
             self._resend()
-        if self._fetches_on_restart and again:
+        if self.parameters.fetch_on_restart and again:
             # It also asks itself, since a leader that has voted does not propose again.
             request = Fetch(NIL, self.height, self.tree.final.height)
             self.emit(*(Send(ReplicaId(peer), request) for peer in range(self.committee.n)))
-        elif self._fetches_on_restart:
+        elif self.parameters.fetch_on_restart:
             self._persist_promise()  # to recognise a restart before the first vote
 
     def on_message(self, sender: ReplicaId, message: Message) -> None:
@@ -285,7 +284,7 @@ class Tendermint(ChainReplica):
             self._on_proposal(sender, message)
         elif type(message) is Standing:
             self._on_standing(sender, message)
-        elif type(message) is Fetch and message.block == NIL and self._fetches_on_restart:
+        elif type(message) is Fetch and message.block == NIL and self.parameters.fetch_on_restart:
             self._send_round(sender)
         else:
             super().on_message(sender, message)

@@ -26,6 +26,7 @@ MAY_TEST = {
     "quorbit/study/sensitivity/changes.py": "likewise",
     "quorbit/study/paces.py": "likewise",
     "quorbit/study/worlds/host_moves.py": "likewise",
+    "quorbit/world/missing_routes.py": "advises which of the scenario's keys to change",
 }
 
 
