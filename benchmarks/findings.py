@@ -54,7 +54,7 @@ def chains() -> str:
     """Tabulate the figures of each real chain on the ground and on both models of Starlink."""
     rows = []
     for chain, labels in FIGURES.items():
-        # The verdicts go to the terminal, for whoever revises the page.
+        # The verdicts go to the terminal, to be compared with the text of the page.
         subprocess.run([sys.executable, "-m", "quorbit", "compare", chain, "--worlds"], check=True, stdout=sys.stderr)
         stored = read_stored_study(Path("studies", f"{chain}-worlds"))
         assert stored is not None

@@ -75,7 +75,7 @@ class CompactTable(Table):
     """Size in bytes of the reference to one transaction."""
     misses: Annotated[Share, Label("Receivers with missing transactions", "%"), _COMPACT] = 0.0
     """Share of receivers that lack some transactions of a block. It is drawn anew for each copy, so a replica with
-    several senders waits less often than a real node, which lacks the same transactions whoever sends the block."""
+    several senders waits less often than a real node, which lacks the same transactions in every copy."""
     missing: Annotated[Shares, Label("Missing share of a block", "%"), _COMPACT, _MISSES] = (0.1,)
     """Share of the block's bytes that such a receiver lacks. Given a list, one entry is drawn at random each time."""
     request_bytes: Annotated[NonNegativeInteger, Label("Request size"), _COMPACT, _REQUESTS] = 64
