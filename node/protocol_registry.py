@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
+from functools import cache
 from importlib.metadata import EntryPoint, distributions, entry_points
 from pathlib import Path
 from sysconfig import get_paths
@@ -287,6 +288,7 @@ def _fault_in_messages(messages: object) -> str | None:
     return None
 
 
+@cache  # reading annotations is slow, and each run of a study loads its protocol many times
 def _reserved_field(kind: type[Message]) -> str | None:
     """Return the name of a field that hides something which the host needs of every message."""
     types = {field.name: field.type for field in msgspec.structs.fields(kind)}

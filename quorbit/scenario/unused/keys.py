@@ -93,11 +93,12 @@ def _reason(key: _Key, used: UsedParts) -> str:
 def _written_keys(used: UsedParts) -> Iterator[_Key]:
     """Yield the keys that the user wrote and that have conditions. An entry of an array comes before its keys."""
     scenario = used.scenario
-    written = {path[:length] for path in scenario._sources.written for length in range(1, len(path) + 1)}
+    sources = scenario._sources
+    written = {path[:length] for path in sources.written for length in range(1, len(path) + 1)}
 
     def is_examined(path: KeyPath) -> bool:
         # A shorthand makes its entries the user's. Of their keys, only the columns of a station file are.
-        is_entry_or_column = len(path) <= 2 or path[:2] in scenario._sources.tables
+        is_entry_or_column = len(path) <= 2 or path[:2] in sources.tables
         is_written = path in written or (is_entry_or_column and SHORTHANDS.get(path[0]) in written)
         return is_written and (used.to_run or path[0] in _OF_THE_NETWORK)
 
