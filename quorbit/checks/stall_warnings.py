@@ -9,7 +9,6 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import pairwise
 from math import ceil
 from statistics import median
 from typing import TYPE_CHECKING, Final
@@ -18,9 +17,9 @@ import numpy as np
 
 from quorbit.checks.caveats import RunCaveat
 from quorbit.checks.client_warnings import backlog_cause, client_warnings
+from quorbit.checks.resend_warning import resend_warning
 from quorbit.consensus.effects import Reason
 from quorbit.consensus.membership import epoch_of, timestamp_ns
-from quorbit.consensus.protocols.tendermint import REPEAT, TendermintParameters, Timeouts
 from quorbit.consensus.replica import Checkpoints
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.statistics import MS, reached_at
@@ -30,7 +29,6 @@ from quorbit.network.routes.contact_graph import ContactGraph
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import PartitionedMempool
-from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.quantities import milliseconds, seconds
 from quorbit.time_units import format_duration
 from quorbit.world.run_settings import epoch_length_ns, leader_timeout, view_ns_of
@@ -80,7 +78,7 @@ def cause_warnings(
     timeouts = oversized or list(_slow_transport_warning(setup, metrics))
     yield from timeouts or _short_timeout_warning(setup, metrics, lossy=bool(network.drops))
     yield from list(_short_epoch_warning(setup, metrics)) or _late_epoch_warning(setup, metrics)
-    yield from _resend_warning(setup, metrics, effects)
+    yield from resend_warning(setup, metrics, effects)
     if isinstance(pool, Lanes):
         yield from client_warnings(setup, pool, effects, metrics.duration_ns)
     if workload.stable is False and not stopped:
@@ -197,31 +195,6 @@ def timeout_caveats(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iter
     if many and not _rejection_warning(setup, metrics, at_least=changes):
         remedy = f"raise {leader_timeout(setup)[0]}"
         yield RunCaveat(kind="short_timeout", summary="views timed out without a fault", detail="", remedy=remedy)
-
-
-def _resend_warning(setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultEffect]) -> Iterator[str]:
-    """Yield a warning if a round of Tendermint outlasted both a fault and the timer that resends lost votes."""
-    own, delta_ns = setup.config.parameters_of(0, setup.protocol), setup.config.delta_ns
-    if not isinstance(own, TendermintParameters):
-        return
-    resend_ns = Timeouts(own, view_ns_of(setup.scenario, setup.facts), delta_ns).of(REPEAT, 0)
-    steps_ns = sorted([0, *metrics.final_ns[1].tolist(), *metrics.ledger.view_changes_ns.values()])
-    stuck = [(begin_ns, end_ns) for begin_ns, end_ns in pairwise(steps_ns) if end_ns - begin_ns > resend_ns]
-    for effect in effects:
-        kind = FAULTS[effect.kind]
-        fetches = kind.stops_nodes and own.fetch_on_restart and effect.window_s[0] > 0
-        if fetches or effect.of_dish or not effect.count:
-            continue
-        healed_ns = [end_ns for _, end_ns in effect.struck_ns or ()] or map(seconds, effect.window_s[1:])
-        if any(begin_ns < at_ns < end_ns - delta_ns for at_ns in healed_ns for begin_ns, end_ns in stuck):
-            can_fetch = kind.stops_nodes and not own.fetch_on_restart
-            yield (
-                f"a timer may decide the recovery from the {effect.kind} fault: replicas resend lost votes only after a"
-                f" round's timeouts plus 4 × consensus.delta_ms, at first {format_duration(resend_ns / 1e9)};"
-                " CometBFT sends them as soon as a peer connects"
-                f"{', so set consensus.parameters.fetch_on_restart = true' if can_fetch else ''}"
-            )
-            return
 
 
 def _rejection_warning(setup: Setup, metrics: BlockMetrics, at_least: int) -> str:
@@ -343,7 +316,8 @@ def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator
                 "far longer than the run",
                 "lower network.loss" if network.loss else "raise it and duration_s",
             )
+        smaller = ", or use smaller blocks" if size_bytes else ""
         yield (
             f"the transport is too slow for the timeouts: a block of {size_bytes:,} bytes takes {takes}"
-            f" over a cold connection, and {key} is {limit_ms:g}; {remedy}, or use smaller blocks"
+            f" over a cold connection, and {key} is {limit_ms:g}; {remedy}{smaller}"
         )

@@ -68,6 +68,8 @@ def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
             blocks = math.ceil(ADVISED_COUNTED / power) + (result.running.depth or 1)
             why = f"there is no prediction, and it has {counted(rate.of, 'block')} to count"
             advice = f"--set duration_blocks={blocks} gives it about {ADVISED_COUNTED}"
+            if any(fault.end_s is not None and not fault.recurs for fault in result.scenario.active_faults):
+                advice += ", but a fault that ends weighs less in a longer run, unless its every_s repeats it"
             yield "This run is ", "too short to tell", f' what committee table "{name}" loses: {why}; {advice}.'
         elif rate.of:
             figure, *evidence = rate_parts(rate, "blocks")

@@ -150,3 +150,14 @@ def test_the_outage_of_a_client_is_not_said_to_cut_replicas_off():
     result = simulate(Case("orbit_clients", {"duration_s": 1.5, "committee.0.count": 4, "fault.0": fault}).load())
     effect = result.faults[0].effect
     assert (effect.count, effect.unit) == (4, "routes from replicas or clients cut or detoured")
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("when", "dilutes"), [({}, True), ({"every_s": 60}, False), ({"window_s": [1]}, False)])
+def test_the_advice_of_a_longer_run_says_if_that_dilutes_a_fault(when, dilutes):
+    mine = {"name": "mine", "on": "terrestrial", "count": 1, "cities": {"Nairobi": 1}, "weight": 1}
+    fault = {"kind": "slow", "target": "mine", "delay_ms": 1000, "window_s": [1, 30]} | when
+    settings = {"committee.0.count": 4, "committee.0.weight": 1, "committee.1": mine, "fault.0": fault}
+    headline = answer(simulate(SMALL_PRESETS[1].changed(settings).load())).headline
+    assert "too short to tell" in headline
+    assert ("every_s" in headline) == dilutes

@@ -93,3 +93,29 @@ def test_a_recovery_that_the_resend_timer_decides_says_so(kind, begin_s, setting
     )
     assert long_ms > short_ms + 1000
     assert told
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"fault.1": {"kind": "slow", "target": "replica/5", "delay_ms": 10, "window_s": [5, 30]}},
+        {"fault.1": {"kind": "duplicate", "target": "replica/5", "rate": 0.5, "window_s": [5, 30]}},
+        {"fault.1": {"kind": "crash", "target": "replica/5", "window_s": [0, 2], "every_s": 30}},
+    ],
+    ids=str,
+)
+def test_the_resend_timer_is_not_blamed_for_a_fault_that_leaves_no_vote_missing(settings, seed):
+    pause_ms, told = hub_without_quorum(seed, "crash", [15, 40], **settings)
+    assert pause_ms > 25_000
+    assert not told
+
+
+def test_a_second_restart_in_one_round_says_that_it_waits_for_the_resend_timer(seed):
+    settings = {
+        "fault.1": {"kind": "crash", "target": ["replica/1", "replica/2"], "window_s": [15]},
+        "fault.2": {"kind": "crash", "target": "replica/3", "window_s": [15, 30]},
+        "fault.3": {"kind": "crash", "target": "replica/0", "window_s": [28, 30]},
+    }
+    pause_ms, told = hub_without_quorum(seed, "crash", [15, 26], **settings)
+    assert pause_ms > 20_000
+    assert told
