@@ -30,7 +30,8 @@ Deviations:
 
 Faults: n > 3f. Not responsive. Constant delay δ: a block is final E + 2δ after its proposal, when the next epoch's
 block is notarized; one block per epoch; (n-1) + n(n-1) = n²-1 messages per block. A crashed leader costs its epoch, and
-the two blocks before it wait for the next three in a row.
+the two blocks before it wait for the next three in a row. Epochs never grow: if a full block takes longer than one, the
+backlog of a short pause can stop the chain for good.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from quorbit.consensus.replica import Dag
+from quorbit.consensus.replica import Dag, Lockstep
 from quorbit.fuzz.draw import POLAR_SHELL, POLAR_STATION, Tables, is_within_fault_bound
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 
@@ -83,11 +83,12 @@ def _lure_and_drip(rng: random.Random, n: int, back_s: float) -> Tables:
 
 def _bulk_requests(rng: random.Random, name: str, n: int, attackers: int, begin_s: float) -> Tables:
     """Draw the tables in which attackers on thin links ask for a long chain. Two also face a voter's slow uplink."""
+    delta_ms, slowest_mbps = 200.0, 10
     tables: Tables = {
-        "consensus": {"protocol": name, "delta_ms": 200.0},
+        "consensus": {"protocol": name, "delta_ms": delta_ms},
         "committee": [{"on": POLAR_SHELL["name"], "select": "spread", "count": n}],
         "shell": [POLAR_SHELL],
-        "network": {"model": "links", "isl_rate_gbps": 0.01},
+        "network": {"model": "links", "isl_rate_gbps": slowest_mbps / 1e3},
         "workload": {"transactions_per_s": 20, "transaction_bytes": 30_000 // (n - 1)},
         "fault": [_byzantine("ask_for_everything", range(2, 2 + attackers), begin_s + 5)],
         "duration_s": begin_s + 17,
@@ -95,5 +96,10 @@ def _bulk_requests(rng: random.Random, name: str, n: int, attackers: int, begin_
     if attackers > 1:
         tables["committee"] = [tables["committee"][0] | {"count": n - 1}, {"on": "ground"}]
         tables["ground_station"] = [POLAR_STATION]
-        tables["network"]["gsl_rate_mbps"] = {"up": rng.choice((4, 6)), "down": 100}
+        slowest_mbps = rng.choice((4, 6))
+        tables["network"]["gsl_rate_mbps"] = {"up": slowest_mbps, "down": 100}
+    if isinstance(load_protocol(name).facts.shape, Lockstep):
+        # Epochs never grow, so the backlog of any pause would stop the chain unless a full block is sent within Δ.
+        bytes_per_delta = slowest_mbps * 1e6 / 8 * delta_ms / 1e3
+        tables["workload"]["block_max_bytes"] = round(bytes_per_delta / (n - 1))
     return tables

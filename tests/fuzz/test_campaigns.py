@@ -44,7 +44,7 @@ def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> Non
     seed, runs = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
     runs = runs if runs >= 40 else runs // 2
     campaign = run_campaign(protocol, seed=seed, runs=runs, processes=1)
-    assert not campaign.failures, f"repeat with: quorbit fuzz {protocol} --seed {seed} --runs {runs} --twins 0"
+    assert not campaign.failed, f"repeat with: quorbit fuzz {protocol} --seed {seed} --runs {runs} --twins 0"
     assert campaign.runs == runs
     assert sum(campaign.features.values()) >= 3
     if runs < 40:  # fewer scenarios, as in CI, do not show every feature twice

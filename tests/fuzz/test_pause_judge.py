@@ -10,7 +10,7 @@ import pytest
 from quorbit import make_scenario, simulate
 from quorbit.commands.fuzz_findings import first_failure
 from quorbit.consensus.chain import ChainReplica
-from quorbit.consensus.protocols import autobahn, mysticeti, pbft, tendermint
+from quorbit.consensus.protocols import autobahn, mysticeti, pbft, streamlet, tendermint
 from quorbit.fuzz.attack_scenarios import ATTACKS, BY_TWO, draw_attack
 from quorbit.fuzz.campaign import Campaign, _interleave_tasks
 from quorbit.fuzz.pauses import LONGEST_PAUSE, judge_attack
@@ -37,6 +37,11 @@ class Generous(pbft.Pbft):
         super().__init__(replace(seat, route_bytes_per_s=lambda peer: None))
 
 
+class GenerousStreamlet(streamlet.Streamlet):
+    def __init__(self, seat):
+        super().__init__(replace(seat, route_bytes_per_s=lambda peer: None))
+
+
 def judged(behaviour, protocol):
     return judge_attack(draw_attack(random.Random(1), "pbft", behaviour), protocol).failed
 
@@ -52,6 +57,16 @@ def judged(behaviour, protocol):
 )
 def test_an_attack_finds_the_missing_rule(behaviour, mutant, check):
     assert check in judged(behaviour, mutant)
+
+
+@pytest.mark.validate
+def test_fixed_epochs_fail_bulk_requests_only_without_a_limit_on_answers():
+    tables = draw_attack(random.Random(1), "streamlet", "ask_for_everything" + BY_TWO)
+    assert not judge_attack(tables, streamlet.Streamlet).failed
+    assert LONGEST_PAUSE in judge_attack(tables, GenerousStreamlet).failed
+    # A chain that an honest pause stops for good would say nothing about the attack.
+    partition = {"kind": "partition", "target": ["replica/1", "replica/2", "replica/3"], "window_s": [5, 10]}
+    assert simulate(make_scenario(tables | {"fault": [partition]})).consensus.longest_pause_ms < 8000
 
 
 @pytest.mark.validate
