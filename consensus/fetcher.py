@@ -136,7 +136,7 @@ class Fetcher:
         self._returned_to: frozenset[ReplicaId] = frozenset()
         """The peers that get no further return until all others that named the data have had one."""
         if first == me:
-            self._pass_turn()
+            self.pass_turn()
 
     @classmethod
     def among(cls, seat: Seat, first: ReplicaId, due_ns: int) -> Fetcher:
@@ -187,7 +187,7 @@ class Fetcher:
     def _end_turn_at_timeout(self, now_ns: int, named_by: Collection[ReplicaId]) -> None:
         silent_peer = self.peer
         may_lack_data = not self._heard and self._return is None and silent_peer not in named_by
-        self._pass_turn()
+        self.pass_turn()
         sources = [peer for peer in named_by if peer != self._me]
         if not may_lack_data or not sources:
             return
@@ -223,13 +223,14 @@ class Fetcher:
             used = min(size_bytes, self.max_bytes)
             self.max_bytes = min(max(used // 2 if queued else 2 * used, MIN_ANSWER_BYTES), MAX_ANSWER_BYTES)
         else:
-            self._pass_turn()
+            self.pass_turn()
         return True
 
     def _timeout_after(self, round_trip_ns: int, at_least_ns: int) -> int:
         return min(max(2 * round_trip_ns, at_least_ns, self._timing.timeout_ns), self._timing.turn_ns)
 
-    def _pass_turn(self) -> None:
+    def pass_turn(self) -> None:
+        """Give the turn to the next peer. Between requests, a caller may so skip one that cannot have the data."""
         peers = self.peers
         last = self.peer if self._return is None else self._return.silent_peer
         self._return, self._heard = None, False

@@ -758,6 +758,8 @@ class Participant:
             if self._last_request[0] == first:
                 self._fetcher.max_bytes = self._last_request[1]
         self._fetcher.peers = peers
+        if not (self._fetcher.in_flight or self._can_serve(self._fetcher.peer)):
+            self._fetcher.pass_turn()  # the last answer ended an epoch, and this peer does not vote in the next
         peer = self._fetcher.ask(self._now_ns)
         self._last_request = peer, self._fetcher.max_bytes
         self._request(peer, wants, self._fetcher.max_bytes)

@@ -270,3 +270,25 @@ def test_a_chain_that_is_epochs_behind_its_schedule_warns(tmp_path, monkeypatch)
     liar = {"kind": "byzantine", "behaviour": "stale_certificate", "target": "replica/0"}
     result = run_unchecked(tmp_path, [OLD, NEW], {"fault": [liar], "duration_s": 1.15} | PACED, length_s=0.3)
     assert any(each.startswith("the chain fell 3 epochs behind its schedule") for each in result.warnings)
+
+
+@pytest.mark.validate
+def test_a_follower_that_fetches_past_the_end_of_an_epoch_asks_only_the_new_voters():
+    partitions = [([0, 1, 3, 9, 10], [1.766, 2.316]), ([5, 13], [1.115, 2.249])]
+    epochs = {"length_s": 0.579, "count": 7, "lead_s": 0.289, "state_bytes": 100_000}
+    tables = {
+        "seed": 583655807,
+        "duration_s": 5.5,
+        "consensus": {"protocol": "minimmit", "delta_ms": 40, "epochs": epochs},
+        "committee": [{"on": "laboratory", "count": 12}],
+        "follower": [{"on": "laboratory", "count": 3}],
+        "network": {"model": "uniform", "delay_low_ms": 25, "delay_high_ms": 35},
+        "workload": {"block_max_bytes": 100_000},
+        "compute": {"signatures": "modelled", "sign_us": 500, "verify_us": 0},
+        "fault": [crash(hosts, *window_s) | {"kind": "partition"} for hosts, window_s in partitions],
+        "client": [{"at": "lab/7", "transactions_per_s": 40}],
+        "application": {},
+    }
+    result = simulate(make_scenario(tables))
+    assert result.consensus.committed_blocks > 50
+    assert not result.safety.failures()
