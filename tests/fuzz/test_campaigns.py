@@ -36,13 +36,15 @@ from quorbit.virtual.simulation import simulate
 from tests.cases import validated
 
 MUTANTS = "tests.fuzz.mutants"
+RUNS = int(os.environ.get("FUZZ_RUNS", "300"))
 
 
 @pytest.mark.validate
+@pytest.mark.timeout(900 + 10 * RUNS)  # against hangs; a scenario of OrbitBFT takes about three CPU seconds
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> None:
-    seed, runs = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
-    runs = runs if runs >= 40 else runs // 2
+    seed = int(os.environ.get("FUZZ_SEED", "2026"))
+    runs = RUNS if RUNS >= 40 else RUNS // 2
     campaign = run_campaign(protocol, seed=seed, runs=runs, processes=1)
     assert not campaign.failed, f"repeat with: quorbit fuzz {protocol} --seed {seed} --runs {runs} --twins 0"
     assert campaign.runs == runs
