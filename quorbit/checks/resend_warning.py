@@ -11,7 +11,7 @@ from quorbit.network.delivery.faults import Duplicate, Slow
 from quorbit.scenario.fault_kinds import Crash
 from quorbit.scenario.quantities import seconds
 from quorbit.time_units import format_duration
-from quorbit.world.fault_effects import FaultEffect, crashes_of, windows_down
+from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.run_settings import Setup, view_ns_of
 
 if TYPE_CHECKING:
@@ -58,9 +58,9 @@ def _restarts_without_votes(setup: Setup, own: TendermintParameters, steps_ns: l
 
     A replica that never ran does not fetch, and peers may ignore a second request in one round.
     """
-    for crashes in crashes_of(setup.world):
+    for downtimes in setup.down:
         previous = None
-        for down_ns, up_ns in windows_down(crashes):
+        for down_ns, up_ns in downtimes:
             if up_ns is None:
                 break
             step = bisect_left(steps_ns, up_ns)
