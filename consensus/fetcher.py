@@ -230,7 +230,7 @@ class Fetcher:
         return min(max(2 * round_trip_ns, at_least_ns, self._timing.timeout_ns), self._timing.turn_ns)
 
     def pass_turn(self) -> None:
-        """Give the turn to the next peer. Between requests, a caller may so skip one that cannot have the data."""
+        """Give the turn to the next peer. Call it between requests to skip a peer that cannot have the data."""
         peers = self.peers
         last = self.peer if self._return is None else self._return.silent_peer
         self._return, self._heard = None, False

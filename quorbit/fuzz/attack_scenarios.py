@@ -99,7 +99,7 @@ def _bulk_requests(rng: random.Random, name: str, n: int, attackers: int, begin_
         slowest_mbps = rng.choice((4, 6))
         tables["network"]["gsl_rate_mbps"] = {"up": slowest_mbps, "down": 100}
     if isinstance(load_protocol(name).facts.shape, Lockstep):
-        # Epochs never grow, so the backlog of any pause would stop the chain unless a full block is sent within Δ.
+        # Epochs never grow, so the backlog of a pause can stop the chain unless a full block is sent within Δ.
         bytes_per_delta = slowest_mbps * 1e6 / 8 * delta_ms / 1e3
         tables["workload"]["block_max_bytes"] = round(bytes_per_delta / (n - 1))
     return tables
