@@ -42,6 +42,13 @@ def test_a_transfer_that_outlasts_the_run_names_no_delta():
     assert "lower network.loss" in warning
 
 
+@pytest.mark.parametrize("block_bytes", [0, 1000])
+def test_smaller_blocks_are_advised_only_if_blocks_have_a_payload(block_bytes):
+    result = run("streamlet", block_bytes=block_bytes, delta_ms=5, duration_s=0.5, kind="tcp")
+    (warning,) = (each for each in result.warnings if each.startswith("the transport is too slow"))
+    assert ("smaller blocks" in warning) is (block_bytes > 0)
+
+
 def test_links_deliver_everything_under_random_loss():
     result = in_orbit("links", "network.transport.kind=quic", "network.loss=0.02", "duration_s=2")
     assert result.ok
