@@ -6,7 +6,7 @@ after the run. It does not apply if something other than the protocol can explai
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -130,17 +130,20 @@ class _Judge:
             return until_ns, "its processor is overloaded"
         if (calm_ns := _calm_since_ns(setup, backlog)) >= until_ns:
             return until_ns, "a fault may have lost or delayed its messages"
-        sources = _sources(setup, backlog)
-        if setup.committee.votes(list(sources)) < setup.committee.quorum:
-            return until_ns, "faults leave it no quorum to ask"
-        up_ns = max(_up_since_ns(setup, host, until_ns) for host in (backlog.host, *sources.values()))
+        sources = set[int]()
+        for epoch in set(map(epoch_of, backlog.blocks)):  # only an epoch's own voters are sure to have its blocks
+            voters = _sources(setup, backlog, epoch)
+            if setup.committee.votes(list(voters)) < setup.committee.quorum:
+                return until_ns, "faults leave it no quorum to ask"
+            sources.update(voters.values())
+        up_ns = max(_up_since_ns(setup, host, until_ns) for host in (backlog.host, *sources))
         begin_ns = self._told_ns(backlog, max(int(backlog.first_ns[0]), up_ns, calm_ns))
         if begin_ns + RETRIES * retry_ns >= until_ns:
             return until_ns, "the run ends before a new block has given it time to notice"
         self.examined += 1
         if self.examined > EXAMINED:
             return until_ns, f"only {EXAMINED} lags are examined"
-        routes = _routes_since(setup, backlog.host, sources, begin_ns, until_ns)
+        routes = _routes_since(setup, backlog.host, sorted(sources), begin_ns, until_ns)
         if routes.since_ns >= until_ns:
             return until_ns, "a route to a peer is missing, or takes longer than Δ"
         since_ns = begin_ns if routes.since_ns == begin_ns else self._told_ns(backlog, routes.since_ns)
@@ -243,9 +246,9 @@ def _voters(setup: Setup, epoch: int) -> Sequence[int]:
     return range(setup.committee.n) if membership is None else membership.committees[epoch]
 
 
-def _sources(setup: Setup, backlog: _Backlog) -> dict[ReplicaId, int]:
-    """Return the honest voters of the backlog's first block that are up at its end, by their seats."""
-    voters, until_ns = _voters(setup, epoch_of(backlog.blocks[0])), backlog.until_ns
+def _sources(setup: Setup, backlog: _Backlog, epoch: int) -> dict[ReplicaId, int]:
+    """Return the honest voters of an epoch that are up at the backlog's end, by their seats."""
+    voters, until_ns = _voters(setup, epoch), backlog.until_ns
     return {
         ReplicaId(seat): host
         for seat, host in enumerate(voters)
@@ -286,7 +289,7 @@ def _gossip_bypasses(setup: Setup, backlog: _Backlog) -> bool:
     if not isinstance(setup.messaging.spreading, GossipRules) or setup.config.membership is not None:
         return False
     peers = setup.messaging.peers()
-    sources = list(_sources(setup, backlog).values())
+    sources = list(_sources(setup, backlog, epoch=0).values())
     islands = components(adjacency(peers)[np.ix_(sources, sources)])
     return backlog.avoided.isdisjoint(peers[backlog.host]) and len(set(islands.tolist())) == 1
 
@@ -303,11 +306,11 @@ def _calm_since_ns(setup: Setup, backlog: _Backlog) -> int:
     return max(ends_ns, default=0)
 
 
-def _routes_since(setup: Setup, host: int, sources: Mapping[ReplicaId, int], begin_ns: int, end_ns: int) -> _Routes:
-    """Sample the routes between `host` and the `sources`, and describe them since one was last missing or beyond Δ."""
+def _routes_since(setup: Setup, host: int, peers: list[int], begin_ns: int, end_ns: int) -> _Routes:
+    """Sample the routes between `host` and the `peers`, and describe them since one was last missing or beyond Δ."""
     outages_ns = [each.window.begin_ns for episodes in setup.world.episodes for each in episodes]
     times_ns = {*np.linspace(begin_ns, end_ns - 1, ROUTE_SAMPLES).astype(np.int64).tolist(), *outages_ns}
-    found, peers = None, list(sources.values())
+    found = None
     limits = setup.config.conditions.host_limits
     sources_ns_per_byte = 0.0 if limits is None else max(map(limits.slowest_ns_per_byte, peers))
     for at_ns in sorted(each for each in times_ns if begin_ns <= each < end_ns):
@@ -329,7 +332,8 @@ def _allowed_ns(setup: Setup, backlog: _Backlog, routes: _Routes, retry_ns: int)
     """Return the time that a host may need to notice its backlog, to ask every useless voter, and for the transfer."""
     sync, byzantine = setup.config.sync, setup.hosts - len(setup.honest - backlog.avoided)
     timings = [Timing.of(setup.config.delta_ns), *(() if sync is None else (sync.timing,))]
-    down = max(0, setup.committee.n - len(_sources(setup, backlog)) - byzantine)
+    fewest_sources = min(len(_sources(setup, backlog, epoch)) for epoch in set(map(epoch_of, backlog.blocks)))
+    down = max(0, setup.committee.n - fewest_sources - byzantine)
     # A peer that is down costs its own timeout, and that of a return to a peer that named the block.
     asking_ns = max(byzantine * each.liar_ns + 2 * down * each.backoff_ns for each in timings)
     size_bytes = sum(map(block_bytes, backlog.blocks))

@@ -62,6 +62,25 @@ def test_a_follower_that_never_catches_up_is_named(monkeypatch):
     assert "follower 4 at lab/4" in warning(Pbft, **changes)
 
 
+@pytest.mark.parametrize("window_s", [[2.5], [2.5, 5]])
+def test_a_follower_is_not_blamed_while_the_voters_of_a_missed_epoch_are_down(tmp_path, monkeypatch, window_s):
+    file = tmp_path / "committees.csv"
+    file.write_text("lab/0,lab/1,lab/2,lab/3\nlab/4,lab/5,lab/6,lab/7\n" + "lab/0,lab/1,lab/2,lab/3\n" * 9)
+    epochs = {"length_s": 1, "lead_s": 0.3, "count": 4, "select": "file", "file": str(file)}
+    changes = {
+        "duration_s": 6,
+        "consensus": tables()["consensus"] | {"epochs": epochs},
+        "committee": [{"on": "laboratory", "count": 8}],
+        "follower": [{"on": "laboratory", "count": 1}],
+    }
+    away = crash(8, 0.2, 2.6)
+    assert warning(Pbft, **changes, fault=[away, *(crash(host, *window_s) for host in range(4, 8))]) is None
+
+    answer = ChainServer.answer
+    monkeypatch.setattr(ChainServer, "answer", lambda *args, follows: () if follows else answer(*args, follows=False))
+    assert "follower 8 at lab/8" in warning(Pbft, **changes, fault=[away])
+
+
 def listed(protocol, **changes):
     result = simulate(make_scenario(tables(**changes)), protocol=protocol)
     return next(check for check in result.safety.checks if check.name == CATCHING_UP)
