@@ -14,6 +14,7 @@ from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.pace import own_waits_s
 from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
 from quorbit.consensus.types import Committee, ReplicaId, View
+from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.network.arrays import NEVER_NS
 from quorbit.scenario.fault_kinds import FAULTS
@@ -219,14 +220,20 @@ def _count_votes(setup: Setup, voters: Sequence[int], gone: Collection[int]) -> 
 def _too_few_leaders(setup: Setup, metrics: BlockMetrics, gone: Collection[int]) -> Cause | None:
     """Return a cause if the protocol needs more live leaders in a row than its rotation has."""
     shape, consensus, committee = setup.facts.shape, setup.scenario.consensus, setup.committee
-    if not (gone and isinstance(shape, Chained | Lockstep)) or consensus.epochs or consensus.leaders == "recent_voters":
+    if not (gone and isinstance(shape, Chained | Lockstep)) or consensus.leaders == "recent_voters":
         return None
     # If votes return to the proposer, it makes the last certificate itself.
     needed = shape.chain + (not shape.returned) if isinstance(shape, Chained) else LOCKSTEP_LEADERS
-    leader, rows = setup.terms(0).leaders, metrics.chain.rows
-    first = metrics.ledger.blocks[rows[-1]].view + needed if len(rows) else 1
-    views = range(first, max(first, *metrics.ledger.views, 0) + 2 * committee.n * setup.facts.views_per_turn)
-    turns = groupby(leader(committee, View(view)) not in gone for view in views)
+    epoch = _last_epoch(setup, metrics)
+    leader, voters = setup.terms(epoch).leaders, _committees(setup)[epoch]
+    first = 1
+    if len(rows := metrics.chain.rows):
+        last = metrics.ledger.blocks[rows[-1]]
+        if epoch_of(last) == epoch:  # each epoch counts its own views
+            first = last.view + needed
+    entered = (view - (epoch << VIEW_BITS) for view in metrics.ledger.views if view >> VIEW_BITS == epoch)
+    views = range(first, max(first, *entered, 0) + 2 * committee.n * setup.facts.views_per_turn)
+    turns = groupby(voters[leader(committee, View(view))] not in gone for view in views)
     longest = max((len(list(each)) for live, each in turns if live), default=0)
     if longest >= needed:
         return None

@@ -137,6 +137,19 @@ def test_too_few_leaders_in_a_row_are_named_only_where_they_stop_the_chain(proto
         assert run(protocol, 3, fault("crash", 0, 3), consensus__leaders="recent_voters").consensus.committed_blocks
 
 
+@pytest.mark.parametrize("crash_s", [0, 1.6])
+def test_too_few_leaders_in_a_row_are_named_in_a_later_epoch(tmp_path, crash_s):
+    file = tmp_path / "committees.csv"
+    file.write_text("lab/0,lab/1,lab/2,lab/3\n" + "lab/4,lab/5,lab/6,lab/7\n" * 9)
+    epochs = {"length_s": 1, "lead_s": 0.3, "count": 4, "select": "file", "file": str(file)}
+    crash = {"kind": "crash", "target": "lab/7", "window_s": [crash_s]}
+    outcome = run("hotstuff", 5, crash, count=8, consensus__epochs=epochs).outcome
+    assert outcome.kind == "stopped"
+    assert outcome.detail == "the protocol needs 4 live leaders in a row, and the rotation has at most 3"
+    advised = run("hotstuff", 5, crash, count=8, consensus__epochs=epochs, consensus__leaders="recent_voters")
+    assert advised.epochs.handovers > 1
+
+
 @pytest.mark.validate
 def test_a_shell_without_lasers_is_named_and_the_remedy_works():
     tables = {"constellation": "oneweb", "duration_s": 1, "ground_stations": ["London", "New York", "Tokyo", "Paris"]}
