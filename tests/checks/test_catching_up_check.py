@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import numpy as np
 import pytest
 
 from quorbit import make_scenario, simulate
-from quorbit.checks.catching_up import CATCHING_UP
+from quorbit.checks.catching_up import CATCHING_UP, _late_spans
 from quorbit.consensus.epochs.chain_server import ChainServer
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.pbft import Pbft
@@ -254,6 +255,13 @@ def test_a_miner_is_not_blamed_for_blocks_that_nobody_has_told_it_of(seed):
     assert warning(None, **withheld_from_a_miner(seed)) is None
 
 
+@pytest.mark.validate
+def test_a_miner_is_not_blamed_if_a_large_miner_withholds_many_blocks_in_a_row():
+    committee = [{"on": "laboratory", "count": 1, "weight": weight} for weight in (1, 2.5, 1, 1)]
+    for seed in range(5):
+        assert warning(None, **withheld_from_a_miner(seed), committee=committee) is None
+
+
 def test_a_miner_that_never_gets_the_withheld_blocks_is_named():
     changes = withheld_from_a_miner(0) | {"duration_s": 90}
     changes["committee"] = [{"on": "laboratory", "count": 3}, {"on": "laboratory", "count": 1, "weight": 0.01}]
@@ -292,6 +300,12 @@ def test_short_lags_in_a_row_do_not_add_up():
     assert warning(None, **withheld_from_a_miner(15)) is None
 
 
+def test_a_lag_ends_if_the_host_catches_up_before_the_next_block():
+    first_ns = np.repeat([0, 100], 4)
+    spans = _late_spans(first_ns + 20, first_ns, retry_ns=10, end_ns=200)
+    assert list(spans) == [(slice(0, 4), 20, 0), (slice(4, 8), 120, 0)]
+
+
 def queues_after_a_restart():
     """Replica 0 has caught up at 57.8 s. What it sends then keeps replica 1's messages in a queue for 4 s."""
     shell = {"name": "s", "pattern": "walker_star", "planes": 6, "satellites_per_plane": 11, "phasing": 2}
@@ -320,7 +334,7 @@ def test_time_in_queues_is_allowed_for():
     assert warning(None, **queues_after_a_restart()) is None
 
 
-def test_a_replica_that_lags_for_longer_than_the_longest_queue_is_named():
+def test_a_replica_is_named_only_if_it_lags_for_longer_than_the_longest_queue():
     shell = {"name": "s", "planes": 6, "satellites_per_plane": 11, "altitude_km": 780, "inclination_deg": 86.4}
     changes = {
         "duration_s": 30,
@@ -335,3 +349,4 @@ def test_a_replica_that_lags_for_longer_than_the_longest_queue_is_named():
     result = simulate(make_scenario(tables(**changes)), protocol=serving_from(99))
     assert result.network.delays_ms.longest_queueing > 1000
     assert "replica 3" in result.safety.failures()[CATCHING_UP]
+    assert warning(serving_from(9), **changes) is None
