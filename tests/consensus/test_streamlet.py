@@ -298,3 +298,9 @@ def test_a_leader_that_is_still_fetching_a_much_longer_chain_leaves_its_epoch_ou
     leader, blocks = started(0, epoch=3), chain(behind + 1)
     tell(leader, blocks[-1].proposer, proposal(blocks[-1], blocks[-2]))
     assert any(isinstance(effect, Broadcast) for effect in leader.fire("epoch", 3 * EPOCH_NS)) == proposes
+
+
+def test_a_late_proposal_also_tells_a_leader_that_it_is_far_behind() -> None:
+    leader, blocks = started(1, epoch=4), chain(3)
+    tell(leader, blocks[-1].proposer, proposal(blocks[-1], blocks[-2]))
+    assert not any(isinstance(effect, Broadcast) for effect in leader.fire("epoch", 4 * EPOCH_NS))
