@@ -58,12 +58,16 @@ class _Backlog(NamedTuple):
     blocks: Sequence[Block]
     first_ns: IntArray
     """The time of each block's first commit or, in a mined chain, of the next news from an honest miner."""
+    own_ns: IntArray
+    """The time at which the host itself committed each block, or NOT_YET."""
     until_ns: int
     """The time at which the host committed the last of them, or at which the run ended."""
     lacking: int
     """The number of them that the host never committed."""
     avoided: frozenset[int] = frozenset()
     """Peers under a network fault, without which the host is expected to catch up."""
+    later: Sequence[Block] = ()
+    """Further blocks that the host may be unable to fetch, but which tell it that it is behind."""
 
 
 class _Routes(NamedTuple):
@@ -88,8 +92,8 @@ def catching_up_verdict(
     for backlog in _backlogs(setup, watch, metrics, retry_ns):
         if _up_since_ns(setup, backlog.host, backlog.until_ns) >= backlog.until_ns:
             continue
-        for avoided in dict.fromkeys((frozenset[int](), _avoidable_peers(setup, backlog))):
-            since_ns, excuse = judge.examine(backlog._replace(avoided=avoided))
+        for case in _cases(setup, backlog):
+            since_ns, excuse = judge.examine(case)
             if not excuse:
                 sentence = _describe(setup, backlog, since_ns)
                 return Verdict(CATCHING_UP, "advisory", False, sentence, (sentence,))
@@ -100,6 +104,25 @@ def catching_up_verdict(
     if reason or not caught_up:
         return not_applicable(CATCHING_UP, "advisory", reason or "no live replica was far behind for long")
     return Verdict(CATCHING_UP, "advisory", True, f"{len(caught_up):,} of the hosts fell behind and caught up")
+
+
+def _cases(setup: Setup, backlog: _Backlog) -> Iterator[_Backlog]:
+    """Yield the ways in which a backlog is judged. The host needs an excuse for each, and the last one is reported."""
+    # A host fetches blocks in order, so an epoch that lacks its voters does not excuse the blocks before it.
+    lost = {epoch for epoch in set(map(epoch_of, backlog.blocks)) if not _has_quorum(setup, backlog, epoch)}
+    count = next((index for index, block in enumerate(backlog.blocks) if epoch_of(block) in lost), 0)
+    if count >= FEW_BLOCKS:
+        reached_ns = int(backlog.own_ns[count - FEW_BLOCKS])
+        yield backlog._replace(
+            blocks=backlog.blocks[:count],
+            first_ns=backlog.first_ns[:count],
+            own_ns=backlog.own_ns[:count],
+            until_ns=backlog.until_ns if reached_ns == NOT_YET else reached_ns,
+            later=backlog.blocks[count:],
+        )
+    yield backlog
+    if avoided := _avoidable_peers(setup, backlog):
+        yield backlog._replace(avoided=avoided)
 
 
 def _why_not_applicable(setup: Setup, watch: Watch, network: NetworkMetrics) -> str:
@@ -132,10 +155,9 @@ class _Judge:
             return until_ns, "a fault may have lost or delayed its messages"
         sources = set[int]()
         for epoch in set(map(epoch_of, backlog.blocks)):  # only an epoch's own voters are sure to have its blocks
-            voters = _sources(setup, backlog, epoch)
-            if setup.committee.votes(list(voters)) < setup.committee.quorum:
+            if not _has_quorum(setup, backlog, epoch):
                 return until_ns, "faults leave it no quorum to ask"
-            sources.update(voters.values())
+            sources.update(_sources(setup, backlog, epoch).values())
         up_ns = max(_up_since_ns(setup, host, until_ns) for host in (backlog.host, *sources))
         begin_ns = self._told_ns(backlog, max(int(backlog.first_ns[0]), up_ns, calm_ns))
         if begin_ns + RETRIES * retry_ns >= until_ns:
@@ -157,7 +179,7 @@ class _Judge:
             since_ns = int(backlog.first_ns[backlog.first_ns > since_ns + self.retry_ns].min(initial=backlog.until_ns))
             if not backlog.avoided:
                 return since_ns
-        for block in backlog.blocks:
+        for block in (*backlog.blocks, *backlog.later):
             proposed_ns = int(self.ledger.proposed_ns[self.ledger.row(block.id)])
             proposer = _voters(self.setup, epoch_of(block))[block.proposer]
             may_withhold = not self.setup.facts.has_leaders and proposer not in self.setup.honest
@@ -199,9 +221,8 @@ def _backlogs(setup: Setup, watch: Watch, metrics: BlockMetrics, retry_ns: int) 
             if hosts[column] in setup.honest:
                 own_ns = times_ns[chosen, column]
                 for span, until_ns, lacking in _late_spans(own_ns, first_ns[begin:], retry_ns, end_ns):
-                    yield _Backlog(
-                        hosts[column], is_voter, blocks[begin:][span], first_ns[begin:][span], until_ns, lacking
-                    )
+                    missed, known_ns = blocks[begin:][span], first_ns[begin:][span]
+                    yield _Backlog(hosts[column], is_voter, missed, known_ns, own_ns[span], until_ns, lacking)
 
 
 def _next_honest_news_ns(setup: Setup, ledger: Ledger, times_ns: IntArray, end_ns: int) -> IntArray:
@@ -254,6 +275,10 @@ def _sources(setup: Setup, backlog: _Backlog, epoch: int) -> dict[ReplicaId, int
         for seat, host in enumerate(voters)
         if host in setup.honest and host not in backlog.avoided and _up_since_ns(setup, host, until_ns) < until_ns
     }
+
+
+def _has_quorum(setup: Setup, backlog: _Backlog, epoch: int) -> bool:
+    return setup.committee.votes(list(_sources(setup, backlog, epoch))) >= setup.committee.quorum
 
 
 def _up_since_ns(setup: Setup, host: int, end_ns: int) -> int:

@@ -63,23 +63,42 @@ def test_a_follower_that_never_catches_up_is_named(monkeypatch):
     assert "follower 4 at lab/4" in warning(Pbft, **changes)
 
 
-@pytest.mark.parametrize("window_s", [[2.5], [2.5, 5]])
-def test_a_follower_is_not_blamed_while_the_voters_of_a_missed_epoch_are_down(tmp_path, monkeypatch, window_s):
-    file = tmp_path / "committees.csv"
-    file.write_text("lab/0,lab/1,lab/2,lab/3\nlab/4,lab/5,lab/6,lab/7\n" + "lab/0,lab/1,lab/2,lab/3\n" * 9)
+def other_voters_in(epoch, folder):
+    """The tables in which replicas 4 to 7 vote in one epoch, replicas 0 to 3 in all others, and host 8 follows."""
+    file, usual = folder / "committees.csv", "lab/0,lab/1,lab/2,lab/3\n"
+    file.write_text(usual * epoch + "lab/4,lab/5,lab/6,lab/7\n" + usual * 9)
     epochs = {"length_s": 1, "lead_s": 0.3, "count": 4, "select": "file", "file": str(file)}
-    changes = {
+    return {
         "duration_s": 6,
         "consensus": tables()["consensus"] | {"epochs": epochs},
         "committee": [{"on": "laboratory", "count": 8}],
         "follower": [{"on": "laboratory", "count": 1}],
     }
+
+
+def ignore_followers(monkeypatch):
+    answer = ChainServer.answer
+    monkeypatch.setattr(ChainServer, "answer", lambda *args, follows: () if follows else answer(*args, follows=False))
+
+
+@pytest.mark.parametrize("window_s", [[2.5], [2.5, 5]])
+def test_a_follower_is_not_blamed_while_the_voters_of_a_missed_epoch_are_down(tmp_path, monkeypatch, window_s):
+    changes = other_voters_in(1, tmp_path)
     away = crash(8, 0.2, 2.6)
     assert warning(Pbft, **changes, fault=[away, *(crash(host, *window_s) for host in range(4, 8))]) is None
 
-    answer = ChainServer.answer
-    monkeypatch.setattr(ChainServer, "answer", lambda *args, follows: () if follows else answer(*args, follows=False))
+    ignore_followers(monkeypatch)
     assert "follower 8 at lab/8" in warning(Pbft, **changes, fault=[away])
+
+
+@pytest.mark.parametrize("back_s", [0.8, 3.9])
+def test_the_lost_voters_of_a_later_epoch_excuse_only_its_own_blocks(tmp_path, monkeypatch, back_s):
+    fault = [crash(8, 0.2, back_s), *(crash(host, 3.8) for host in range(4, 8))]
+    changes = other_voters_in(2, tmp_path) | {"fault": fault}
+    assert warning(Pbft, **changes) is None
+
+    ignore_followers(monkeypatch)
+    assert "follower 8 at lab/8" in warning(Pbft, **changes)
 
 
 def listed(protocol, **changes):
