@@ -212,6 +212,7 @@ def _finality_rows(result: Result) -> Iterator[tuple[str, str]]:
 
 def add_faults(table: Table, result: Result) -> None:
     """Add a row for each fault with its effect and the recovery from it, and one for the replicas' downtime."""
+    hosts = "voters" if result.scenario.follower else "replicas"  # the recovery of followers is not measured
     for fault in result.faults:
         effect = counted_in(fault.effect.count, fault.effect.unit)
         targets = format_targets(fault.target, fault.during)
@@ -219,7 +220,7 @@ def add_faults(table: Table, result: Result) -> None:
             targets += f", for {fault.window_s[1] - fault.window_s[0]:.6g} s every {fault.every_s:g} s"
         table.add_row(f"Fault: {fault.behaviour or fault.kind}", f"{targets}: {effect}")
         if fault.recovery is not None:
-            for line in _recovery(fault.recovery):
+            for line in _recovery(fault.recovery, hosts):
                 table.add_row("", line)
     if (found := result.consensus.downtime) is not None and found.at_once:
         table.add_row("Replicas down", _downtime(found))
@@ -230,16 +231,16 @@ def _downtime(found: Downtime) -> str:
     return f"{at_once}; no quorum for {format_seconds(found.without_quorum_s)}" if found.without_quorum_s else at_once
 
 
-def _recovery(found: FaultRecovery) -> Iterator[str]:
+def _recovery(found: FaultRecovery, hosts: str) -> Iterator[str]:
     yield f"{counted(found.committed_blocks, 'block')} committed during the fault, {number(found.lost_blocks)} lost"
     if found.received_ms:
-        yield f"{format_precise_time(found.received_ms)} after it, all replicas had the blocks that they had missed"
+        yield f"{format_precise_time(found.received_ms)} after it, all {hosts} had the blocks that they had missed"
     elif found.missed_blocks:
-        yield "the run ended before all replicas had the blocks that they had missed"
+        yield f"the run ended before all {hosts} had the blocks that they had missed"
     if found.level_ms is None:
-        yield "the run ended before a new block was final at all replicas"
+        yield f"the run ended before a new block was final at all {hosts}"
     else:
-        yield f"{format_precise_time(found.level_ms)} after it, a new block was final at all replicas"
+        yield f"{format_precise_time(found.level_ms)} after it, a new block was final at all {hosts}"
 
 
 def _add_blocks(table: Table, result: Result) -> None:

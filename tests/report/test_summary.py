@@ -8,7 +8,7 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from quorbit import load_scenario, simulate
+from quorbit import load_scenario, make_scenario, simulate
 from quorbit.commands.terminal import warn
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.report.answer import has_stalled
@@ -27,6 +27,20 @@ def printed(result, **options):
 
 def assumptions(example, *settings):
     return {each.topic: each.text for each in list_assumptions(load_scenario(example, settings))}
+
+
+def test_a_recovery_claims_nothing_of_followers():
+    tables = {
+        "duration_s": 1,
+        "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 100}},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 5},
+        "fault": [{"kind": "crash", "target": "replica/3", "window_s": [0.2, 0.4]}],
+    }
+    assert "final at all replicas" in printed(simulate(make_scenario(tables)))
+    followed = printed(simulate(make_scenario(tables | {"follower": [{"on": "laboratory", "count": 1}]})))
+    assert "final at all voters" in followed
+    assert "all replicas" not in followed
 
 
 def test_the_summary_has_six_measurements_and_counts_the_checks():
