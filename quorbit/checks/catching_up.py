@@ -95,7 +95,7 @@ def catching_up_verdict(
         for case in _cases(setup, backlog):
             since_ns, excuse = judge.examine(case)
             if not excuse:
-                sentence = _describe(setup, backlog, since_ns)
+                sentence = _describe(setup, case, since_ns)
                 return Verdict(CATCHING_UP, "advisory", False, sentence, (sentence,))
         if backlog.until_ns < metrics.duration_ns:
             caught_up.add(backlog.host)
@@ -118,6 +118,7 @@ def _cases(setup: Setup, backlog: _Backlog) -> Iterator[_Backlog]:
             first_ns=backlog.first_ns[:count],
             own_ns=backlog.own_ns[:count],
             until_ns=backlog.until_ns if reached_ns == NOT_YET else reached_ns,
+            lacking=int((backlog.own_ns[:count] == NOT_YET).sum()) if reached_ns == NOT_YET else 0,
             later=backlog.blocks[count:],
         )
     yield backlog
@@ -130,6 +131,8 @@ def _why_not_applicable(setup: Setup, watch: Watch, network: NetworkMetrics) -> 
         return "messages wait for contacts"
     if setup.scenario.network.loss > MAX_LOSS:
         return f"network.loss is above {100 * MAX_LOSS:g} %"
+    if setup.scenario.network.loss and setup.scenario.network.transport.rules:
+        return "lost packets, and not the links, limit the transport's rate"
     if network.drops.get("buffer_full"):
         return "a full buffer has dropped messages"
     return "a safety check failed" if any(check.broken and check.kind == "safety" for check in watch.checks) else ""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import numpy as np
 import pytest
 
@@ -99,6 +101,20 @@ def test_the_lost_voters_of_a_later_epoch_excuse_only_its_own_blocks(tmp_path, m
 
     ignore_followers(monkeypatch)
     assert "follower 8 at lab/8" in warning(Pbft, **changes)
+
+
+def test_a_warning_counts_no_block_of_a_lost_epoch(tmp_path, monkeypatch):
+    """Epochs 0 and 1 last a second each, at ten blocks a second."""
+    fault = [crash(8, 0.2, 3.9), *(crash(host, 3.8) for host in range(4, 8))]
+    ignore_followers(monkeypatch)
+    found = warning(Pbft, **other_voters_in(2, tmp_path), fault=fault)
+    assert 15 <= int(re.search(r"lacks (\d+) final blocks", found)[1]) <= 22
+
+
+@pytest.mark.parametrize(("transport", "loss", "warns"), [("tcp", 0, True), ("tcp", 0.01, False), ("none", 0.01, True)])
+def test_losses_excuse_a_host_if_they_slow_its_transport(transport, loss, warns):
+    network = {"model": "fixed", "delay_ms": 5, "loss": loss, "transport": {"kind": transport}}
+    assert bool(warning(serving_from(9), network=network)) == warns
 
 
 def listed(protocol, **changes):
