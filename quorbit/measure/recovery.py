@@ -7,6 +7,7 @@ from typing import Annotated
 
 import numpy as np
 
+from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.metrics import BlockMetrics, is_stale
 from quorbit.measure.result_structs import MORE, Beside, ReportPart, Unit
@@ -74,7 +75,12 @@ def _missed_arrivals_ns(metrics: BlockMetrics, up: BoolArray, end_ns: int) -> In
     ledger, rows = metrics.ledger, metrics.rows_to_head
     # A protocol need not report the arrival of a block before it commits it.
     held_ns = np.where(ledger.held_ns == NOT_YET, ledger.committed_ns, ledger.held_ns)[rows][:, up]
-    last_ns: IntArray = np.where(held_ns == NOT_YET, NEVER_NS, held_ns).max(axis=1, initial=0)
+    held_ns = np.where(held_ns == NOT_YET, NEVER_NS, held_ns)
+    # A voter may leave, or skip the rest of a past epoch. The next block that its seat gets then counts for the others.
+    epochs = np.array([epoch_of(ledger.blocks[row]) for row in rows], dtype=np.int64)
+    skipped = (held_ns == NEVER_NS) & (epochs < epochs.max(initial=0))[:, np.newaxis]
+    next_ns = np.minimum.accumulate(held_ns[::-1])[::-1]
+    last_ns: IntArray = np.where(skipped, next_ns, held_ns).max(axis=1, initial=0)
     return last_ns[(ledger.proposed_ns[rows] < end_ns) & (last_ns > end_ns)]
 
 

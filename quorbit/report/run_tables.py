@@ -212,7 +212,8 @@ def _finality_rows(result: Result) -> Iterator[tuple[str, str]]:
 
 def add_faults(table: Table, result: Result) -> None:
     """Add a row for each fault with its effect and the recovery from it, and one for the replicas' downtime."""
-    hosts = "voters" if result.scenario.follower else "replicas"  # the recovery of followers is not measured
+    # Recovery is not measured for hosts that do not vote.
+    hosts = "voters" if result.scenario.follower or result.scenario.consensus.epochs else "replicas"
     for fault in result.faults:
         effect = counted_in(fault.effect.count, fault.effect.unit)
         targets = format_targets(fault.target, fault.during)

@@ -212,7 +212,8 @@ class FaultReport(ReportPart, frozen=True, kw_only=True):
     """Intervals [start, end] in which the fault was active; only for faults that repeat or follow the orbit, for
     random crashes, and for faults that drew nobody."""
     recovery: Annotated[FaultRecovery | None, LESS] = None
-    """Progress of the honest replicas during the fault and after it; only for faults that end before the run does."""
+    """Progress of the honest replicas during the fault and after it; only for faults that end before the run does.
+    Followers, and other hosts that do not vote, are left out."""
 
     def times_s(self, until_s: float) -> Sequence[tuple[float, float]]:
         """Return the (start, end) intervals in which the fault was active, in a run that lasted `until_s`."""

@@ -5,10 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 import numpy as np
+import pytest
 
+from quorbit import make_scenario, simulate
 from quorbit.measure.recovery import FaultRecovery, recovery
 from quorbit.protocol import ReplicaId
 from quorbit.result.model import Result
+from tests.checks.test_catching_up_check import other_voters_in, tables
 from tests.laboratory import MS, constant, run_matrix
 from tests.measure.test_metrics import Story
 from tests.simulation.runs import crash, failed, partition
@@ -122,3 +125,26 @@ def test_a_block_of_the_losing_side_is_no_recovery() -> None:
     assert recovered(story, 100, 200).level_ms is None
     story.committed(a, {3: 290})
     assert recovered(story, 100, 200).level_ms == 90
+
+
+def recovery_with_epochs(folder, *faults):
+    """Replicas 4 to 7 vote from 2 to 3 s, and replicas 0 to 3 at all other times."""
+    changes = other_voters_in(2, folder) | {"follower": [], "fault": list(faults)}
+    return simulate(make_scenario(tables(**changes))).faults[0].recovery
+
+
+def test_a_voter_that_has_left_misses_no_blocks(tmp_path):
+    found = recovery_with_epochs(tmp_path, crash(5, 1.5, 4.2))
+    assert (found.missed_blocks, found.received_ms) == (0, 0)
+
+
+def test_a_voter_that_returns_in_a_later_epoch_catches_up(tmp_path):
+    found = recovery_with_epochs(tmp_path, crash(1, 3.5, 4.5))
+    assert found.missed_blocks == pytest.approx(10, abs=2)
+    assert 0 < found.received_ms <= found.level_ms
+
+
+def test_a_voter_that_stays_cut_off_still_misses_the_blocks_of_past_epochs(tmp_path):
+    found = recovery_with_epochs(tmp_path, crash(1, 3.5, 4.5), partition([1], 4.5))
+    assert found.missed_blocks == pytest.approx(10, abs=2)
+    assert found.received_ms is None

@@ -29,7 +29,7 @@ def assumptions(example, *settings):
     return {each.topic: each.text for each in list_assumptions(load_scenario(example, settings))}
 
 
-def test_a_recovery_claims_nothing_of_followers():
+def test_a_recovery_claims_nothing_of_hosts_that_do_not_vote():
     tables = {
         "duration_s": 1,
         "consensus": {"protocol": "pbft", "parameters": {"block_interval_ms": 100}},
@@ -38,9 +38,11 @@ def test_a_recovery_claims_nothing_of_followers():
         "fault": [{"kind": "crash", "target": "replica/3", "window_s": [0.2, 0.4]}],
     }
     assert "final at all replicas" in printed(simulate(make_scenario(tables)))
-    followed = printed(simulate(make_scenario(tables | {"follower": [{"on": "laboratory", "count": 1}]})))
-    assert "final at all voters" in followed
-    assert "all replicas" not in followed
+    with_epochs = tables["consensus"] | {"epochs": {"length_s": 1, "count": 4}}
+    for changes in ({"follower": [{"on": "laboratory", "count": 1}]}, {"consensus": with_epochs}):
+        summary = printed(simulate(make_scenario(tables | changes)))
+        assert "final at all voters" in summary
+        assert "all replicas" not in summary
 
 
 def test_the_summary_has_six_measurements_and_counts_the_checks():
