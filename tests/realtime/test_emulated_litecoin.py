@@ -14,10 +14,13 @@ pytestmark = [pytest.mark.validate, pytest.mark.realtime]
 
 
 @pytest.mark.skipif(shutil.which("litecoind") is None, reason="litecoind is not installed (Debian: litecoind)")
-def test_blocks_take_one_delay_and_have_the_simulated_parents(tmp_path):
+def test_blocks_take_one_delay_and_have_the_simulated_parents(tmp_path, tmp_path_factory, monkeypatch):
+    home = tmp_path_factory.mktemp("home")
+    monkeypatch.setenv("HOME", str(home))
     scenario = load_scenario("litecoin_in_orbit", set={"duration_s": 60})
     result, _ = emulated(tomllib.loads(scenario.toml()), tmp_path, tries=1)
     assert not result.failed
+    assert not (home / ".litecoin").exists()
     real, simulated = outcomes(result, tmp_path)
     assert len(real.parents) > 25
     assert len(real.parents.items() & simulated.parents.items()) > 0.75 * len(real.parents)
