@@ -76,7 +76,8 @@ def _missed_arrivals_ns(metrics: BlockMetrics, up: BoolArray, end_ns: int) -> In
     # A protocol need not report the arrival of a block before it commits it.
     held_ns = np.where(ledger.held_ns == NOT_YET, ledger.committed_ns, ledger.held_ns)[rows][:, up]
     held_ns = np.where(held_ns == NOT_YET, NEVER_NS, held_ns)
-    # A voter may leave, or skip the rest of a past epoch. The next block that its seat gets then counts for the others.
+    # A voter that leaves, or skips the rest of an epoch, never gets that epoch's last blocks. They count as received
+    # when the holder of its seat gets a later block.
     epochs = np.array([epoch_of(ledger.blocks[row]) for row in rows], dtype=np.int64)
     skipped = (held_ns == NEVER_NS) & (epochs < epochs.max(initial=0))[:, np.newaxis]
     next_ns = np.minimum.accumulate(held_ns[::-1])[::-1]
