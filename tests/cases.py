@@ -1,4 +1,8 @@
-"""What `make test` leaves out of a test, and `make validate` adds: some of its cases, or most of its drawn examples."""
+"""Which cases of a test run in which tier, and at what size.
+
+The quick tier is `make test`. The slow tier, marked `validate`, is what CI runs besides. The full tier, marked `full`,
+is what only `make validate` runs. `tests/tiers.py` has the marks that divide a parametrized test among them.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +14,14 @@ import pytest
 from hypothesis import settings
 
 EXAMPLES = "QUORBIT_EXAMPLES"
-"""The environment variable with which `make validate` asks for all examples."""
-SHARE = min(1.0, int(os.environ.get("FUZZ_RUNS", "300")) / 100)
-"""How much of its sample a slow test draws: a fifth in CI, and all of it from 100 fuzzed scenarios on."""
+"""The environment variable with which the slow and the full tier ask for all examples."""
+SEED = int(os.environ.get("FUZZ_SEED", "2026"))
+"""The seed of random cases. Mark a test that uses it `seeded`, so that `make validate` repeats it with new seeds."""
+FULL_RUNS = 100
+RUNS = int(os.environ.get("FUZZ_RUNS", FULL_RUNS))
+"""The number of fuzzed scenarios for each protocol."""
+SHARE = min(1.0, RUNS / FULL_RUNS)
+"""How much of its sample a slow test draws: a fifth in CI."""
 
 
 def sample(least: int, full: int) -> int:
@@ -20,14 +29,19 @@ def sample(least: int, full: int) -> int:
     return min(full, max(least, round(full * SHARE)))
 
 
+def sized(in_ci: Any, full: Any) -> Any:
+    """Choose a size that is not in proportion to the sample, such as a smaller world for CI."""
+    return full if SHARE == 1 else in_ci
+
+
 def validated(cases: Iterable[Any]) -> list[Any]:
-    """These cases of a parametrized test, for `make validate` only."""
+    """These cases of a parametrized test, which `make test` leaves out."""
     each = (case if isinstance(case, tuple) else (case,) for case in cases)
     return [pytest.param(*values, marks=pytest.mark.validate) for values in each]
 
 
 def quickly(cases: Iterable[Any], quick: Callable[[Any], bool]) -> list[Any]:
-    """All cases, of which `make test` runs those that are `quick`, and `make validate` the others."""
+    """All cases, of which `make test` runs those that are `quick`."""
     return [case if quick(case) else validated([case])[0] for case in cases]
 
 

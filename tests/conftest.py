@@ -5,14 +5,13 @@ from __future__ import annotations
 import gc
 import os
 import signal
-from collections import Counter
 from collections.abc import Generator
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["tests.cpu_report"]
+pytest_plugins = ["tests.cpu_report", "tests.tiers"]
 
 # Both limits are in wall time, so a busy machine would fail tests. Where CI is set, the parent profile is "ci".
 settings.register_profile("quorbit", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -33,18 +32,6 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(50_000)  # as the command line does, so after the first test that calls it in any case
         gc.enable()
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the cases beyond a test's `quick_cases` as `validate`, before `-m` selects by that mark."""
-    seen = Counter[str]()
-    for item in items:
-        if mark := item.get_closest_marker("quick_cases"):
-            test = item.nodeid.partition("[")[0]
-            seen[test] += 1
-            if seen[test] > mark.args[0]:
-                item.add_marker("validate")
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -33,20 +33,19 @@ from quorbit.node.trace_observers import Observer
 from quorbit.protocol import Block, Dag, ReplicaId
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
-from tests.cases import validated
+from tests.cases import RUNS, SEED, validated
 
 MUTANTS = "tests.fuzz.mutants"
-RUNS = int(os.environ.get("FUZZ_RUNS", "300"))
 
 
 @pytest.mark.validate
 @pytest.mark.timeout(900 + 10 * RUNS)  # against hangs; a scenario of OrbitBFT takes about three CPU seconds
 @pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.seeded
 def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> None:
-    seed = int(os.environ.get("FUZZ_SEED", "2026"))
     runs = RUNS if RUNS >= 40 else RUNS // 2
-    campaign = run_campaign(protocol, seed=seed, runs=runs, processes=1)
-    assert not campaign.failed, f"repeat with: quorbit fuzz {protocol} --seed {seed} --runs {runs} --twins 0"
+    campaign = run_campaign(protocol, seed=SEED, runs=runs, processes=1)
+    assert not campaign.failed, f"repeat with: quorbit fuzz {protocol} --seed {SEED} --runs {runs} --twins 0"
     assert campaign.runs == runs
     assert sum(campaign.features.values()) >= 3
     if runs < 40:  # fewer scenarios, as in CI, do not show every feature twice

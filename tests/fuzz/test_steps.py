@@ -26,6 +26,7 @@ from quorbit.fuzz.steps.scheduler import REBOOT_EVERY, Ambush, Bluff, Reboot, Sc
 from quorbit.fuzz.steps.script import Script, Step, format_script, read_script
 from quorbit.node.protocol_registry import PROTOCOLS
 from quorbit.protocol import GENESIS, Block, Payload, Persist, QuorumCertificate, Vote
+from tests.cases import RUNS, SEED
 from tests.mutants import certificate_rules
 
 MUTANTS = "tests.fuzz.mutants"
@@ -75,13 +76,13 @@ def test_a_correct_protocol_passes_and_recovers(protocol):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", ALL)
+@pytest.mark.seeded
 def test_no_step_schedule_breaks_a_protocol(protocol):
-    seed, steps = int(os.environ.get("FUZZ_SEED", "2026")), int(os.environ.get("FUZZ_RUNS", "300"))
-    results = play_steps(protocol, seed, 0, steps)
-    assert not results.failures, f"repeat with: quorbit fuzz {protocol} --seed {seed} --steps {steps} --twins 0"
+    results = play_steps(protocol, SEED, 0, RUNS)
+    assert not results.failures, f"repeat with: quorbit fuzz {protocol} --seed {SEED} --steps {RUNS} --twins 0"
     # Gasper's first commit takes four epochs, so it comes in the recovery and not during the steps.
     wanted = ("restarts", "recoveries") if protocol == "gasper" else ("commits", "restarts", "recoveries")
-    assert min(results.features[name] for name in wanted) > steps / 10
+    assert min(results.features[name] for name in wanted) > RUNS / 10
 
 
 @pytest.mark.validate

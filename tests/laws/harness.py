@@ -3,7 +3,6 @@
 Keys, protocols and faults come from their declarations, so that a new one is covered without an edit here.
 """
 
-import os
 import shlex
 from collections import Counter
 from dataclasses import dataclass, field
@@ -17,8 +16,7 @@ from quorbit import ScenarioError, load_scenario
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.reference import scenario_schema
-
-SEED = int(os.environ.get("FUZZ_SEED", "2026"))
+from tests.cases import SEED
 
 
 @dataclass(frozen=True)

@@ -4,8 +4,8 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
-from tests.cases import sample
-from tests.laws.harness import SEED, SMALL_PRESETS, rng_for
+from tests.cases import SEED, sample
+from tests.laws.harness import SMALL_PRESETS, rng_for
 
 VOTING = [name for name in BUILT_IN if not (load_protocol(name).facts.forks or load_protocol(name).facts.by_plane)]
 

@@ -5,8 +5,8 @@ import pytest
 
 from quorbit import simulate
 from quorbit.report.figures.block_times import block_times
-from tests.cases import sample
-from tests.laws.harness import SEED, Case, rng_for
+from tests.cases import SEED, sample
+from tests.laws.harness import Case, rng_for
 
 pytestmark = [pytest.mark.validate, pytest.mark.parametrize("seed", range(SEED, SEED + sample(1, 3)))]
 

@@ -7,8 +7,8 @@ from quorbit import simulate
 from quorbit.checks.scaled_peers import preset_scales
 from quorbit.example_menu import chain_names
 from quorbit.report.figures.block_times import block_times
-from tests.cases import sample
-from tests.laws.harness import SEED, Case
+from tests.cases import SEED, sample
+from tests.laws.harness import Case
 
 pytestmark = pytest.mark.validate
 

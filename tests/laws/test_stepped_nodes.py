@@ -13,8 +13,8 @@ from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
-from tests.cases import sample
-from tests.laws.harness import BASES, SEED, Case, Tally, draw_change, draw_fault, rng_for
+from tests.cases import SEED, sample
+from tests.laws.harness import BASES, Case, Tally, draw_change, draw_fault, rng_for
 
 pytestmark = [pytest.mark.validate, pytest.mark.falls_behind]
 

@@ -9,7 +9,8 @@ from quorbit.report.answer import answer
 from quorbit.report.figures.block_times import block_times
 from quorbit.report.number_format import format_precise_time
 from quorbit.report.summary import count_checks
-from tests.laws.harness import SEED, SMALL_PRESETS, Case
+from tests.cases import SEED
+from tests.laws.harness import SMALL_PRESETS, Case
 from tests.result.test_outcome import printed
 
 pytestmark = pytest.mark.validate

@@ -23,12 +23,16 @@ from typing import NamedTuple
 
 import pytest
 
+from benchmarks.trees import Tree
 from tests.mutants.catalogue import SAMPLE, Mutant, catalogue
 
 ROOT = Path(__file__).parents[2]
 PYTEST = ("-m", "pytest", "-x", "-q", "-p", "no:cacheprovider")
-GROUPS = ("not validate and not realtime", "validate and not realtime")
-"""The quick tests of a mutant's files run first, and the others only if it survives those."""
+GROUPS = {
+    "not validate and not realtime": {"CI": "true"},
+    "(validate or drawn) and not full and not realtime": {"CI": "true", "FUZZ_RUNS": "20", "QUORBIT_EXAMPLES": "all"},
+}
+"""The quick tests of a mutant's files run first, and CI's slow ones only if it survives those."""
 LEFT_OUT = shutil.ignore_patterns(".*", "runs", "build", "*.egg-info")
 
 
@@ -42,10 +46,13 @@ class Found(NamedTuple):
         return f"{self.cpu_s:6.1f}  {self.by or 'SURVIVES'}"
 
 
-def run(command: Sequence[str], root: Path) -> tuple[int, str, float]:
+def run(command: Sequence[str], root: Path, **settings: str) -> tuple[int, str, float]:
     """Run Python in a checkout; returns exit code, output and CPU seconds, with those of its children."""
+    environment = Tree(root).environment | settings  # so that the processes which tests start have the mutant too
     with tempfile.TemporaryFile() as output:
-        process = subprocess.Popen([sys.executable, *command], cwd=root, stdout=output, stderr=subprocess.STDOUT)
+        process = subprocess.Popen(
+            [sys.executable, *command], cwd=root, env=environment, stdout=output, stderr=subprocess.STDOUT
+        )
         _, status, used = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
         output.seek(0)
@@ -55,8 +62,8 @@ def run(command: Sequence[str], root: Path) -> tuple[int, str, float]:
 def by_tests(mutant: Mutant, root: Path) -> Found:
     """Run the mutant's tests until one fails."""
     total_s = 0.0
-    for group in GROUPS:
-        code, output, cpu_s = run([*PYTEST, "-m", group, *mutant.tests], root)
+    for group, settings in GROUPS.items():
+        code, output, cpu_s = run([*PYTEST, "-m", group, *mutant.tests], root, **settings)
         total_s += cpu_s
         failed = re.search(r"^(?:FAILED|ERROR) \S*?(?:::)?([^\s:]+)(?: |$)", output, re.MULTILINE)
         if code == pytest.ExitCode.TESTS_FAILED and failed:

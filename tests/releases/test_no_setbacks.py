@@ -1,17 +1,15 @@
 """Honest scenarios get as far as they did with the last release. This notices a new guard that holds them back."""
 
 import json
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from benchmarks.trees import ROOT, WORKING, check_out, last_release
-from tests.cases import sample
+from tests.cases import SEED, sample
 from tests.releases.honest_scenarios import draw
 
-SEED = int(os.environ.get("FUZZ_SEED", "2026"))
 INTENDED = {}
 """Changes that may set a run back: for a phrase in the changelog, a function that says which scenarios it affects."""
 
@@ -64,6 +62,7 @@ def setbacks(earlier, later, scenarios, folder):
     return confirmed, sum(bool(each.get("heights")) for each in before)
 
 
+@pytest.mark.seeded
 def test_no_honest_scenario_is_set_back(release, tmp_path):
     unreleased = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8").split("\n## ")[1]
     assert all(phrase in unreleased for phrase in INTENDED)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 from typing import Any
 from unittest.mock import Mock
@@ -21,7 +20,7 @@ from quorbit.virtual import assemble
 from quorbit.virtual.batched_votes.vote_table import Poll
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
-from tests.cases import quickly, sample, validated
+from tests.cases import RUNS, SEED, quickly, sample, validated
 
 
 class CountedSimplex(Simplex):
@@ -285,7 +284,8 @@ def test_any_run_is_the_same(seed: int, staked: bool, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("seed", range(1_000, 1_000 + sample(5, int(os.environ.get("FUZZ_RUNS", "300")))))
+@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sample(5, RUNS)))
+@pytest.mark.seeded
 def test_many_more_runs_are_the_same(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert_same_by_chance(seed, staked=bool(seed % 2), monkeypatch=monkeypatch)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import signal
 from itertools import pairwise
@@ -20,7 +19,7 @@ from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.build import build_world
-from tests.cases import sample
+from tests.cases import RUNS, SEED, sample
 
 REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"
 NAMES = ("NORTH_AMERICA", "EUROPE", "JAPAN", "AUSTRALIA")
@@ -224,7 +223,8 @@ def test_any_gossip_and_any_transport_is_the_same(seed: int, runs: Runs) -> None
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("seed", range(1_000, 1_000 + sample(5, int(os.environ.get("FUZZ_RUNS", "300")))))
+@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sample(5, RUNS)))
+@pytest.mark.seeded
 def test_many_more_runs_are_the_same(seed: int, runs: Runs) -> None:
     assert_same(*runs.both(make_scenario(draw(random.Random(seed)))))
     assert_same(*runs.both(make_scenario(draw_flood(random.Random(seed)))))
