@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, Final
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.key_roles import Varied, list_parameters
 from quorbit.consensus.replica import Chained, Checkpoints, Dag, LaneCuts, Lockstep, ProtocolFacts, Replica
 
@@ -61,7 +62,8 @@ def pace_keys(protocol: type[Replica]) -> list[str]:
 def own_waits_s(protocol: type[Replica], parameters: Any) -> float:
     """Return the sum of the pauses and timeouts that a protocol's own parameters set."""
     timeouts = [each.name for each in list_parameters(protocol.Parameters) if each.role == Varied("Timeouts")]
-    return sum(_positive(getattr(parameters, key)) / units_per_s(key) for key in (*pace_keys(protocol), *timeouts))
+    keys = (*pace_keys(protocol), *timeouts)
+    return sum_in_order(_positive(getattr(parameters, key)) / units_per_s(key) for key in keys)
 
 
 def units_per_s(key: str) -> int:

@@ -259,7 +259,7 @@ class NetworkModel(ABC):
             if (delay_ns == UNREACHABLE).any():
                 return None
             means.append(float((pairs * delay_ns).sum()) / 1e9)
-        return sum(means) / len(means)
+        return float(np.cumsum(means)[-1]) / len(means)  # unlike `sum`, it rounds alike in every version of Python
 
     def has_mean_delay(self, n: int, until_ns: int) -> bool:
         """Return True if `mean_delay_s` has a value for `n` replicas. This usually avoids computing all routes."""

@@ -30,6 +30,7 @@ import msgspec
 
 from quorbit.consensus.chain import ChainReplica, blocks_in
 from quorbit.consensus.effects import Adopted, Broadcast, Committed, Proposed, Reason, SetTimer
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Varied
 from quorbit.consensus.messages import GENESIS, Ancestors, AnyPayload, Block, Fetch, Message, PeerTip
 from quorbit.consensus.replica import Lottery, ProtocolFacts, Recovered, Seat
@@ -109,7 +110,7 @@ class LongestChain(ChainReplica):
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
-        share = seat.committee.weights[seat.me] / sum(seat.committee.weights)
+        share = seat.committee.weights[seat.me] / sum_in_order(seat.committee.weights)
         self._mean_gap_ns = self.parameters.block_interval_s * 1e9 / share if share else None
         # A variant may have its own `Parameters`, without these two.
         self._build_ns, self._slot_ns = (

@@ -15,6 +15,7 @@ import numpy as np
 
 from quorbit.checks.gossip_splits import find_gossip_split
 from quorbit.checks.scaled_peers import FEWEST_PEERS, find_unscaled_preset
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
@@ -222,7 +223,7 @@ def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat
         taken_ns, routes_ns = ledger.held_ns[row] - ledger.proposed_ns[row], delay_ns[ledger.blocks[row].proposer]
         known = (taken_ns > 0) & (routes_ns > 0)
         delays = float(np.median(taken_ns[known] / routes_ns[known])) if known.any() else 0.0
-        return 2 * delays * one_way_ns > sum(cold_and_warm_ns(int(sizes[row])))
+        return 2 * delays * one_way_ns > sum_in_order(cold_and_warm_ns(int(sizes[row])))
 
     # Votes may have opened the connections before, so the run must show the delay too.
     (cold_ns, warm_ns), sample = cold_and_warm_ns(size_bytes), cold[:MOST_COLD].tolist()

@@ -23,6 +23,7 @@ from quorbit.checks.restored_states import RestoredStates
 from quorbit.checks.state_roots import StateRoots
 from quorbit.checks.stranded_transactions import StrandedTransactions
 from quorbit.checks.transaction_uniqueness import TransactionUniqueness
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import ReplicaId
@@ -237,7 +238,7 @@ def _too_many_byzantine_warning(setup: Setup, voters: Sequence[int]) -> Iterator
     else:
         nothing += ", so passed checks do not show that it is safe"
     if setup.facts.reverts:
-        power = sum(committee.weights[each] for each in faulty) / sum(committee.weights)
+        power = sum_in_order(committee.weights[each] for each in faulty) / sum_in_order(committee.weights)
         if power >= 0.5:
             yield f"{who} with {power:.0%} of the power, not less than half: {nothing}"
         return

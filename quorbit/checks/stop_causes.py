@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 
 from quorbit.checks.stall_warnings import find_short_run
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.pace import own_waits_s
 from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
@@ -99,7 +100,8 @@ def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) ->
     voters = _committees(setup)[_last_epoch(setup, metrics)]
     absent = _absent(setup, voters, max(0, end_ns - 1))
     weights = setup.committee.weights
-    live_share = sum(weights[seat] for seat, host in enumerate(voters) if host not in absent) / sum(weights)
+    live_weight = sum_in_order(weights[seat] for seat, host in enumerate(voters) if host not in absent)
+    live_share = live_weight / sum_in_order(weights)
     if not live_share or _count_votes(setup, voters, absent) is not None:
         return None
     interval_ns = 1e9 * setup.pace.interval_s

@@ -10,6 +10,7 @@ from typing import Annotated
 import msgspec
 import numpy as np
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.block_ledger import Ledger
 from quorbit.measure.result_structs import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
@@ -43,10 +44,10 @@ class TransportCost(ReportPart, frozen=True, kw_only=True):
 
 def transport_cost(account: TransportAccount) -> TransportCost:
     """Compute the delay and retransmissions that TCP or QUIC added to a run's messages, from the counters `account`."""
-    added_ns, large_added_ns = sum(account.added_ns), account.added_ns[True]
+    added_ns, large_added_ns = sum_in_order(account.added_ns), account.added_ns[True]
     return TransportCost(
         added_ms=_ratio(added_ns / MS, sum(account.messages)),
-        share=_ratio(added_ns, sum(account.delay_ns)),
+        share=_ratio(added_ns, sum_in_order(account.delay_ns)),
         large_added_ms=_ratio(large_added_ns / MS, account.messages[True]),
         large_share=_ratio(large_added_ns, account.delay_ns[True]),
         retransmitted_bytes=round(account.retransmitted_bytes),
@@ -392,7 +393,7 @@ def _class_load(links: Mapping[tuple[str, str], LinkUse]) -> LinkClassLoad:
         messages=messages,
         bytes=sum(use.bytes for use in uses),
         dropped=sum(use.dropped for use in uses),
-        utilisation=LinkUtilisation(mean=round(sum(busy) / len(busy), 6), max=round(max(busy), 6)),
+        utilisation=LinkUtilisation(mean=round(sum_in_order(busy) / len(busy), 6), max=round(max(busy), 6)),
         queueing_ms=LinkQueueing(
             mean=_mean_ms(sum(use.waited_ns for use in uses), messages),
             max=max(use.longest_wait_ns for use in uses) / MS,

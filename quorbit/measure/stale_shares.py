@@ -8,6 +8,7 @@ from typing import Annotated, Final, NamedTuple
 
 import numpy as np
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.head_results import HeadMetrics
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, ReportPart
 from quorbit.measure.statistics import Rate, proportion
@@ -106,6 +107,6 @@ def _evidence(stale: int, blocks: int, all_stale: int, all_blocks: int) -> float
         return 0.0
 
     def likelihood(hits: int, of: int) -> float:
-        return sum(count * math.log(count / of) for count in (hits, of - hits) if count)
+        return sum_in_order(count * math.log(count / of) for count in (hits, of - hits) if count)
 
     return likelihood(stale, blocks) + likelihood(others_stale, others) - likelihood(all_stale, all_blocks)

@@ -13,6 +13,7 @@ from typing import Annotated
 
 import numpy as np
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.measure.censorship import Censorship
 from quorbit.measure.confirmation import LatencyParts
 from quorbit.measure.metrics import BlockMetrics
@@ -203,7 +204,7 @@ def _steady_state(
     latency_ms = None
     if count and len(parts_ms[0]):
         chosen = np.repeat(measured, counts)
-        latency_ms = round(sum(float(part.sum(where=chosen)) for part in parts_ms) / count, 3)
+        latency_ms = round(sum_in_order(float(part.sum(where=chosen)) for part in parts_ms) / count, 3)
     return count * 1e9 / float(end_ns - commits_ns[0]), latency_ms
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Final
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.example_menu import Example
 from quorbit.scenario import Scenario, load_scenario
 from quorbit.scenario.chains import preset_name_of
@@ -62,9 +63,10 @@ def _describe_move(setup: Setup) -> Iterator[str]:
     moved = [at for at, endpoint in enumerate(setup.world.hosts) if place_of(endpoint) == "orbit"]
     if not moved:
         return
-    if setup.scenario.consensus.epochs is None and (stake := sum(weights[at] for at in moved if at < len(weights))):
+    stake = sum_in_order(weights[at] for at in moved if at < len(weights))
+    if setup.scenario.consensus.epochs is None and stake:
         power = "mining power" if setup.facts.reverts else "stake"
-        yield f"{100 * stake / sum(weights):.3g} % of the {power} in orbit"
+        yield f"{100 * stake / sum_in_order(weights):.3g} % of the {power} in orbit"
     else:
         yield f"{len(moved):,} of {setup.hosts:,} hosts in orbit"
 

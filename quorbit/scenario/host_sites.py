@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario.cities import find_city, suggest_city
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
@@ -45,7 +46,7 @@ def expand_sites(tables: dict[str, Any]) -> Iterator[Mistake]:
 def read_cities(table: Mapping[str, Any]) -> tuple[Mapping[str, float], int]:
     """Return the shares of a table's cities, and its number of replicas. Raises ValidationError."""
     shares = TypeAdapter(CityShares).validate_python(table["cities"])
-    return shares, TypeAdapter(Count).validate_python(table.get("count", max(1, round(sum(shares.values())))))
+    return shares, TypeAdapter(Count).validate_python(table.get("count", max(1, round(sum_in_order(shares.values())))))
 
 
 def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], numbers: Counter[str]) -> Iterator[Mistake]:

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import Final, NamedTuple
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.node.signal_handlers import handling
 
 SAMPLE_S: Final = 0.02
@@ -65,7 +66,7 @@ class CostProfile:
     def costliest(self) -> tuple[Part, float] | None:
         """Return the part that has taken the most time, and its share; None if no part stands out."""
         spent_s = self._spent_s.copy()  # a sample may arrive at any time
-        total_s = sum(spent_s.values())
+        total_s = sum_in_order(spent_s.values())
         part = max(PARTS, key=spent_s.__getitem__)
         return (part, spent_s[part] / total_s) if spent_s[part] > LEAST_SHARE * total_s else None
 

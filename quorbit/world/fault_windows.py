@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.network.arrays import SECOND_NS, IntArray
 from quorbit.network.delay_map import Outage
 from quorbit.network.delivery.faults import Window
@@ -110,8 +111,8 @@ def _draw_crashes(scenario: Scenario, number: int, hazards: Mapping[str, Hazard]
     """
     reboot_s = scenario.fault[number].reboot_s
     reboot_ns = max(1, seconds(REBOOT_S if reboot_s is None else reboot_s))
-    crashes = sum(hazard.mean_crashes(reboot_ns) for hazard in hazards.values())
-    exposed_s = sum(float(hazard.times_s[-1] - hazard.times_s[0]) for hazard in hazards.values())
+    crashes = sum_in_order(hazard.mean_crashes(reboot_ns) for hazard in hazards.values())
+    exposed_s = sum_in_order(float(hazard.times_s[-1] - hazard.times_s[0]) for hazard in hazards.values())
     require_resources(scenario, [crash_need(scenario, number, crashes, exposed_s, to_run)])
     # Each victim has its own random stream.
     return [

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
+from quorbit.consensus.float_sums import sum_in_order
+
 ASSUMED_FREE_BYTES: Final = 8e9
 """Free memory to assume if the operating system does not report it."""
 
@@ -43,7 +45,7 @@ def _free_in_cgroups(root: Path) -> Iterator[float]:
             if limit := _read_system_number(folder / files.limit):
                 # The page cache counts as used, but can be reclaimed.
                 names = (f"\n{files.statistics_prefix}{name}" for name in ("inactive_file", "active_file"))
-                of_files = sum(_read_system_number(folder / "memory.stat", name) for name in names)
+                of_files = sum_in_order(_read_system_number(folder / "memory.stat", name) for name in names)
                 yield max(1, limit - _read_system_number(folder / files.used) + of_files)
 
 

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.replica import AllToAll, Checkpoints, Lockstep, ProtocolFacts, TwoPaths
@@ -165,7 +166,7 @@ def exceeded_limits(needs: Iterable[Need], free: float) -> Iterator[Mistake]:
     """
     needs = list(needs)
     large = [need for need in needs if need.memory_bytes > free]
-    total_bytes, with_rest = sum(need.memory_bytes for need in needs), ""
+    total_bytes, with_rest = sum_in_order(need.memory_bytes for need in needs), ""
     if not large and total_bytes > free:
         large = [max(needs, key=lambda need: need.memory_bytes)]
         with_rest = f" the whole scenario {_format_gigabytes(total_bytes)},"
@@ -368,7 +369,8 @@ def _batch_needs(scenario: Scenario, replicas: int) -> Iterator[Need]:
     workload, batches = scenario.workload, scenario.workload.batches
     if batches is None:
         return
-    rate = (workload.transactions_per_s or 0.0) + sum(each.transactions_per_s or 0.0 for each in scenario.client)
+    of_clients = sum_in_order(each.transactions_per_s or 0.0 for each in scenario.client)
+    rate = (workload.transactions_per_s or 0.0) + of_clients
     per_s = {
         "max_delay_ms": replicas * 1e3 / batches.max_delay_ms,
         "max_bytes": rate * workload.transaction_bytes / batches.max_bytes,

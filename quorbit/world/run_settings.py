@@ -12,6 +12,7 @@ import msgspec
 
 from quorbit.consensus.byzantine import BEHAVIOURS, TIMEOUTS_PER_VIEW, Adversary, Schedule
 from quorbit.consensus.epochs.participant import SyncRules
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.pacemaker import epoch_ns
@@ -187,7 +188,7 @@ def slowest_bits_per_s(scenario: Scenario) -> float:
 def retry_ns_of(scenario: Scenario, protocol: type[Replica]) -> int:
     """Return the time within which a host hears of a new final block, if the chain is healthy."""
     delta_ns = milliseconds(scenario.consensus.delta_ms)
-    interval_s = sum(scenario_pace(scenario, protocol).waits_s.values())
+    interval_s = sum_in_order(scenario_pace(scenario, protocol).waits_s.values())
     # A healthy chain grows at least once per block interval and view timeout, and a proof takes 2 Δ to arrive.
     return seconds(interval_s) + view_ns_of(scenario, protocol.facts) + 2 * delta_ns
 

@@ -10,6 +10,7 @@ from itertools import accumulate
 from math import ceil, lcm
 from typing import Final
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.replica import ProtocolFacts
 from quorbit.consensus.types import Committee, Planes, representative_weights
 
@@ -52,7 +53,7 @@ def _integer_votes(weights: tuple[float, ...]) -> tuple[tuple[int, ...], Fractio
 
 def format_stake(votes: int, committee: Committee) -> str:
     """Format a number of `votes` as the stake that it represents, in the unit in which the scenario gives stakes."""
-    scale = 1.0 if committee.stakes is None else sum(committee.weights) / committee.total
+    scale = 1.0 if committee.stakes is None else sum_in_order(committee.weights) / committee.total
     return f"{votes * scale:,.15g}"
 
 

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping
 from math import log
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, uses_satellites
 from quorbit.scenario.cities import GATEWAYS, cities
@@ -43,9 +44,11 @@ def stakes(scenario: Scenario) -> Assumption | None:
     at = max(staking, key=staking.__getitem__)
     count, weights, key = staking[at], scenario.committee[at].weights, f"committee.{at}.weight"
     if len(set(weights)) > 1:
-        equal = Alternative("equal stakes", [f"{key}={sum(weights) / count:.6g}"], "Only the largest stakes are known.")
+        equal = Alternative(
+            "equal stakes", [f"{key}={sum_in_order(weights) / count:.6g}"], "Only the largest stakes are known."
+        )
         return Assumption("The hosts have unequal stakes.", "committee.weight", [equal])
-    first = weights[0] * count / sum(1 / rank for rank in range(1, count + 1))
+    first = weights[0] * count / sum_in_order(1 / rank for rank in range(1, count + 1))
     setting = f"{key}=[{', '.join(f'{first / rank:.2g}' for rank in range(1, count + 1))}]"
     unequal = Alternative("unequal stakes", [setting], "The nth host has 1/n of the first one's stake (Zipf's law).")
     return Assumption("The hosts of a table have equal stakes.", "committee.weight", [unequal])

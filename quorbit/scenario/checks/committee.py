@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
@@ -137,7 +138,9 @@ def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Itera
     if 0 in block.weights and facts_of(protocol) is not None and not is_lottery(protocol):
         text = f"must be more than 0 under {protocol}: only a miner can just relay; others are a [[follower]]"
         remedy = ""
-        if isinstance(block.weight, float) and (total := sum(sum(each.weights) for each in places.draft.committee)):
+        if isinstance(block.weight, float) and (
+            total := sum_in_order(sum_in_order(each.weights) for each in places.draft.committee)
+        ):
             key = f"committee.{block.name or path[1]}.weight"
             remedy = f"to let these vote with a small stake, add --set {key}={total / 10_000:.1g}"
         yield Mistake(path, text, block.weight, remedy)

@@ -4,6 +4,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from quorbit.consensus.float_sums import sum_in_order
+
 _PART: Final = r"\d+(?:[.,]\d+)?"
 _SECONDS: Final = rf"(?:({_PART}) ?(?:[\"”″]|''|’’|′′)? ?)?"
 _MINUTES: Final = rf"(?:({_PART}) ?['’′´]? ?{_SECONDS})?"
@@ -42,4 +44,4 @@ def parse_degrees(cell: str, signs: Mapping[str, int]) -> float | None:
     values = [float(part.replace(",", ".")) for part in parts]
     if not all(map(str.isdecimal, parts[:-1])) or any(value >= 60 for value in values[1:]):
         return None
-    return signs[found[1] or found[5]] * sum(value / 60**power for power, value in enumerate(values))
+    return signs[found[1] or found[5]] * sum_in_order(value / 60**power for power, value in enumerate(values))

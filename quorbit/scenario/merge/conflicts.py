@@ -12,6 +12,7 @@ from typing import Any, Final
 import numpy as np
 from pydantic import TypeAdapter, ValidationError
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.example_menu import Example
 from quorbit.network.spreading import DISSEMINATIONS
 from quorbit.node.protocol_registry import BUILT_IN, protocol_names
@@ -158,7 +159,7 @@ def _fit_weights(layers: Layers, path: KeyPath) -> None:
         return
     cumulative = np.interp(np.linspace(0, len(weights), count + 1), range(len(weights) + 1), np.cumsum([0, *weights]))
     table["weight"] = [float(f"{weight:.4g}") for weight in np.diff(cumulative)]
-    largest = max(table["weight"]) / sum(weights)
+    largest = max(table["weight"]) / sum_in_order(weights)
     layers.warnings.append(
         f"the {len(weights)} inherited values of {key_text((*path, 'weight'))} are spread over {count:,} replicas, of"
         f" which the largest has {100 * largest:.3g} % of their stake; for equal stakes, give one number"

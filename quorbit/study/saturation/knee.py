@@ -13,6 +13,7 @@ from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias, TypeVar
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario import Scenario
 from quorbit.scenario.base import Table
 from quorbit.study.row import Row
@@ -75,7 +76,8 @@ def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scen
 
 
 def offered_rate(scenario: Scenario) -> float:
-    return scenario.workload.transactions_per_s or sum(each.transactions_per_s or 0.0 for each in scenario.client)
+    of_clients = sum_in_order(each.transactions_per_s or 0.0 for each in scenario.client)
+    return scenario.workload.transactions_per_s or of_clients
 
 
 def search_knee(scenario: Scenario) -> Search[Knee]:

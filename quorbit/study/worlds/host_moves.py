@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from quorbit.consensus.float_sums import sum_in_order
 from quorbit.node.random_streams import python_random
 from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.cities import GATEWAYS, find_city
@@ -59,7 +60,7 @@ def move_hosts(scenario: Scenario, share: float | None) -> Scenario:
 def draw_movers(scenario: Scenario, share: float) -> set[int]:
     """Draw the replicas that move. They have about `share` of the stake, and some stake always stays."""
     stakes = {seat.replica: seat.host.weight for seat in seats_of(scenario) if seat.host.weight}
-    wanted, rng = share * sum(stakes.values()), python_random(scenario.seed, "moved hosts")
+    wanted, rng = share * sum_in_order(stakes.values()), python_random(scenario.seed, "moved hosts")
     if share == 1 or len(stakes) == 1:
         return set(stakes)
     draws = []
