@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import cache
 from typing import Annotated, Any, Final, NamedTuple, TypeAlias, get_args, get_origin
 
 import msgspec
@@ -89,8 +90,9 @@ def without_role(hint: Any) -> Any:
     return Annotated[(kind, *others)] if others else kind
 
 
-def list_parameters(parameters: type[msgspec.Struct]) -> list[Parameter]:
-    return [
+@cache
+def list_parameters(parameters: type[msgspec.Struct]) -> tuple[Parameter, ...]:
+    return tuple(
         Parameter(
             field.name,
             without_role(field.type),
@@ -99,4 +101,4 @@ def list_parameters(parameters: type[msgspec.Struct]) -> list[Parameter]:
             needs_among(get_args(field.type)),
         )
         for field in msgspec.structs.fields(parameters)
-    ]
+    )

@@ -5,6 +5,7 @@ This module uses only the standard library, so that listing and tab completion d
 
 import tomllib
 from collections.abc import Iterator, Mapping
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache, cached_property
 from os.path import normpath
@@ -24,6 +25,7 @@ _MIXED = (CLAIMS, PAPERS)
 """Folders that contain both scenarios and studies."""
 _DATA = "data"
 """Name of the folders that hold the examples' data files."""
+_parse = cache(tomllib.loads)
 
 
 @dataclass(frozen=True)
@@ -38,8 +40,8 @@ class Example:
 
     @cached_property
     def tables(self) -> dict[str, object]:
-        """The content of the file."""
-        return tomllib.loads(self.file.read_text(encoding="utf-8"))
+        """The content of the file, as a copy that the caller may change."""
+        return deepcopy(_parse(self.file.read_text(encoding="utf-8")))
 
     def text(self, key: str) -> str:
         """Return the value of a top-level text key, such as `question`, on one line."""

@@ -4,7 +4,7 @@ A preset is an example that has a `[real_chain]` table. So a new one needs only 
 """
 
 from collections.abc import Mapping
-from copy import deepcopy
+from functools import cache
 from typing import Annotated, Any, Final
 
 from quorbit.consensus.key_roles import Refines
@@ -72,8 +72,13 @@ class RealChain(Table):
 
 def preset_name_of(real_name: object) -> str | None:
     """Return the preset, such as "cosmos_hub", whose `real_chain.name` is `real_name`."""
-    presets: dict[str, Any] = {name: Example(name).tables for name in chain_names() if real_name}
-    return next((name for name, tables in presets.items() if tables["real_chain"]["name"] == real_name), None)
+    return _presets_by_real_name().get(real_name) if isinstance(real_name, str) else None
+
+
+@cache
+def _presets_by_real_name() -> dict[str, str]:
+    presets: dict[str, Any] = {name: Example(name).tables for name in chain_names()}
+    return {tables["real_chain"]["name"]: name for name, tables in presets.items()}
 
 
 def advice_on_name(name: str) -> str:
@@ -113,7 +118,7 @@ def expand_chain(tables: dict[str, Any], name: object, lines: Mapping[KeyPath, i
     if name not in chain_names() or not (isinstance(written, list) and all(isinstance(each, dict) for each in written)):
         tables["chain"] = name  # validation reports an unknown name or malformed tables
         return dict(lines)
-    preset: dict[str, Any] = deepcopy(Example(str(name)).tables)
+    preset: dict[str, Any] = Example(str(name)).tables
     tables.pop("chain", None)
     committees = preset.pop("committee")
     unchanged = {table["name"]: index for index, table in enumerate(committees)}
