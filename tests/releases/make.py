@@ -22,10 +22,11 @@ from public_surface import listing, promises, surface
 
 RELEASES = Path(__file__).parent
 STORED = {
-    "run_with_dishes": "run scenarios/dishes_tendermint.toml",
-    "run_of_gasper": "run scenarios/tables_gasper.toml",
-    "run_of_preset": "run small_cardano.toml",
+    "run_with_uplinks": "run scenarios/uplinks_tendermint.toml",
+    "stepped_run": "run scenarios/cities_jolteon.toml --bus mqtt",
+    "run_of_preset": "run small_ethereum.toml",
     "study": "sweep study.toml --workers 1",
+    "worlds": "sweep worlds.toml --workers 1",
 }
 """Commands whose folders are kept, by name: the kinds of stored data that the newest release added or changed."""
 

@@ -237,6 +237,8 @@ def test_commands_take_a_stored_study(study, as_user, play):
     sweep, heading = "quorbit sweep study.toml --workers 1", "finality, ms"
     if study.parent.name == "sensitivity":
         sweep, heading = "quorbit sweep sensitivity.toml --workers 1", "Relative to as written"
+    elif study.parent.name == "worlds":
+        sweep, heading = "quorbit sweep worlds.toml --workers 1", "Starlink as flown"
     check(f"{sweep} --out anew", [("exit", "0"), ("out", heading)], play)
     assert {*parquet.read_schema(f"{folder}/runs.parquet").names} <= {*parquet.read_schema("anew/runs.parquet").names}
     check(f"{sweep} --out {folder}", [("exit", "0"), ("out", heading)], play)
