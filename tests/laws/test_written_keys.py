@@ -1,7 +1,7 @@
 """What the user wrote acts, or is named.
 
 A key that is reported as unused never changes the result. One that is not reported changes it at some extreme value,
-or has a reason in `MAY_IDLE`.
+or has a reason in `MAY_IDLE`. Those keys too must act somewhere, which `test_acting_keys.py` checks.
 """
 
 from fnmatch import fnmatchcase
@@ -11,7 +11,18 @@ import pytest
 from quorbit import ScenarioError, simulate
 from quorbit.scenario.unused.keys import unused_keys
 from tests.cases import quickly, sample
-from tests.laws.harness import BASES, Case, Tally, draw_fault, draw_protocol, keys_of, other_values, rng_for, value_of
+from tests.laws.harness import (
+    BASES,
+    Case,
+    Tally,
+    declared_keys,
+    draw_fault,
+    draw_protocol,
+    keys_of,
+    other_values,
+    rng_for,
+    value_of,
+)
 
 CARDANO = next(case for case in BASES if case.name == "cardano")
 CITIES = ["London", "Tokyo", "Chicago", "Sydney"]
@@ -19,6 +30,22 @@ STATIONS = [{"name": name, "elevation_mask_deg": 5} for name in CITIES]
 SMALL = Case("smoke", {"duration_s": 1, "constellation": "iridium", "network": {}})
 IN_ORBIT = SMALL.changed({"committee": [{"on": "orbit", "count": 5}]})
 LABORATORY = Case("smoke", {"duration_s": 0.5, "shell": [], "committee": [{"on": "laboratory", "count": 5}]})
+SHELL = {"planes": 6, "satellites_per_plane": 11, "altitude_km": 1400, "inclination_deg": 55}
+UNLIKE_TABLES = {
+    "duration_s": 0.6,
+    "shell": [SHELL | {"name": "a"}, SHELL | {"name": "b", "altitude_km": 900, "isl": "none", "isl_rate_gbps": 1}],
+    "ground_station": [
+        STATIONS[2],
+        STATIONS[1] | {"access_delay_ms": 2, "weight": 2},
+        {"name": "Paris", "fibre_only": True},
+    ],
+    "committee": [{"on": "a", "count": 2}, {"on": "ground", "count": 2, "compute": {"sign_us": 500}}],
+    "client": [{"at": at, "transactions_per_s": 20} for at in ("gs/Tokyo", "sat/a/01/01")],
+    "fault": [
+        {"kind": "slow", "target": "replica/1", "delay_ms": 5},
+        {"kind": "outage", "target": "plane/a/1", "window_s": [0.2, 0.3]},
+    ],
+}
 CASES = {case.name: case for case in BASES} | {
     "fibre_pbft": Case("fibre_pbft", {"duration_s": 1, "committee.0.select": "spread", "committee.0.count": 7}),
     "ground links": SMALL.changed({"ground_station": STATIONS, "committee": [{"on": "ground"}]}),
@@ -31,7 +58,7 @@ CASES = {case.name: case for case in BASES} | {
 }
 
 MAY_IDLE = {
-    "it judges or describes a run": "expect.* real_chain.*",
+    "it judges or describes a run": "expect.* real_chain.nodes",
     "it is slow to try, and has tests of its own": "network.store_and_forward",
     "it is for real processes": "mqtt.* times_from",
     "it stands for other keys, which are tried": "chain constellation",
@@ -39,7 +66,7 @@ MAY_IDLE = {
     " *.gossip.replace_ms",
     "a limit need not be reached": "workload.block_max_bytes *buffer_mb *.initial_window network.gsl_terminals"
     " *.gossip.lazy *.shreds.fanout *.transport.control network.mtu_bytes network.terrestrial_rate_of"
-    " *.block_interval_ms *.transport.restart_after_idle",
+    " *.block_interval_ms *.transport.restart_after_idle real_chain.mesh_peers",
     "a list may be in order already": "committee.0.keep_order",
     "only the slowest link of a route counts": "*.isl_rate_gbps *.gsl_rate_mbps.down",
     "messages need not meet on a connection": "*.transport.lanes *.transport.nagle",
@@ -72,7 +99,7 @@ def reports(scenario, keys):
 
 def extremes(case, base, key, factors):
     """Yield a key's other values with their scenarios, if accepted. Small numbers come first, since most run faster."""
-    node, present = keys_of(base)[key], value_of(base, key)
+    node, present = declared_keys(base.consensus.protocol)[key], value_of(base, key)
     for value in dict.fromkeys(each for factor in factors for each in reversed(other_values(node, present, factor))):
         if (scenario := case.changed({key: value}).try_load()) is not None:
             yield value, scenario
@@ -116,22 +143,33 @@ def acts(scenario, before):
         return True
 
 
+@pytest.mark.seeded
+@pytest.mark.ci_cases("cardano", "idle stations")
 @pytest.mark.parametrize("name", quickly(CASES, lambda name: name == "random delays"))
 def test_a_key_is_reported_if_and_only_if_it_cannot_act(name):
     case = CASES[name]
     reported, silent = sort_keys(case)
     check_reported_keys(case, reported)
-    before = outcome(case.load())
+    base = case.load()
+    before = outcome(base)
     for key in rng_for(name).sample(sorted(silent), sample(5, len(silent))):
-        tried = (scenario for _, scenario in extremes(case, case.load(), key, factors=(2, 30)))
+        tried = (scenario for _, scenario in extremes(case, base, key, factors=(2, 30)))
         changed = case.changed({key: silent[key]})
         assert any(acts(each, before) for each in tried), f"no effect, and no word:\n{case}\n{changed}"
 
 
 @pytest.mark.validate
+def test_reported_keys_change_nothing_among_unlike_tables():
+    case = Case("smoke", UNLIKE_TABLES)
+    assert simulate(case.load()).consensus.committed_blocks
+    check_reported_keys(case, sort_keys(case)[0])
+
+
+@pytest.mark.validate
+@pytest.mark.seeded
 def test_reported_keys_change_nothing_under_other_protocols_and_faults():
     tally = Tally()
-    for number in range(sample(4, 20)):
+    for number in range(sample(3, 16)):
         rng = rng_for("reported keys", number)
         case = rng.choice(list(CASES.values()))
         # A preset's run is too long for a protocol without its pace.

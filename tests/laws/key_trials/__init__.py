@@ -1,0 +1,1 @@
+"""For each key, a small scenario in which it acts. `tests/laws/test_acting_keys.py` runs them."""
