@@ -6,7 +6,6 @@ those with the release first: what does not work there is no promise.
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 import shutil
@@ -16,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from built_in_studies import all_identifiers
-from outcomes import outcomes
+from outcomes import outcomes, write_by_line
 from played_commands import check, check_program, parts_of
 from public_surface import listing, promises, surface
 
@@ -43,12 +42,6 @@ def make(folder):
     found = {file.stem: outcomes(file) for file in sorted((folder / "scenarios").glob("*.toml"))}
     write_by_line(folder / "outcomes.json", found)
     write_by_line(folder / "studies.json", all_identifiers())
-
-
-def write_by_line(file, found):
-    """Write a JSON object with one line for each key."""
-    lines = (f"{json.dumps(name)}: {json.dumps(value)}" for name, value in found.items())
-    file.write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
 
 
 def read(file):

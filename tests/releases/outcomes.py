@@ -6,6 +6,8 @@ what is drawn keeps its distribution, and is stored as a list with a value for e
 
 from __future__ import annotations
 
+import json
+
 from quorbit import load_scenario, simulate
 
 SEEDS = range(1, 13)
@@ -48,3 +50,9 @@ def outcomes(file, seeds=SEEDS):
     runs = [outcome(file, seed) for seed in seeds]
     columns = {key: [run[key] for run in runs] for key in NUMBERS}
     return {key: values[0] if values.count(values[0]) == len(values) else values for key, values in columns.items()}
+
+
+def write_by_line(file, found):
+    """Write a JSON object with one line for each key."""
+    lines = (f"{json.dumps(name)}: {json.dumps(value)}" for name, value in found.items())
+    file.write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")

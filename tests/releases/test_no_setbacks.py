@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks.trees import ROOT, WORKING, check_out, last_release
-from tests.cases import SEED, sample
+from tests.cases import SEED, sized
 from tests.releases.honest_scenarios import draw
 
 INTENDED = {}
@@ -66,7 +66,7 @@ def setbacks(earlier, later, scenarios, folder):
 def test_no_honest_scenario_is_set_back(release, tmp_path):
     unreleased = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8").split("\n## ")[1]
     assert all(phrase in unreleased for phrase in INTENDED)
-    scenarios = [draw(SEED, number) for number in range(sample(30, 200))]
+    scenarios = [draw(SEED, number) for number in range(sized(16, 200))]
     found, compared = setbacks(release(), WORKING, scenarios, tmp_path)
     assert compared > len(scenarios) / 2
     assert [each for each in found if not any(affects(each[0]) for affects in INTENDED.values())] == []

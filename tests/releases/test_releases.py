@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 from functools import cache
 from pathlib import Path
@@ -11,14 +12,17 @@ import pytest
 from pyarrow import parquet
 from scipy.stats import mannwhitneyu
 
-from quorbit import Result, load_scenario, simulate
-from tests.cases import sample
+from quorbit import Result, load_scenario, load_study, simulate
+from tests.cases import sized
 from tests.releases.built_in_studies import identifiers
 from tests.releases.forked_commands import command_server
-from tests.releases.outcomes import SEEDS, outcome
+from tests.releases.outcomes import SEEDS, outcome, write_by_line
 from tests.releases.played_commands import check, check_program, parts_of
 
 RELEASES = Path(__file__).parent
+OLDEST, NEWEST = "c8e8b30", "d7510b1"
+PINS = RELEASES / "first_seeds.json"
+"""Today's numbers with the first seed, for the scenarios in which they differ from the release's."""
 
 
 def cases(pattern, quick=""):
@@ -55,11 +59,25 @@ def before(scenario):
     return json.loads((scenario.parents[1] / "outcomes.json").read_text(encoding="utf-8"))[scenario.stem]
 
 
+@cache
+def first_run(scenario):
+    return outcome(scenario, SEEDS[0])
+
+
+def read_pins():
+    return json.loads(PINS.read_text(encoding="utf-8"))
+
+
+def write_pin(name, moved):
+    pins = read_pins() | {name: moved}
+    write_by_line(PINS, {name: numbers for name, numbers in sorted(pins.items()) if numbers})
+
+
 @pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("scenario", cases("scenarios/*.toml", quick="_pbft"))
 def test_a_scenario_comes_to_what_it_came_to(scenario):
     """One run: what was drawn may lie as far beyond the earlier values as these are apart, and 2 % or 2 further."""
-    now = outcome(scenario, SEEDS[0])
+    now = first_run(scenario)
     for key, found in before(scenario).items():
         if now[key] is None or found is None:
             assert now[key] is found or None in found, f"{key}: {now[key]} after {found}"
@@ -76,18 +94,21 @@ def test_a_scenario_comes_to_what_it_came_to(scenario):
 def test_what_is_drawn_keeps_its_distribution(scenario):
     """A rank test of as many runs as the release made; one number in 100,000 fails it by chance.
 
-    In CI two runs are enough if they repeat the release's numbers exactly.
+    In CI the first run is enough if it repeats the release's numbers exactly, or those pinned after a passed rank test.
     """
     drawn = {key: found for key, found in before(scenario).items() if isinstance(found, list)}
-    runs = [outcome(scenario, seed) for seed in SEEDS[: sample(2, len(SEEDS))]]
-    if all([run[key] for run in runs] == found[: len(runs)] for key, found in drawn.items()):
+    name, first = f"{scenario.parents[1].name}/{scenario.stem}", first_run(scenario)
+    moved = {key: first[key] for key, found in drawn.items() if first[key] != found[0]}
+    if sized(in_ci=moved == read_pins().get(name, {}), full=False):
         return
-    runs += [outcome(scenario, seed) for seed in SEEDS[len(runs) :]]
+    runs = [first, *(outcome(scenario, seed) for seed in SEEDS[1:])]
     for key, found in drawn.items():
         now = [run[key] for run in runs]
         assert now.count(None) - found.count(None) in range(-6, 7), key
         then, now = ([value for value in values if value is not None] for values in (found, now))
         assert not then or not now or mannwhitneyu(then, now).pvalue > 1e-5, f"{key}: {now} after {then}"
+    if os.environ.get("QUORBIT_REWRITE"):
+        write_pin(name, moved)
 
 
 # -- built-in studies -------------------------------------------------------------------------------------------------
@@ -99,7 +120,7 @@ def built_in_studies():
     """A parameter for each built-in study of each release."""
     for file in sorted(RELEASES.glob("*/studies.json")):
         for name, promised in json.loads(file.read_text(encoding="utf-8")).items():
-            marks = () if name == "who_leads" else pytest.mark.validate
+            marks = () if name == "who_leads" and file.parent.name in ("ae17e35", NEWEST) else pytest.mark.validate
             yield pytest.param(name, promised, id=f"{file.parent.name}-{name}", marks=marks)
 
 
@@ -121,6 +142,7 @@ def parts():
 
 
 @pytest.mark.validate
+@pytest.mark.ci_cases(f"{OLDEST}-what_fails", "ae17e35-a_run_and_*", f"{NEWEST}-a_running_chain*")
 @pytest.mark.parametrize(("release", "steps"), [*parts()])
 def test_commands_do_what_they_did(release, steps, as_user, play):
     as_user(release)
@@ -129,6 +151,7 @@ def test_commands_do_what_they_did(release, steps, as_user, play):
 
 
 @pytest.mark.validate
+@pytest.mark.ci_cases("*-modules_of_before", "*-derived_protocols", "*-hooks", f"{NEWEST}-*")
 @pytest.mark.parametrize("program", cases("programs/*.py"))
 def test_a_program_runs(program, as_user):
     as_user(program.parents[1])
@@ -136,6 +159,7 @@ def test_a_program_runs(program, as_user):
 
 
 @pytest.mark.validate
+@pytest.mark.ci_cases(f"{OLDEST}-*")
 @pytest.mark.parametrize("starter", cases("started"))
 def test_what_init_wrote_passes_its_own_test(starter, as_user):
     as_user(starter.parent)
@@ -193,6 +217,15 @@ def assert_holds(now, stored, way):
         assert now == stored, way
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("study", cases("stored/*/study.json"))
+def test_a_stored_study_opens_with_its_runs_and_variants(study):
+    opened = load_study(study.parent)
+    assert len(opened.runs) == len(parquet.read_table(study.with_name("runs.parquet"))) > 0
+    stored = json.loads(study.read_text(encoding="utf-8"))
+    assert len(opened.table()["variant"].unique()) == len(stored["variants"])
+
+
 REPEAT = """
 import sys
 from quorbit import Result, simulate
@@ -205,6 +238,7 @@ assert again.ok and again.consensus.committed_blocks == stored.consensus.committ
 
 
 @pytest.mark.validate
+@pytest.mark.ci_cases("*-run_of_own_protocol-*")
 @pytest.mark.parametrize("protocol", cases("stored/*/protocol"))
 def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_user):
     if any(protocol.rglob("*.js")):
@@ -215,6 +249,7 @@ def test_a_stored_run_is_repeated_with_the_protocol_that_it_keeps(protocol, as_u
 
 
 @pytest.mark.validate
+@pytest.mark.ci_cases(f"{OLDEST}-stored-run-*", f"{NEWEST}-stored-stepped_run-*")
 @pytest.mark.parametrize("run", cases("stored/*/result.json"))
 def test_commands_take_a_stored_run(run, as_user, play):
     as_user(run.parents[2])
@@ -228,6 +263,7 @@ def test_commands_take_a_stored_run(run, as_user, play):
 
 
 @pytest.mark.validate
+@pytest.mark.ci_cases(f"{OLDEST}-*", f"{NEWEST}-stored-study-*")
 @pytest.mark.parametrize("study", cases("stored/*/study.json"))
 def test_commands_take_a_stored_study(study, as_user, play):
     as_user(study.parents[2])
