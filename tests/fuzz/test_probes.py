@@ -2,6 +2,7 @@
 
 import json
 import time
+from ctypes import c_bool
 from itertools import count
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from quorbit.cli import main
 from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.fuzz import campaign as campaigns
-from quorbit.fuzz.cancellation import until_cancelled
+from quorbit.fuzz.cancellation import cancel_on, until_cancelled
 from quorbit.fuzz.steps.probes import GAP, NO_QUORUM, RIVAL, play_probes
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import Adopted, Persist, Tally
@@ -107,3 +108,13 @@ def test_a_failure_does_not_wait_for_long_batches(monkeypatch):
 
     monkeypatch.setattr(campaigns, "_interleave_tasks", tasks)
     assert campaigns.run_campaign("pbft", seed=1, runs=1, processes=2).first_task == 1
+
+
+@pytest.mark.validate
+def test_a_cancelled_batch_starts_no_further_run(monkeypatch):
+    monkeypatch.setattr("quorbit.fuzz.cancellation._flags", [])
+    flag, runs = c_bool(), until_cancelled(range(3))
+    cancel_on(flag)
+    assert next(runs) == 0
+    flag.value = True
+    assert list(runs) == []

@@ -13,11 +13,13 @@ from quorbit.launch import LaunchError
 from quorbit.launch.brokers import BROKERS
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.comparison import NAME
+from quorbit.launch.stepped.processes import NodePool
 from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.node.process.frame_types import LAUNCHER, Refusal, Refused, RetainedRequest
 from quorbit.node.signing import SigningKey
 from quorbit.node.stepped.session import PIECE_BYTES, Session
+from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
 from tests.external.programs import small_scenario
 from tests.launch.hidden_mistakes import living
@@ -175,3 +177,33 @@ def test_a_session_joins_pieces_and_refuses_all_but_its_peers_next_frame():
             node.accept(frame, key.public)
     node.accept(second, key.public)
     assert list(node.inbox) == [message]
+
+
+@pytest.mark.validate
+def test_a_greeting_opens_only_one_session(monkeypatch):
+    open_session, refusals = NodePool._open_session, []
+
+    def open_twice(*arguments):
+        session = open_session(*arguments)
+        with pytest.raises(Refused) as refused:
+            open_session(*arguments)
+        refusals.append(refused.value.reason)
+        return session
+
+    monkeypatch.setattr(NodePool, "_open_session", open_twice)
+    assert main([*STEPPED, "--set", "duration_s=1"]) == 0
+    assert refusals == [Refusal.REPLAYED]
+
+
+@pytest.mark.validate
+def test_different_digests_fail_the_run_although_the_replicas_act_alike(monkeypatch, capsys):
+    salts = [b"one", b"other"]
+
+    def with_own_digest(*arguments, **options):
+        machine = assemble(*arguments, **options)
+        machine.watch.digest.add(salts.pop())
+        return machine
+
+    monkeypatch.setattr("quorbit.launch.stepped.run.assemble", with_own_digest)
+    assert main([*STEPPED, "--set", "duration_s=1"]) == 1
+    assert "the digests differ" in " ".join(capsys.readouterr().out.split())

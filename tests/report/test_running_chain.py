@@ -154,3 +154,19 @@ def test_the_answer_says_if_only_the_first_epoch_is_final():
     early = replace(result, running=replace(result.running, warm_up_s=0.0))
     assert "Only the first epoch" in answer(early).text
     assert "Only the first epoch" not in answer(result).text
+
+
+@pytest.mark.validate
+def test_the_share_in_orbit_is_one_of_stake_and_not_of_hosts():
+    sky = 'committee.1={name="sky",on="orbit",select="random",count=2,weight=12}'
+    result = run("ethereum", "constellation=iridium", 'ground_stations=["London"]', sky, "duration_s=1")
+    assert result.preset_changes[0] == "75 % of the stake in orbit"
+
+
+@pytest.mark.validate
+def test_a_study_does_not_blame_the_shortest_slot_for_what_all_lose(tmp_path):
+    late = ETHEREUM.changed({"consensus.parameters.publish_ms": 1100, "duration_s": 80}).load()
+    vary = {"consensus.parameters.slot_ms": [4000, 4001]}
+    study = run_study(late, vary=vary, repeat=2, workers=1, out=tmp_path)
+    assert min(study.table("consensus.heads.wrong_vote_share")["mean"].to_pylist()) > 0.1
+    assert "wrong head" not in study._findings.verdict

@@ -319,3 +319,11 @@ def test_cold_connections_are_reported_where_blocks_differ_in_size():
         return [each.kind for each in simulate(load_scenario("clients_hotstuff", settings)).caveats]
 
     assert (kinds("false"), kinds("true")) == (["cold_connections"], [])
+
+
+@pytest.mark.validate
+def test_a_partition_is_no_split_while_one_side_has_mined_nothing():
+    settings = {"consensus__parameters__block_interval_s": 1, "committee__0__weight": [1, 1, 1, 1e-6]}
+    result = run("longest_chain", 30, fault("partition", 10, 3), **settings)
+    assert set(result.blocks["proposer"].to_pylist()) == {0, 1, 2}
+    assert result.outcome.kind != "split"

@@ -8,6 +8,7 @@ from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.example_menu import Example, chain_names, example_names
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.load import load_warnings
+from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.study.paces import note_paces
 from quorbit.world.run_settings import scenario_pace
 from tests.cases import quickly
@@ -145,3 +146,32 @@ def test_the_times_of_a_swapped_preset_still_follow_once_it_is_stored(tmp_path, 
     direct = load_scenario("cosmos_hub", [*swap, f"consensus.{change}"])
     again = load_scenario(stored(load_scenario("cosmos_hub", swap), tmp_path), [f"consensus.{change}"])
     assert (again.duration_s, again.consensus) == (direct.duration_s, direct.consensus)
+
+
+@pytest.mark.validate
+def test_a_stored_preset_keeps_its_number_of_blocks_at_another_pace(tmp_path):
+    preset = load_scenario("bitcoin", ["committee.1.count=2"])
+    faster = load_scenario(stored(preset, tmp_path), ["consensus.parameters.block_interval_s=60"])
+    assert faster.duration_s == preset.duration_s / 10
+
+
+@pytest.mark.validate
+def test_a_parameter_on_which_the_tables_differ_is_not_shared():
+    tables = [{"on": "laboratory", "count": 2, "parameters": {"block_interval_ms": ms}} for ms in (200, 500)]
+    consensus = {"protocol": "pbft", "parameters": {"block_interval_ms": 100}}
+    scenario = make_scenario(LABORATORY | {"committee": tables, "consensus": consensus})
+    assert shared_parameters(scenario) == {"block_interval_ms": 100}
+
+
+@pytest.mark.validate
+def test_a_study_does_not_warn_of_a_pace_that_it_varies():
+    key = "consensus.parameters.block_interval_ms"
+    paces_ms = {"pbft": 100, "hotstuff": 200}
+    scenarios = [make_scenario(LABORATORY, set={"consensus.protocol": name, key: ms}) for name, ms in paces_ms.items()]
+    assert note_paces(scenarios)
+    assert not note_paces(scenarios, varied=[key])
+
+
+@pytest.mark.validate
+def test_another_protocol_does_not_shorten_the_run_of_a_preset():
+    assert load_scenario("ethereum", ["consensus.protocol=pbft"]).duration_s == load_scenario("ethereum").duration_s

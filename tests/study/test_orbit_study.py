@@ -155,3 +155,13 @@ def test_ethereums_own_duration_is_not_called_too_short(tmp_path, capsys):
     text = " ".join(capsys.readouterr().out.split())
     assert "steady finality is 15." in text
     assert "too short" not in text
+
+
+@pytest.mark.validate
+def test_hosts_that_stay_keep_their_numbers_and_stakes():
+    cities = ["Lima", "Paris", "Perth", "Tokyo", "London"]
+    select = [f"net/{city}" for city in reversed(cities)]
+    table = {"on": "terrestrial", "select": select, "keep_order": True, "weight": [5, 6, 7, 8, 9]}
+    scenario = make_scenario({"ground_stations": cities, "committee": [table]})
+    world = build_world(move_hosts(scenario, None))
+    assert (list(world.hosts), list(world.weights)) == (select, table["weight"])

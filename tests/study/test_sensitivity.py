@@ -253,3 +253,10 @@ def test_only_a_reversal_allows_for_the_number_of_changes(hotstuff_ms, outcome):
 
     (found,) = made_up(planned("smoke", vary=("consensus.protocol=pbft,hotstuff",)), finality_ms).sensitivity
     assert [each.outcome for each in found.effects if each.change == "random placement"] == [outcome]
+
+
+@pytest.mark.validate
+def test_more_hosts_share_the_stake_that_their_table_had():
+    settings = ("committee.0.count=8", "committee.0.weight=3")
+    (table,) = planned("cardano", *settings).sweep.variants["more hosts"].committee
+    assert (table.count, table.weight) == (12, 2)

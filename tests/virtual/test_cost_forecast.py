@@ -20,6 +20,7 @@ from quorbit.study.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
 from quorbit.virtual.cost_advice import short_runs
 from quorbit.virtual.cost_meter import CostMeter, Deferred, Memory
+from quorbit.virtual.cost_profile import ROUTES, CostProfile
 from quorbit.world.free_memory import free_bytes
 
 GB = 1e9
@@ -259,3 +260,11 @@ def test_a_study_says_its_cost_before_its_first_run_ends():
         forecast.update(passed_s, 1, {"big": 10, "small": 9}, costs)
     (line,) = stream.getvalue().splitlines()
     assert line.startswith('19 more runs, about 10 h; a run of "big" takes about 2 h and 30 GB, but will be stopped')
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("routes_s", "named"), [(3, None), (4, (ROUTES, 0.4))])
+def test_a_cause_is_named_only_if_it_takes_a_third_of_the_time(routes_s, named):
+    profile = CostProfile()
+    profile._spent_s.update({ROUTES: routes_s, None: 10 - routes_s})
+    assert profile.costliest() == named
