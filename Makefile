@@ -6,7 +6,6 @@ BIN := .venv/bin
 
 .PHONY: demo test quick evidence tolerant validate specification mutants lint lowest docs benchmarks pictures studies clean
 .DEFAULT_GOAL := demo
-SEED_OF_NOW := $(shell date +%s)
 
 demo: .venv/ready
 	$(BIN)/quorbit demo
@@ -27,38 +26,34 @@ test: quick
 quick: .venv/ready
 	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "not realtime and not validate"
 
-# Every test that is too slow for `make test`, and the long statistical evidence. `make evidence` is the part that does not
-# depend on real time.
-# Fuzzing draws other scenarios each time, FUZZ_RUNS for each protocol; `make validate FUZZ_SEED=N` repeats them.
-# Below 100, as in CI, the other long tests draw fewer cases too. No test is left out.
-# Expensive properties (`drawn`) get many examples here, and a few in `make test`: see tests/cases.py.
-evidence validate: export FUZZ_SEED ?= $(SEED_OF_NOW)
-evidence validate: export FUZZ_RUNS ?= 300
-evidence validate: export QUORBIT_EXAMPLES = all
+# The slow tests that CI runs, apart from those in real time. With FUZZ_RUNS below 100, they draw fewer cases: see
+# tests/cases.py. FUZZ_SEED=N draws others.
+evidence: export FUZZ_RUNS ?= 20
+evidence: export QUORBIT_EXAMPLES = all
 evidence: .venv/ready
-	@echo "fuzzing with FUZZ_SEED=$(FUZZ_SEED)"
-	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "(validate or drawn) and not realtime"
+	$(BIN)/python -m pytest -n 2 --dist worksteal --cpu-report -m "(validate or drawn) and not full and not realtime"
 
 # The long tests in real time that also hold on a busy machine; CI runs them.
 tolerant: .venv/ready
 	$(BIN)/python $(IN_REAL_TIME) -m "validate and tolerant"
 
-validate: evidence specification
-	$(BIN)/python $(IN_REAL_TIME) -m "validate and realtime"
+# Every slow test at full size, and then new random cases for FRESH_MINUTES=10, from the seed FUZZ_SEED or the time.
+# MINUTES=15 starts no case after that time. The next call continues, also after an interruption.
+validate: .venv/ready build/specification/ready
+	$(BIN)/python -m tests.validate $(MINUTES:%=--minutes %) $(FRESH_MINUTES:%=--fresh-minutes %) $(FUZZ_SEED:%=--seed %)
 
 # Replays the traces of Gasper's fork choice into Ethereum's executable specification; about five CPU-minutes. That pins its
 # dependencies, so it has an environment of its own. The other tests only replay the same traces into Quorbit.
-ORACLE := tests/consensus/gasper_oracle
-specification: build/specification/ready
-	build/specification/bin/python $(ORACLE)/specification.py $(ORACLE)/traces/*.jsonl
+specification: .venv/ready build/specification/ready
+	$(BIN)/python -m pytest -n 2 tests/consensus/test_gasper_specification.py
 
-build/specification/ready: $(ORACLE)/requirements.txt
+build/specification/ready: tests/consensus/gasper_oracle/requirements.txt
 	$(PYTHON) -m venv --clear build/specification
 	build/specification/bin/python -m pip install --quiet --requirement $<
 	touch $@
 
-# Breaks over 250 rules, one after the other, and shows which test notices it. MUTANTS=--sample runs only CI's sample,
-# and MUTANTS=--fuzz also shows what the fuzzer finds.
+# Breaks over 400 rules, one after the other, and shows which of CI's tests notices it. MUTANTS=--sample runs only CI's
+# sample, and MUTANTS=--fuzz also shows what the fuzzer finds.
 mutants: .venv/ready
 	$(BIN)/python -m tests.mutants $(MUTANTS)
 
@@ -111,9 +106,10 @@ RECENT := import sys; sys.exit(sys.version_info < (3, 11))
 pictures: .venv/ready
 	$(BIN)/python -m benchmarks.pictures
 
-# The tables and charts of studies in docs/; about two CPU-hours.
+# The tables and charts of studies in docs/, where their results have changed. STUDIES=--all repeats every study, in
+# about two hours on two cores, and STUDIES="power lasers" looks only at those.
 studies: .venv/ready
-	$(BIN)/python -m benchmarks.studies
+	$(BIN)/python -m benchmarks.studies $(STUDIES)
 
 clean:
 	rm -rf .venv build *.egg-info

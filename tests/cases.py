@@ -15,7 +15,8 @@ from hypothesis import settings
 
 EXAMPLES = "QUORBIT_EXAMPLES"
 """The environment variable with which the slow and the full tier ask for all examples."""
-SEED = int(os.environ.get("FUZZ_SEED", "2026"))
+FIXED_SEED = 2026
+SEED = int(os.environ.get("FUZZ_SEED", FIXED_SEED))
 """The seed of random cases. Mark a test that uses it `seeded`, so that `make validate` repeats it with new seeds."""
 FULL_RUNS = 100
 RUNS = int(os.environ.get("FUZZ_RUNS", FULL_RUNS))

@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["tests.cpu_report", "tests.tiers"]
+pytest_plugins = ["tests.cpu_report", "tests.resumption", "tests.tiers"]
 
 # Both limits are in wall time, so a busy machine would fail tests. Where CI is set, the parent profile is "ci".
 settings.register_profile("quorbit", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("quorbit")
+settings.register_profile("fresh", settings(), derandomize=False)
 
 # Who runs the tests in the background has Ctrl-C ignored, and every process that a test starts would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

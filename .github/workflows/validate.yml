@@ -1,4 +1,4 @@
-# The long evidence with new random cases, and all tests in real time. The log names the seed that repeats a failure.
+# All slow tests at full size, new random cases, and all mutants. The log names the seed that repeats a failure.
 name: Validate
 on:
   schedule:
@@ -10,6 +10,10 @@ jobs:
   validate:
     runs-on: ubuntu-latest
     timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [validate FRESH_MINUTES=120, mutants]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -20,4 +24,4 @@ jobs:
       - name: Allow the user namespaces that the tests of emulate need
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: sudo --preserve-env=PATH .ci/install-programs
-      - run: make validate
+      - run: make ${{ matrix.target }}
