@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime
+from functools import cache
 from pathlib import PurePath
 from typing import Final, get_args
 
@@ -168,13 +169,18 @@ def tables_in(annotation: object) -> Iterator[type[BaseModel]]:
         yield from tables_in(each)
 
 
+@cache
+def _labels_of(table: type[BaseModel]) -> dict[str, Label | None]:
+    return dict(declared_labels(table))
+
+
 def find_label(table: type[BaseModel], key: str) -> Label:
     """Return the display label of a dotted key of `table`, such as `shell.0.planes` or `shell.s1.planes`.
 
     The key may have any form that `--set` accepts. If no label is declared, as for a protocol's parameter, one is
     derived from the key's name.
     """
-    labels = dict(declared_labels(table))
+    labels = _labels_of(table)
     parts = re.sub(r"\[(\w+)\]", r".\1", key).split(".")
     plain = [part for part in parts if not part.isdecimal()] or parts
     without_name = ([*plain[:index], *plain[index + 1 :]] for index in range(1, len(plain) - 1))
