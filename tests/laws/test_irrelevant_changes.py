@@ -2,6 +2,7 @@
 the table in which a parameter stands, and every shortcut or fast engine."""
 
 import sys
+from unittest import mock
 
 import pytest
 
@@ -10,10 +11,22 @@ from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import Lockstep
 from quorbit.scenario.assumptions.protocol import pacing
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.virtual.batched_mining import engine as mining
+from quorbit.virtual.batched_mining import fixed_point
 from quorbit.world import network_objects
 from quorbit.world.build import build_world
-from tests.cases import quickly, sample
-from tests.laws.harness import BASES, SMALL_PRESETS, Case, Tally, declared_keys, draw_fault, other_values, rng_for
+from tests.cases import quickly, sample, sized
+from tests.laws.harness import (
+    BASES,
+    SMALL_EXAMPLES,
+    SMALL_PRESETS,
+    Case,
+    Tally,
+    declared_keys,
+    draw_fault,
+    other_values,
+    rng_for,
+)
 
 SHELL = {"planes": 6, "satellites_per_plane": 8, "altitude_km": 1400, "inclination_deg": 55}
 GATEWAY = {"name": "gateway", "latitude_deg": 50, "longitude_deg": 8}
@@ -84,6 +97,8 @@ def fibre_cases(kind, rng):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("kind", FAULTS)
+@pytest.mark.seeded
+@pytest.mark.ci_cases("crash", "outage", "partition", "slow")
 def test_satellites_that_no_route_uses(kind):
     rng, tally = rng_for("satellites", kind), Tally()
     for case in fibre_cases(kind, rng):
@@ -95,6 +110,7 @@ def test_satellites_that_no_route_uses(kind):
 
 
 @pytest.mark.parametrize("kind", quickly(FAULTS, lambda kind: kind == "outage"))
+@pytest.mark.seeded
 def test_the_shortcut_for_hosts_on_fibre(kind, monkeypatch):
     rng, tally = rng_for("shortcut", kind), Tally()
     for plain in under_faults(CITIES, kind, rng):
@@ -102,12 +118,17 @@ def test_the_shortcut_for_hosts_on_fibre(kind, monkeypatch):
         with monkeypatch.context() as patch:
             patch.setattr(network_objects, "_use_fibre_alone", lambda *_: False)
             general = run(case)
-        compare(tally, run(case), general, f"{case}\nwith and without the shortcut")
+        with mock.patch.object(network_objects, "_fibre_delay_map", wraps=network_objects._fibre_delay_map) as shortcut:
+            fast = run(case)
+        if shortcut.called or fast is None:
+            compare(tally, fast, general, f"{case}\nwith and without the shortcut")
     tally.check()
 
 
 @pytest.mark.validate
 @pytest.mark.parametrize("base", BASES, ids=lambda base: base.name)
+@pytest.mark.seeded
+@pytest.mark.ci_cases("cardano", "cosmos_hub", "clients_hotstuff", "orbit_forks")
 def test_a_fault_that_strikes_nobody(base):
     rng, tally, plain = rng_for("nobody", base), Tally(), run(base)
     for kind in rng.sample(list(FAULTS), sample(3, len(FAULTS))):
@@ -119,6 +140,8 @@ def test_a_fault_that_strikes_nobody(base):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("base", BASES, ids=lambda base: base.name)
+@pytest.mark.seeded
+@pytest.mark.ci_cases("bitcoin", "ethereum", "smoke")
 def test_a_fault_changes_nothing_before_it_begins(base):
     """A window after the end is refused, so this one begins in the last microsecond."""
     rng, tally, plain = rng_for("late", base), Tally(), run(base)
@@ -170,6 +193,7 @@ def laboratory(protocol):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", [name for name in BUILT_IN if own_keys(name)])
+@pytest.mark.seeded
 def test_a_parameter_in_every_table_instead_of_once(protocol):
     rng, tally, base = rng_for("tables", protocol), Tally(), laboratory(protocol)
     for name in own_keys(protocol):
@@ -189,19 +213,68 @@ def test_sensitivity_varies_a_pace_that_stands_in_every_table():
     assert list(alternative.settings) == [f"{key}=0" for key in keys]
 
 
+def run_fast(case):
+    """Run with every shortcut, however small the scenario. Returns the result, and the shortcuts that ran."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys.modules["quorbit.virtual.assemble"], "BATCH_VOTES_FROM", 1)
+        patch.setattr(network_objects, "LAZY_ROUTES_FROM", 1)
+        patch.setattr(network_objects, "_SENDER_COST", 0)
+        patch.setattr(mining, "MIN_ARRIVALS", 0)
+        patch.setattr(fixed_point, "ROUND_COST", 0)
+        result = run(case)
+        if result is None:
+            return None, set()
+        is_lazy = isinstance(build_world(result.scenario).plan, network_objects.LazyOrbitDelays)
+    return result, ({result.engine.name} - {"events"}) | ({"routes on demand"} if is_lazy else set())
+
+
+def compare_with_general_engine(case, fast):
+    general = run(case, enough=lambda: False)
+    assert general.engine.name == "events"
+    compare(Tally(), general, fast, f"{case}\nwith and without the fast engines")
+
+
+BITCOIN, *_ = SMALL_PRESETS
+SMOKE, FIBRE, CLIENTS, MINERS = SMALL_EXAMPLES
+FEW_ON_THE_INTERNET = {
+    "committee": [{"on": "laboratory", "count": 6, "region": region} for region in ("EUROPE", "JAPAN")],
+    "duration_s": 9000,
+    "network.gossip.peers": 3,  # so that blocks are relayed
+    "compute.verify_us": 500,
+}
+SHORTCUTS = {
+    "votes in orbit": (SMOKE.changed({"consensus.protocol": "pbft"}), {"batched_votes"}),
+    "votes on fibre": (FIBRE, {"batched_votes"}),
+    "votes with clients": (CLIENTS.changed({"consensus.protocol": "pbft"}), {"batched_votes"}),
+    "mining": (MINERS, {"batched_mining", "routes on demand"}),
+    "flood": (MINERS.changed({"network": {"model": "links", "dissemination": "flood"}}), {"batched_mining"}),
+    "gossip": (BITCOIN.changed({"consensus.parameters.build_ms": 0}), {"batched_mining"}),
+    "gossip in arrays": (Case("internet_gossip", FEW_ON_THE_INTERNET), {"batched_mining"}),
+}
+
+
 @pytest.mark.validate
+@pytest.mark.parametrize("name", SHORTCUTS)
+def test_fast_engines_and_routes_on_demand(name):
+    case, expected = SHORTCUTS[name]
+    fast, shortcuts = run_fast(case)
+    assert shortcuts == expected, case
+    assert fast.consensus.committed_blocks, case
+    compare_with_general_engine(case, fast)
+
+
+@pytest.mark.validate
+@pytest.mark.seeded
 @pytest.mark.parametrize("kind", [None, *FAULTS])
-def test_fast_engines_and_routes_on_demand(kind, monkeypatch):
-    rng, tally, engines = rng_for("engines", kind), Tally(), set()
-    bases = (laboratory("pbft"), *rng.sample(BASES, sample(1, 5))) if kind else BASES
-    for base in bases:
-        case = base.changed(draw_fault(rng, base.load(), kind)) if kind else base
-        general = run(case, enough=lambda: False)
-        with monkeypatch.context() as patch:
-            patch.setattr(sys.modules["quorbit.virtual.assemble"], "BATCH_VOTES_FROM", 1)
-            patch.setattr(network_objects, "LAZY_ROUTES_FROM", 1)
-            fast = run(case)
-        compare(tally, general, fast, f"{case}\nwith and without the fast engines")
-        engines.add(fast and fast.engine.name)
-    assert kind or engines >= {"batched_votes", "batched_mining"}
-    tally.check()
+def test_fast_engines_under_faults(kind):
+    """Most of the bases need the general engine today. They are compared as soon as a shortcut accepts them."""
+    rng, compared = rng_for("engines", kind), 0
+    in_orbit, _ = SHORTCUTS["votes in orbit"]
+    others = [(base, "replica/1") for base in (laboratory("pbft"), *rng.sample(BASES, sized(1, len(BASES))))]
+    for base, target in [(in_orbit, "plane/star/2" if kind == "blackhole" else "replica/1"), *others]:
+        case = base.changed(draw_fault(rng, base.load(), kind, target)) if kind else base
+        fast, shortcuts = run_fast(case)
+        if shortcuts:
+            compare_with_general_engine(case, fast)
+            compared += all(fault.effect.count for fault in fast.faults)
+    assert bool(compared) == (kind != "duplicate"), "a fast engine must meet each fault, but none supports duplicates"

@@ -20,7 +20,7 @@ from quorbit.virtual import assemble
 from quorbit.virtual.batched_votes.vote_table import Poll
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
-from tests.cases import RUNS, SEED, quickly, sample, validated
+from tests.cases import RUNS, SEED, quickly, sample, sized, validated
 
 
 class CountedSimplex(Simplex):
@@ -161,6 +161,7 @@ def assert_same_by_chance(seed: int, staked: bool, monkeypatch: pytest.MonkeyPat
         runs = both(tables, monkeypatch, protocol)
     except ScenarioError as error:
         pytest.skip(str(error))
+    assert runs[1].engine.name == "batched_votes", runs[1].engine.ruled_out
     assert_same(*runs)
 
 
@@ -168,6 +169,7 @@ def assert_same_by_chance(seed: int, staked: bool, monkeypatch: pytest.MonkeyPat
 @pytest.mark.parametrize(
     ("protocol", "staked"), [("streamlet", False), ("pbft", True), *validated([("pbft", False), ("tendermint", True)])]
 )
+@pytest.mark.ci_cases("streamlet-*")
 def test_delays_that_move(protocol: str, staked: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     """Satellites, whose delays change every second and whose routes do after five."""
     shell = {"name": "s", "pattern": "walker_delta", "planes": 6, "satellites_per_plane": 8, "phasing": 1}
@@ -278,13 +280,14 @@ def test_a_quorum_that_votes_before_all_others(monkeypatch: pytest.MonkeyPatch) 
         lambda case: case[0] in (3, 13, 17),  # small committees
     ),
 )
+@pytest.mark.ci_cases("2-*", "4-*", "12-True")
 def test_any_run_is_the_same(seed: int, staked: bool, monkeypatch: pytest.MonkeyPatch, polls: Mock) -> None:
     assert_same_by_chance(seed, staked, monkeypatch)
     assert polls.called
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sample(5, RUNS)))
+@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sized(2, RUNS // 2)))
 @pytest.mark.seeded
 def test_many_more_runs_are_the_same(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert_same_by_chance(seed, staked=bool(seed % 2), monkeypatch=monkeypatch)

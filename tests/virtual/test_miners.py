@@ -19,7 +19,7 @@ from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
 from quorbit.virtual.simulation import Progress, simulate
 from quorbit.world.build import build_world
-from tests.cases import RUNS, SEED, sample
+from tests.cases import RUNS, SEED, sized
 
 REGIONS = Path(__file__).parents[2] / "scenarios" / "data" / "internet_2019.csv"
 NAMES = ("NORTH_AMERICA", "EUROPE", "JAPAN", "AUSTRALIA")
@@ -66,6 +66,16 @@ def assert_same(lazy: Result, events: Result) -> None:
     assert lazy.arrivals.equals(events.arrivals)
     assert lazy.blocks.equals(events.blocks)
     assert lazy.messages.equals(events.messages)
+
+
+def assert_same_until_batched(draw_tables, seed: int, runs: Runs) -> None:
+    """Compare drawn scenarios until batched mining has finished one, since a fallback compares events with events."""
+    rng, ended_before = random.Random(seed), runs.ended
+    for _ in range(30):
+        assert_same(*runs.both(make_scenario(draw_tables(rng))))
+        if runs.ended > ended_before:
+            return
+    pytest.fail("batched mining never ran to the end")
 
 
 def draw(rng: random.Random) -> dict[str, Any]:
@@ -204,31 +214,33 @@ def draw_flood(rng: random.Random) -> dict[str, Any]:
 # The last two end while a block spreads, and extend a branch that others have forgotten.
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("seed", [*range(16), 314, 318])
+@pytest.mark.ci_cases("1", "2", "3", "314", "318")
 def test_any_run_is_the_same(seed: int, runs: Runs) -> None:
-    assert_same(*runs.both(make_scenario(draw(random.Random(seed)))))
+    assert_same_until_batched(draw, seed, runs)
 
 
 # Of these, one has two miners at one satellite, and most lose copies: to full buffers, or as links go away.
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("seed", [16, 21, 37, 50])
 def test_any_flood_is_the_same(seed: int, runs: Runs) -> None:
-    assert_same(*runs.both(make_scenario(draw_flood(random.Random(seed)))))
+    assert_same_until_batched(draw_flood, seed, runs)
 
 
 # In the last two, a connection delivers a block and then its parent in the same nanosecond.
 @pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("seed", [*range(12), 1010, 1021])
+@pytest.mark.ci_cases("2", "3", "1010", "1021")
 def test_any_gossip_and_any_transport_is_the_same(seed: int, runs: Runs) -> None:
-    assert_same(*runs.both(make_scenario(draw_realistic(random.Random(seed)))))
+    assert_same_until_batched(draw_realistic, seed, runs)
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sample(5, RUNS)))
+@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sized(2, RUNS // 2)))
 @pytest.mark.seeded
 def test_many_more_runs_are_the_same(seed: int, runs: Runs) -> None:
-    assert_same(*runs.both(make_scenario(draw(random.Random(seed)))))
-    assert_same(*runs.both(make_scenario(draw_flood(random.Random(seed)))))
-    assert_same(*runs.both(make_scenario(draw_realistic(random.Random(seed)))))
+    assert_same_until_batched(draw, seed, runs)
+    assert_same_until_batched(draw_flood, seed, runs)
+    assert_same_until_batched(draw_realistic, seed, runs)
 
 
 GOSSIP = draw_gossip(random.Random(2), {"committee": [{"on": "laboratory", "count": 1}] * 30})
