@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from quorbit import load_scenario, simulate
-from tests.cases import sample
+from tests.cases import sized
 
 ROOT = Path(__file__).parent.parent
 PAGES = sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")])
@@ -74,7 +74,7 @@ def test_what_is_left_out_matters_as_much_as_the_page_says() -> None:
     tables = re.findall(r"^<!-- measured:.*?\n(.*?)^<!-- /measured", page, re.DOTALL | re.MULTILINE)
     assert len(tables) == 2
     for head, _, *rows in map(str.splitlines, tables):
-        for row in rows:
+        for row in rows[:: sized(3, 1)]:
             example = re.match(r"\| `(\w+_pbft)", row)
             scenario = load_scenario(example[1] if example else "smoke", settings(head) + settings(row))
             finality = simulate(scenario).consensus.finality_ms
@@ -95,7 +95,7 @@ def test_a_dark_plane_costs_what_the_page_says() -> None:
         r"(PBFT|Tendermint|Alpenglow|Simplex|Jolteon)\b[^.]*?\sfor\s(\d+\.\d) s", page.partition(block)[2]
     )
     assert len(stalls) == 5
-    for name, shown_s in stalls[: sample(2, 5)]:
+    for name, shown_s in sized(stalls[-1:], stalls):
         protocol, leaders = name.lower(), "recent_voters" if name == "Jolteon" else "in_turn"
         changes = {"consensus.protocol": protocol, "consensus.leaders": leaders}
         if protocol != "pbft":

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.cases import sized
+
 NOTEBOOK = Path(__file__).parents[1] / "examples/well_placed_leaders.ipynb"
 
 
@@ -21,6 +23,7 @@ def test_the_notebook_fuzzes_compares_and_attacks_its_variant(tmp_path, monkeypa
                 Path(name).write_text(text, encoding="utf-8")
             elif cell["cell_type"] == "code":
                 exec(compile(source, cell["id"], "exec"), names)
+                names["REPEAT"] = sized(1, names.get("REPEAT"))
     finally:
         sys.modules.pop("central", None)
     fuzzed = names["fuzzed"]

@@ -311,6 +311,7 @@ def test_with_stakes_a_phase_ends_with_the_luckiest_set_that_has_the_votes(
 @pytest.mark.parametrize("protocol", [*ROUNDS, *CHAINS, "streamlet", "mysticeti", "raft"])
 @given(matrices(least=6, most=9).map(closed), st.data())
 @drawn(2, 8)
+@pytest.mark.ci_cases("tendermint", "minimmit", "hotstuff", "streamlet", "raft")
 def test_with_stakes_too_runs_are_at_their_bound(protocol: str, delay_ns: IntArray, data: st.DataObject) -> None:
     """The bound of every block, whose leaders come by stake, to the nanosecond."""
     stakes = data.draw(st.lists(st.integers(1, 5), min_size=len(delay_ns), max_size=len(delay_ns)))
@@ -518,6 +519,7 @@ def brute_two_paths(delay_ns: IntArray, start_ns: int, leader: int, up: Any, com
 )
 @given(matrices())
 @drawn(10, 40)
+@pytest.mark.ci_cases("{}")
 def test_autobahn_is_never_faster_than_its_bound_on_any_matrix(parameters: dict[str, bool], delay_ns: IntArray) -> None:
     """Nobody knows beforehand which leader takes a batch: the bound is that of the best one."""
     result = run_few_blocks("autobahn", delay_ns, consensus={"parameters": parameters})
@@ -886,6 +888,7 @@ def test_a_few_blocks_that_happen_to_be_alike_are_no_mistake() -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", ["minimmit", "tendermint"])
+@pytest.mark.ci_cases("tendermint")
 def test_blocks_that_wait_for_their_parents_are_no_mistake(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where delays vary by more than they are long, with enough draws for the difference to be certain."""
     monkeypatch.setattr("quorbit.bounds.prediction.MAX_SAMPLES", 20_000)

@@ -92,6 +92,7 @@ def test_other_lotteries_and_faults_leave_none(changes, why):
 @pytest.mark.validate
 @pytest.mark.parametrize("miners", [2, 4, 10])
 @pytest.mark.parametrize("intervals", [0.3, 1, 3])
+@pytest.mark.ci_cases("0.3-2", "1-4", "3-10")
 def test_a_prediction_that_is_made_is_right_to_a_sixth(miners, intervals):
     consensus = {"protocol": "longest_chain", "delta_ms": 9000, "parameters": {"confirmations": 30}}
     found = simulate(mining(miners, 2000 * intervals, duration_s=3000, consensus=consensus)).consensus

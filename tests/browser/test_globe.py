@@ -73,6 +73,7 @@ def told(page: Page, of: str) -> str:
 
 
 @pytest.mark.parametrize("name", ["hotstuff", "mining", "fibre", "failed"])
+@pytest.mark.ci_cases("hotstuff")
 def test_it_opens_from_disk_asks_for_nothing_and_anybody_can_use_it(open_page: OpenPage, name: str) -> None:
     opened = globe(open_page, name, color_scheme="dark")
     assert len(opened.requests) == 1
@@ -211,6 +212,7 @@ LIVES = """() => Array.from({ length: view.scene.blocks }, (_, block) => {
 
 
 @pytest.mark.parametrize("name", ["mining", "waits", "failed"])
+@pytest.mark.ci_cases("failed")
 def test_the_axis_holds_what_the_text_says(open_page: OpenPage, name: str) -> None:
     """Of every block: how soon it was final, and round times that stand where they belong and have room."""
     page = globe(open_page, name).page

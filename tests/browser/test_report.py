@@ -49,6 +49,7 @@ def page_of(name: str) -> str:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", RUNS)
+@pytest.mark.ci_cases("hotstuff")
 def test_a_report_opens_from_disk_and_asks_for_nothing(name: str, open_page: OpenPage) -> None:
     opened = open_page(page_of(name))
     opened.page.locator("footer").scroll_into_view_if_needed()
@@ -58,6 +59,7 @@ def test_a_report_opens_from_disk_and_asks_for_nothing(name: str, open_page: Ope
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", RUNS)
+@pytest.mark.ci_cases("failed")
 def test_without_javascript_a_page_has_its_numbers_and_figures(name: str, open_page: OpenPage) -> None:
     result, page = result_of(name), open_page(page_of(name), java_script_enabled=False).page
     checks = page.locator("section", has_text="Checks").last.locator("tr")
@@ -79,6 +81,7 @@ def test_without_javascript_a_page_has_its_numbers_and_figures(name: str, open_p
 @pytest.mark.validate
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 @pytest.mark.parametrize("name", RUNS)
+@pytest.mark.ci_cases("failed-dark")
 def test_nobody_is_kept_out(name: str, scheme: str, open_page: OpenPage) -> None:
     assert open_page(page_of(name), color_scheme=scheme).violations() == []
 
@@ -91,6 +94,7 @@ def test_nothing_is_wider_than_a_phone(open_page: OpenPage) -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("width", [768, 1200])
+@pytest.mark.ci_cases("1200")
 def test_propagation_keeps_its_size_where_there_is_no_finality_beside_it(width: int, open_page: OpenPage) -> None:
     text = report_page(_laboratory(**STUCK), Path("runs/one"))
     page = open_page(text, viewport={"width": width, "height": 800}).page
@@ -111,6 +115,7 @@ def wide_elements(page: Page) -> list[str]:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", RUNS)
+@pytest.mark.ci_cases("hotstuff")
 def test_on_a_phone_what_goes_on_beyond_the_edge_says_so(name: str, open_page: OpenPage) -> None:
     opened = open_page(page_of(name), viewport={"width": 390, "height": 800})
     page = opened.page
@@ -122,6 +127,7 @@ def test_on_a_phone_what_goes_on_beyond_the_edge_says_so(name: str, open_page: O
 
 @pytest.mark.validate
 @pytest.mark.parametrize("width", [390, 768, 1440])
+@pytest.mark.ci_cases("390")
 def test_every_variant_of_a_study_is_on_the_screen(width: int, open_page: OpenPage) -> None:
     """In one chart: the other one is for other screens."""
     page = open_page(

@@ -175,6 +175,7 @@ def test_a_fault_of_another_miner_excuses_nothing():
         {"kind": "partition", "window_s": [190, 330]},
     ],
 )
+@pytest.mark.ci_cases("fault1")
 def test_no_honest_miner_is_blamed_for_the_fault_of_another(fault):
     for seed in range(40):
         changes = returning_miner(seed, crash(3, 50, 200), fault | {"target": "replica/2"})

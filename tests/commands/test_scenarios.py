@@ -115,6 +115,7 @@ def test_the_short_list_says_how_many_more_there_are(capsys):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", sorted({*FIRST} & {*example_names()}))
+@pytest.mark.ci_cases("hijacked_relays", "orbit_*", "smoke")
 def test_the_first_examples_need_no_warning(name):
     result = simulate(load_scenario(name))
     assert (result.ok, result.warnings) == (True, [])

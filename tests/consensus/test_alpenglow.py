@@ -332,6 +332,7 @@ def test_in_a_standstill_everything_is_said_again() -> None:
 @pytest.mark.parametrize(
     ("deltas", "trouble"), [(40, set()), pytest.param(0, {"recovery"}, marks=pytest.mark.falls_behind)]
 )
+@pytest.mark.ci_cases("40-*")
 def test_who_comes_back_without_certificates_is_freed_by_their_repetition_alone(deltas: int, trouble: set[str]) -> None:
     """The shipped scenario, after agave #13638: satellites miss certificates in a contact gap, and are then needed."""
     settings = [f"consensus.parameters.standstill_deltas={deltas}", "duration_s=45"]

@@ -74,6 +74,7 @@ def over_thin_links(protocol, sleeps_s, duration_s):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", [*CHAINS, "mysticeti"])
+@pytest.mark.ci_cases("pbft", "hotstuff", "tendermint", "raft", "longest_chain", "gasper")
 def test_a_sleeper_fetches_what_it_missed_once_and_does_not_hold_the_others_up(protocol):
     seen = over_thin_links(protocol, [[2, 42]], 64)
     assert 0.7 < seen.fetched / sum(seen.missed.values()) < 2

@@ -160,6 +160,7 @@ SMALL_TIMING = Timing(timeout_ns=1, backoff_ns=2, turn_ns=4, queueing_ns=0)
 
 
 @pytest.mark.parametrize("count", [0, *validated([1, 2])])
+@pytest.mark.ci_cases("1")
 def test_the_bound_holds_with_honest_peers_that_lack_the_data(count):
     """Only peer 6 has the data, and the rotation reaches it last. The liars name the data before it does."""
     for liars in [*combinations(range(1, 6), count)][: sample(2, 10)]:

@@ -119,6 +119,7 @@ def finals(protocol: type[Replica], members: tuple[int, ...], crashing: int) -> 
 
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", AGREEING)
+@pytest.mark.ci_cases("jolteon", "tendermint", "streamlet", "raft")
 def test_a_group_agrees_on_the_same_blocks_at_the_same_times_as_if_it_were_alone(name: str) -> None:
     """Also while one of its replicas is down and when it comes back, with what it had persisted."""
     inner = load_protocol(name)

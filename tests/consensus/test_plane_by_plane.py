@@ -217,6 +217,7 @@ def test_after_a_crash_a_replica_takes_no_part_in_agreements_that_it_may_have_ha
 
 @pytest.mark.validate
 @pytest.mark.parametrize("behaviour", ["double_vote", "equivocate", "flood", "wrong_signature", "withhold_commit"])
+@pytest.mark.ci_cases("equivocate", "double_vote")
 def test_one_in_each_plane_may_lie_there(behaviour: str) -> None:
     """Also the representative of one plane, who leads its agreements."""
     fault = {"kind": "byzantine", "behaviour": behaviour, "target": ["replica/1", "replica/4", "replica/9"]}

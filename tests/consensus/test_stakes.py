@@ -89,6 +89,7 @@ def test_a_certificate_proves_by_the_votes_of_its_signers() -> None:
 
 @pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", VOTING)
+@pytest.mark.ci_cases("jolteon", "tendermint", "simplex", "alpenglow", "raft", "orbitbft", "gasper")
 def test_six_votes_of_14_stop_a_committee_and_two_replicas_do_not(protocol: str) -> None:
     """Each protocol bears two small replicas that are down. One that has six votes leaves a majority, which is enough
     only where nobody is Byzantine."""
@@ -107,6 +108,7 @@ def test_six_votes_of_14_stop_a_committee_and_two_replicas_do_not(protocol: str)
 
 @pytest.mark.quick_cases(2)
 @pytest.mark.parametrize("protocol", VOTING)
+@pytest.mark.ci_cases("hotstuff2", "streamlet", "mysticeti")
 def test_stakes_may_have_decimals_or_be_in_the_smallest_unit_that_there_is(protocol: str) -> None:
     """Blocks are final as soon as by the same stakes in whole coins: lamports are no billions of replicas."""
     duration_s = 5 if protocol == "gasper" else 0.5

@@ -143,6 +143,7 @@ def test_milliseconds_in_after_ns_are_named_at_once(tmp_path, capsys):
 
 
 @pytest.mark.validate
+@pytest.mark.full
 def test_a_short_timer_ends_a_run_only_at_the_stated_limit(tmp_path, capsys, monkeypatch):
     polling = small_scenario(tmp_path, repeating(50_000))
     assert simulate(polling).engine.virtual_s == 3

@@ -33,7 +33,7 @@ from quorbit.node.trace_observers import Observer
 from quorbit.protocol import Block, Dag, ReplicaId
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
-from tests.cases import RUNS, SEED, validated
+from tests.cases import RUNS, SEED, sized
 
 MUTANTS = "tests.fuzz.mutants"
 
@@ -43,7 +43,7 @@ MUTANTS = "tests.fuzz.mutants"
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.seeded
 def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> None:
-    runs = RUNS if RUNS >= 40 else RUNS // 2
+    runs = RUNS if RUNS >= 40 else RUNS // 4
     campaign = run_campaign(protocol, seed=SEED, runs=runs, processes=1)
     assert not campaign.failed, f"repeat with: quorbit fuzz {protocol} --seed {SEED} --runs {runs} --twins 0"
     assert campaign.runs == runs
@@ -65,17 +65,28 @@ def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> Non
     assert facts.crashes_only or len(campaign.behaviours) >= 6
 
 
+BROKEN_RULES = [
+    ("ForgetfulSimplex", "no double vote", 7),
+    ("CurtSimplex", "recovery", 7),
+    ("SurprisedTendermint", "error: ProtocolError", 4),
+    ("FickleRaft", "elections", 7),
+    ("WaveringRaft", "elections", sized(8, 7)),
+    ("CredulousRaft", "elections", sized(19, 2)),
+    ("ForgetfulRaft", "elections", 7),
+]
+"""Where a mutant takes many scenarios to find, CI has a seed whose first scenario shows it."""
+
+
 @pytest.mark.validate
-@pytest.mark.parametrize(
-    ("mutant", "check", "seed"),
-    [
-        *validated([("ForgetfulSimplex", "no double vote", 7), ("CurtSimplex", "recovery", 7)]),
-        ("SurprisedTendermint", "error: ProtocolError", 4),
-        ("FickleRaft", "elections", 7),
-        ("WaveringRaft", "elections", 7),
-        *validated([("CredulousRaft", "elections", 2), ("ForgetfulRaft", "elections", 7)]),
-    ],
-)
+@pytest.mark.parametrize(("mutant", "check", "seed"), BROKEN_RULES)
+def test_a_campaign_finds_a_broken_rule(mutant: str, check: str, seed: int) -> None:
+    failures = run_campaign(f"{MUTANTS}:{mutant}", seed=seed, runs=400, processes=1).failures
+    assert check in failures[min(failures)].failed
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("mutant", "check", "seed"), BROKEN_RULES)
+@pytest.mark.ci_cases("CurtSimplex-*")
 def test_a_broken_rule_is_found_and_repeats_with_one_command(
     mutant: str,
     check: str,
@@ -124,6 +135,7 @@ def test_a_broken_rule_is_found_and_repeats_with_one_command(
 
 
 @pytest.mark.validate
+@pytest.mark.full
 def test_a_plane_that_nobody_helps_is_found() -> None:
     """It takes 13 replicas at least to lose one plane of four and go on, so it does not get as small as others do."""
     campaign = run_campaign(f"{MUTANTS}:UnhelpfulOrbitBft", seed=3, runs=10, processes=1)

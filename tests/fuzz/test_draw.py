@@ -18,6 +18,7 @@ from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Lottery
 from quorbit.scenario import make_scenario
 from quorbit.scenario.fault_kinds import FAULTS
+from tests.cases import sized
 
 MANY = 120
 
@@ -31,7 +32,7 @@ def drawn(request: pytest.FixtureRequest) -> tuple[str, list[dict[str, Any]]]:
 def test_all_are_scenarios_that_the_protocol_must_bear(drawn: tuple[str, list[dict[str, Any]]]) -> None:
     protocol, scenarios = drawn
     facts = load_protocol(protocol).facts
-    for tables in scenarios:
+    for tables in scenarios[: sized(15, MANY)]:
         assert make_scenario(tables).consensus.protocol == protocol
         assert is_within_fault_bound(tables, facts)
         heal_s = tables["expect"].get("progress_after_s", tables["duration_s"])

@@ -38,6 +38,7 @@ def facts_of(tables: Tables) -> ProtocolFacts:
 
 
 @pytest.mark.validate
+@pytest.mark.full
 def test_everything_on_the_menus_is_combined_within_what_protocols_must_bear() -> None:
     """Only what needs a file of its own is left out. A scenario repeats, whatever was drawn before it."""
     seen: Counter[str] = Counter()

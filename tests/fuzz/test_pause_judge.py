@@ -78,6 +78,7 @@ def test_two_attackers_find_a_fetcher_that_counts_unasked_answers(monkeypatch):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("behaviour", ATTACKS)
+@pytest.mark.ci_cases("drip", "ask_for_everything", "propose_in_advance", "forge_content")
 def test_pbft_withstands(behaviour):
     assert not judged(behaviour, pbft.Pbft)
 

@@ -77,6 +77,9 @@ def test_a_correct_protocol_passes_and_recovers(protocol):
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", ALL)
 @pytest.mark.seeded
+@pytest.mark.ci_cases(
+    "pbft", "hotstuff2", "tendermint", "simplex", "alpenglow", "mysticeti", "raft", "longest_chain", "*MyProtocol"
+)
 def test_no_step_schedule_breaks_a_protocol(protocol):
     results = play_steps(protocol, SEED, 0, RUNS)
     assert not results.failures, f"repeat with: quorbit fuzz {protocol} --seed {SEED} --steps {RUNS} --twins 0"
@@ -246,6 +249,7 @@ def test_random_schedules_find_a_vote_that_is_sent_before_it_is_persisted():
 
 @pytest.mark.validate
 @pytest.mark.parametrize("mutant", certificate_rules.KNOWN + certificate_rules.HELD_OUT)
+@pytest.mark.ci_cases("AutobahnDecides*", "Pbft*", "Tendermint*", "Jolteon*")
 def test_a_wrong_size_or_phase_of_a_certificate_is_found(mutant):
     ((found, trial),) = play_steps(f"{mutant.__module__}:{mutant.__name__}", 2, 0, 300).failures.values()
     assert {"agreement", "certificate soundness"} & set(trial.failed)

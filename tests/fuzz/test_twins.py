@@ -127,6 +127,7 @@ def told(blocks: list[tuple[int, Block]]) -> list[tuple[Any, ...]]:
 
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("name", QUICKLY)
+@pytest.mark.ci_cases("hotstuff", "tendermint", "mysticeti")
 def test_a_schedule_is_played_as_a_run_plays_it(name: str) -> None:
     """Two implementations: hosts, wrappers, channels and clock on one side, the arena on the other."""
     where = arena(name, 5, most_groups=3)
@@ -150,6 +151,7 @@ def test_a_schedule_is_played_as_a_run_plays_it(name: str) -> None:
 
 @pytest.mark.parametrize("name", QUICKLY)
 @pytest.mark.quick_cases(1)
+@pytest.mark.ci_cases("jolteon")
 def test_a_schedule_does_not_depend_on_those_before_it(name: str) -> None:
     where = arena(name, ROUNDS)
     schedules = list(islice(where.space.spread(), 0, 3 * FANS[0] * FANS[1], 3))
@@ -161,6 +163,7 @@ def test_a_schedule_does_not_depend_on_those_before_it(name: str) -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", WITH_VIEWS)
+@pytest.mark.ci_cases("hotstuff2", "streamlet", "minimmit")
 def test_nothing_breaks_a_protocol_and_much_happens(name: str) -> None:
     facts = load_protocol(name).facts
     # Rounds of several views take as many times as long, and lanes talk ten times as much.
@@ -201,6 +204,7 @@ def test_a_mutant_is_found(mutant: str, begin: int, end: int, sentence: str) -> 
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("name", "height"), [("hotstuff", 2), *validated([("pbft", 2), ("tendermint", 2)])])
+@pytest.mark.ci_cases("hotstuff-*")
 def test_an_aimed_schedule_is_played_as_a_run_plays_it(name: str, height: int) -> None:
     """Votes that reach one replica, restarts and misbehaviour included."""
     protocol, seen = load_protocol(name), Counter[str]()
@@ -276,6 +280,7 @@ def test_a_rule_that_only_a_lie_at_the_right_moment_tests_is_found_broken(
 @pytest.mark.validate
 @pytest.mark.parametrize("name", WITH_VIEWS)
 @pytest.mark.seeded
+@pytest.mark.ci_cases("hotstuff", "jolteon", "monadbft", "tendermint", "simplex")
 def test_no_aimed_schedule_breaks_a_protocol(name: str) -> None:
     """As many of each kind as there are scenarios to draw, with the same seed, and a fifth of that in CI."""
     length = min(AIMED_BATCH, sample(5, RUNS))
@@ -303,6 +308,7 @@ def test_no_aimed_schedule_breaks_a_protocol(name: str) -> None:
         ),
     ],
 )
+@pytest.mark.ci_cases("FewerHotStuff-*", "RaisingHotStuff-*")
 def test_what_is_found_is_small_and_repeats_with_one_command(
     mutant: str, check: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -49,6 +49,7 @@ def run_variant(name, *settings):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("broker", BROKERS, ids=lambda broker: broker.name)
+@pytest.mark.ci_cases("amqtt")
 def test_a_run_with_a_kill_is_stored_and_can_be_traced(broker, capsys):
     if not broker.available():
         pytest.skip(broker.hint)
@@ -73,6 +74,7 @@ def test_a_run_with_a_kill_is_stored_and_can_be_traced(broker, capsys):
         ("SameObject", r"at 0\.\d+ s, replica \d .* in virtual time, but not on its node; .* comparing with `is`"),
     ],
 )
+@pytest.mark.ci_cases("SharedLock-*")
 def test_the_first_difference_from_virtual_time_is_named(name, difference, capsys):
     assert run_variant(name, RESTART) == 1
     out, err = capsys.readouterr()
@@ -101,6 +103,7 @@ def test_a_signed_set_is_named(capsys):
         ("sleep", 2, r"replica 2, on_message\(.* has not returned within 2 s"),
     ],
 )
+@pytest.mark.ci_cases("* SIGKILL-*", "engine *", "raise-*")
 def test_an_accident_ends_the_run_and_leaves_nothing_running(accident, code, message, capsys, monkeypatch):
     monkeypatch.setenv("ACCIDENT", accident)
     monkeypatch.setenv("QUORBIT_PATIENCE_S", "2")

@@ -25,6 +25,8 @@ def outcome_of(protocol, duration_s, kind, struck, count=10, **parameters):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", VOTING)
+@pytest.mark.seeded
+@pytest.mark.ci_cases("pbft", "hotstuff", "tendermint", "streamlet", "mysticeti", "raft")
 def test_a_stopped_chain_stays_stopped(protocol):
     rng = rng_for("lasting", protocol)
     compared = 0

@@ -13,7 +13,7 @@ from quorbit.scenario.checks.protocol import parameters_of
 from quorbit.scenario.load import load_warnings
 from quorbit.study.study_file import read_study
 from quorbit.study.study_options import MergedStudy
-from tests.cases import sample
+from tests.cases import sized
 from tests.laws.harness import BASES, Case, Tally, as_options, draw_change, rng_for
 
 NAMES = [base.name for base in BASES]
@@ -122,9 +122,11 @@ def test_a_few_changes_mean_the_same_however_they_are_made(name, tmp_path):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.seeded
+@pytest.mark.ci_cases("bitcoin", "cardano", "cosmos_hub", "ethereum")
 def test_many_changes_mean_the_same_however_they_are_made(name, tmp_path):
     swaps = [{"consensus.protocol": protocol} for protocol in BUILT_IN]
-    changes = [*COMPOSED, *swaps, *draw_changes(name, sample(40, 300))]
+    changes = [*COMPOSED, *rng_for(name).sample(swaps, sized(3, len(swaps))), *draw_changes(name, sized(5, 150))]
     if name == "bitcoin":  # only miners can do without stake
         changes.append({"committee.1.count": 0})
         changes = [

@@ -52,6 +52,7 @@ def hosts_of(scenario):
 @pytest.mark.parametrize(
     "number", [0, *(pytest.param(number, marks=pytest.mark.validate) for number in range(1, sample(24, 120)))]
 )
+@pytest.mark.seeded
 def test_a_move_changes_only_places(number, tmp_path):
     case = draw_chain(number, tmp_path)
     ground, below_satellites = case.load(), case.changed(SATELLITES).load()

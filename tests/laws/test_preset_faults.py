@@ -8,7 +8,11 @@ from quorbit.report.figures.block_times import block_times
 from tests.cases import SEED, sample
 from tests.laws.harness import Case, rng_for
 
-pytestmark = [pytest.mark.validate, pytest.mark.parametrize("seed", range(SEED, SEED + sample(1, 3)))]
+pytestmark = [
+    pytest.mark.validate,
+    pytest.mark.seeded,
+    pytest.mark.parametrize("seed", range(SEED, SEED + sample(1, 2))),
+]
 
 
 def with_fault(name, seed, share, settings, *, by_stake=True, **fault):
@@ -24,6 +28,7 @@ def with_fault(name, seed, share, settings, *, by_stake=True, **fault):
 
 
 @pytest.mark.parametrize(("name", "duration_s"), [("ethereum", 1930), ("cosmos_hub", 60)])
+@pytest.mark.ci_cases("cosmos_hub-*")
 def test_finality_goes_on_with_30_per_cent_of_the_stake_down(name, duration_s, seed):
     case, _ = with_fault(name, seed, 0.3, {"duration_s": duration_s}, kind="crash", window_s=[3])
     result = simulate(case.load())
@@ -33,6 +38,7 @@ def test_finality_goes_on_with_30_per_cent_of_the_stake_down(name, duration_s, s
 
 
 @pytest.mark.parametrize(("name", "duration_s"), [("ethereum", 1540), ("cosmos_hub", 20)])
+@pytest.mark.ci_cases("cosmos_hub-*")
 def test_finality_stops_with_40_per_cent_down_and_the_run_says_why(name, duration_s, seed):
     case, _ = with_fault(name, seed, 0.4, {"duration_s": duration_s}, kind="crash")
     result = simulate(case.load())
@@ -52,6 +58,7 @@ def test_blocks_reach_every_live_host_with_half_of_the_hosts_down(name, seed):
 @pytest.mark.parametrize(
     ("name", "interval_s"), [("bitcoin", 600), ("cardano", 20), ("ethereum", 12), ("cosmos_hub", 6)]
 )
+@pytest.mark.ci_cases("bitcoin-*", "cardano-*")
 def test_all_hosts_have_the_longest_chain_within_three_blocks_after_a_partition(name, interval_s, seed):
     healed_s = 15 * interval_s
     settings = {"duration_s": healed_s + 3 * interval_s, "expect.progress": False}

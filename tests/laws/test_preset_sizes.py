@@ -10,7 +10,7 @@ from quorbit.report.figures.block_times import block_times
 from tests.cases import SEED, sample
 from tests.laws.harness import Case
 
-pytestmark = pytest.mark.validate
+pytestmark = [pytest.mark.validate, pytest.mark.seeded]
 
 FEW_BLOCKS = {
     "bitcoin": {"duration_blocks": 10, "consensus.parameters.confirmations": 99},
@@ -38,6 +38,7 @@ def small_and_large(name):
 
 
 @pytest.mark.parametrize("name", chain_names())
+@pytest.mark.ci_cases("cardano")
 def test_ten_times_the_hosts_give_the_same_median_within_a_fifth(name):
     small, large = small_and_large(name)
     assert 0.8 < median_ms(small) / median_ms(large) < 1.2, f"{small}\n{large}"

@@ -37,6 +37,7 @@ def with_fault(base, duration_s, **fault):
 
 
 @pytest.mark.parametrize(("base", "interval_s"), PACED[:2], ids=str)
+@pytest.mark.seeded
 def test_reversed_blocks_lead_the_answer(base, interval_s):
     base = base.changed({"consensus.parameters.confirmations": 2, "committee.0.weight": 1})
     side = [f"replica/{each}" for each in range(5)]
@@ -50,6 +51,7 @@ def test_reversed_blocks_lead_the_answer(base, interval_s):
 
 
 @pytest.mark.parametrize(("base", "interval_s"), PACED, ids=str)
+@pytest.mark.seeded
 def test_the_time_to_receive_missed_blocks_does_not_wait_for_finality(base, interval_s):
     end_s = 10.4 * interval_s
     case = with_fault(base, 17 * interval_s, kind="crash", target="replica/5", window_s=[interval_s, end_s])

@@ -151,6 +151,7 @@ def python(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("where", ["beside", "package"])
+@pytest.mark.ci_cases("package")
 def test_a_run_opens_and_repeats_after_its_protocol_and_its_files_have_gone(tmp_path, monkeypatch, where):
     """Reading needs neither the protocol nor much memory; repeating finds the protocol in the run's folder."""
     monkeypatch.chdir(tmp_path)

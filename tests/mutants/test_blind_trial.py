@@ -13,6 +13,7 @@ MUTANTS += [
 
 @pytest.mark.parametrize("mutant", MUTANTS)
 @pytest.mark.quick_cases(1)
+@pytest.mark.ci_cases("Pbft*", "Raft*")
 def test_mutant_commits_blocks_without_faults(mutant):
     changes = {"consensus.protocol": f"{mutant.__module__}:{mutant.__name__}", "duration_s": 2}
     result = simulate(load_scenario("smoke", set=changes))

@@ -55,6 +55,7 @@ def infect_and_die(fanout: int, runs: int) -> tuple[IntArray, IntArray]:
         (8, 0.99965, 0.005),
     ],
 )
+@pytest.mark.ci_cases("3-*")
 def test_r1_coverage_solves_s_equals_1_minus_exp_of_minus_ks(fanout: int, expected: float, tolerance: float) -> None:
     reached, _ = infect_and_die(fanout, 150 if fanout == 8 else 12)
     share = float(reached.mean()) / N
@@ -66,6 +67,7 @@ def test_r1_coverage_solves_s_equals_1_minus_exp_of_minus_ks(fanout: int, expect
 
 
 @pytest.mark.validate
+@pytest.mark.full
 def test_r2_all_are_reached_as_often_as_a_random_graph_has_no_lonely_member() -> None:
     """exp(-e^-c) with c = 8 - ln n is 0.714. Others have measured 0.685; with eight different others each, so that a
     member is left out with probability (1 - 8/(n-1))^(n-1), it is 0.723."""
@@ -79,6 +81,7 @@ def test_r2_all_are_reached_as_often_as_a_random_graph_has_no_lonely_member() ->
 @pytest.mark.parametrize(
     ("n", "runs", "expected"), [(64, 200, 11.4), (256, 100, 14.75), (1024, 60, 18.1), (4096, 12, 21.5)]
 )
+@pytest.mark.ci_cases("64-*", "256-*")
 def test_r3_one_call_a_round_takes_log2_n_plus_ln_n_rounds(n: int, runs: int, expected: float) -> None:
     """And 1.2 more, as n grows. Calls go to anybody, oneself too, as in the theory."""
     rules = GossipRules(push=1, lazy=0, rounds=60, round_ns=1)
@@ -126,6 +129,7 @@ def floods(n: int, degree: int, cases: Sequence[tuple[int, int]], line) -> list[
     ("n", "graphs", "sources", "half", "mean", "last"),
     [(1_000, 60, 1, 1.138, 1.126, 2.10), (4_000, sample(10, 30), 2, 1.366, 1.366, 2.59)],
 )
+@pytest.mark.ci_cases("1000-*")
 def test_r5_a_flood_over_exponential_links_is_first_passage_percolation(
     n: int, graphs: int, sources: int, half: float, mean: float, last: float
 ) -> None:

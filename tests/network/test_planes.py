@@ -268,5 +268,6 @@ def test_real_satellites_fly_with_lasers_that_last(name):
 @pytest.mark.validate
 @pytest.mark.parametrize("hours", [0, 6])
 @pytest.mark.parametrize("name", ON_PAPER)
+@pytest.mark.ci_cases("OneWeb-6")
 def test_real_satellites_second_by_second_for_ten_minutes(name, hours):
     check_real_lasers(name, hours, range(601))

@@ -300,6 +300,7 @@ def test_a_dead_leader_costs_mysticeti_two_deltas_until_its_connection_is_lost(n
     ],
 )
 @pytest.mark.quick_cases(4)
+@pytest.mark.ci_cases("*-4", "*-7")
 def test_autobahn_commits_a_batch_after_four_to_eight_delays(n: int, parameters: dict[str, Any], delays: int) -> None:
     """arXiv 2401.10369: from the moment when a member sends it until the decision has reached all; it is the leader of
     the slot who decides, and knows a delay before the others."""

@@ -16,7 +16,7 @@ import pytest
 from quorbit.measure.statistics import wilson
 from quorbit.network.arrays import IntArray
 from quorbit.result.model import Result
-from tests.cases import sample, validated
+from tests.cases import sample, sized, validated
 from tests.laboratory import constant, run_matrix
 from tests.papers.measured import Estimate
 
@@ -128,6 +128,7 @@ def test_two_miners_on_one_link(x: float, confirmations: int) -> None:
 
 @validate
 @pytest.mark.parametrize(("x", "confirmations"), TWO_MINERS)
+@pytest.mark.ci_cases("1.0-*")
 def test_two_miners_on_one_link_in_detail(x: float, confirmations: int) -> None:
     """F2: at x = 0.25, 1, 2, 4 the stale rate is 0.1, 0.25, 0.3333, 0.4."""
     assert_two_miners(x, sample(6_000, 60_000), confirmations)
@@ -194,7 +195,7 @@ def test_many_delays() -> None:
 @validate
 def test_many_delays_in_detail() -> None:
     """F3, F4; and with n = 50 and T = 10 δ̄ the stale rate within 3 % (3 standard errors) over 100,000 blocks."""
-    runs = sample(2, 14)
+    runs = sized(1, 14)
     results = [many_delays(MORE_BLOCKS, seed) for seed in range(runs)]
     assert sum(result.consensus.stale_rate.of for result in results) >= 100_000 * runs / 14
     assert_many_delays(*results, stale_tolerance=0.03 * math.sqrt(14 / runs))

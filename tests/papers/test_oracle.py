@@ -118,6 +118,7 @@ def test_the_published_hotstuff_table_was_not_made_with_2f_plus_1_votes() -> Non
 
 
 @pytest.mark.parametrize("n", [16, *validated([32, 64, 128])])
+@pytest.mark.ci_cases("32", "64")
 def test_a_hundred_decisions_equal_bft_simulator(n: int) -> None:
     """In BFT-Simulator's HotStuff-NS a collector's own vote crosses the network like all others."""
     theirs = hundred_decisions(rotating(n, HOTSTUFF_QUORUM[n], 3_003, own_vote_travels=True), n)

@@ -82,6 +82,7 @@ def test_one_decision_of_the_whole_shell_costs_what_was_published() -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("n", [40, pytest.param(200, marks=validate)])
+@pytest.mark.ci_cases("40")
 def test_links_without_limits_carry_the_same_messages_over_the_same_links_at_the_same_times(n: int) -> None:
     """Each of them crosses each of its links in an event of its own, and nothing is different."""
     by_latency, by_links = cut(n), cut(n, "network.model=links", "network.isl_buffer_mb=inf")
@@ -109,6 +110,7 @@ def test_plane_by_plane_the_stages_take_as_long_as_was_published() -> None:
 
 
 @validate
+@pytest.mark.full
 def test_plane_by_plane_a_decision_of_the_whole_shell_costs_what_was_published() -> None:
     """The median replica has it after 330 ms, and the last after 373: 357 lies between them."""
     world = build_world(load_scenario(SCENARIO.with_name("orbitbft_planes.toml")))
@@ -136,6 +138,7 @@ def test_plane_by_plane_the_shell_bears_23_faulty_satellites_anywhere_and_849_wh
 
 
 @validate
+@pytest.mark.full
 def test_flat_agreement_is_as_slow_once_a_vote_takes_a_tenth_of_a_millisecond() -> None:
     """Plane by plane nobody has more than 72 votes of a kind to verify, so that the time hardly matters."""
 

@@ -196,6 +196,9 @@ def first_value(experiment):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", [name for name in example_menu.published_names() if name not in STARLINK])
+@pytest.mark.ci_cases(
+    "bitcoin_*", "cardano_*", "co*", "ethereum_*", "jolteon_10", "jolteon_*_dead", "mysticeti_two_down", "solana_live"
+)
 def test_the_pinned_values_are_what_this_release_measures(name, tmp_path, monkeypatch):
     """CI holds only the first of several repetitions to its value, with the tolerance that their mean has."""
     monkeypatch.chdir(tmp_path)
@@ -257,6 +260,7 @@ def test_a_statistic_is_cached_by_its_window_and_a_dead_worker_is_a_warning(pape
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", STARLINK)
+@pytest.mark.ci_cases("starlink_nov_2026_flown")
 def test_the_page_has_starlinks_round_trips_as_this_release_computes_them(name, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     assert main(["reproduce", name, "--json"]) == 0

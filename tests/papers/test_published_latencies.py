@@ -111,6 +111,7 @@ def published(*means: float) -> list[Estimate]:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("n", COMMITTEES)
+@pytest.mark.ci_cases("16")
 def test_pbft_equals_the_published_table(n: int) -> None:
     """With 2f+1 votes: commit at the first, mean, (n-f)-th and last replica."""
     seen = at_ranks(pbft(n, PBFT_QUORUM[n]).finality_ns / 1e6, n)
@@ -119,6 +120,7 @@ def test_pbft_equals_the_published_table(n: int) -> None:
 
 @pytest.mark.parametrize("n", COMMITTEES)
 @pytest.mark.validate
+@pytest.mark.ci_cases("16")
 def test_pbft_equals_bft_simulator(n: int) -> None:
     """BFT-Simulator's figure is the time at which n-f replicas have decided."""
     seen = pbft(n, PBFT_QUORUM[n])
@@ -144,6 +146,7 @@ def test_pbft_with_its_safe_quorum_equals_the_oracle_with_that_quorum(n: int) ->
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("n", "blocks"), [(64, 25), *validated([(16, sample(200, 1000))])])
+@pytest.mark.ci_cases("64-*")
 def test_minimmit_equals_the_published_table(n: int, blocks: int) -> None:
     """Two rounds with n-f votes, f = ⌊(n-1)/5⌋: commit at the mean and at the last replica."""
     network = {"model": "normal", "delay_mean_ms": MEAN_MS, "delay_std_ms": STD_MS}
@@ -156,6 +159,7 @@ def test_minimmit_equals_the_published_table(n: int, blocks: int) -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("n", COMMITTEES)
+@pytest.mark.ci_cases("16")
 def test_hotstuff_equals_the_published_table(n: int) -> None:
     """Block period and three-chain commit, with the quorum that the table was made with."""
     seen = hotstuff(n, HOTSTUFF_QUORUM[n])
@@ -164,6 +168,7 @@ def test_hotstuff_equals_the_published_table(n: int) -> None:
 
 
 @pytest.mark.parametrize("n", validated([16, 32, 64, 128]))
+@pytest.mark.ci_cases("16")
 def test_hotstuff_equals_the_oracle(n: int) -> None:
     """The same with 2f+1 votes, from order statistics alone."""
     quorum = 2 * faulty(n) + 1
@@ -173,6 +178,7 @@ def test_hotstuff_equals_the_oracle(n: int) -> None:
 
 
 @pytest.mark.parametrize("n", WHERE_2F_PLUS_1_IS_UNSAFE)
+@pytest.mark.ci_cases("32")
 def test_hotstuff_with_its_safe_quorum_equals_the_oracle_with_that_quorum(n: int) -> None:
     """⌈(n+f+1)/2⌉ votes; the run's own check agrees."""
     seen = hotstuff(n, None)
@@ -204,6 +210,7 @@ class VotesToOneselfTravel(HotStuff):
 
 
 @pytest.mark.parametrize("n", validated([16, 64]))
+@pytest.mark.ci_cases("16")
 def test_a_hundred_hotstuff_decisions_equal_bft_simulator(n: int) -> None:
     """BFT-Simulator's figure is when n-f replicas have decided block 100; own votes are not free there."""
     seen = hotstuff(n, HOTSTUFF_QUORUM[n], blocks=sample(720, 1_620), protocol_class=VotesToOneselfTravel)

@@ -41,6 +41,7 @@ def test_whole_blocks_spread_as_in_simblock() -> None:
 
 
 @pytest.mark.validate
+@pytest.mark.full
 def test_they_fork_as_often_as_in_simblock_when_blocks_come_every_15_s() -> None:
     """E7: about one in six is stale."""
     measured = measure(EXPERIMENTS["E7"], 1, 2 * BLOCKS)

@@ -72,6 +72,7 @@ def test_no_honest_scenario_is_set_back(release, tmp_path):
     assert [each for each in found if not any(affects(each[0]) for affects in INTENDED.values())] == []
 
 
+@pytest.mark.full
 def test_the_comparison_catches_the_limit_that_starved_followers_in_1_0_0(release, tmp_path):
     """Of the scenarios of this seed, number 49 is the first in which that limit acts."""
     scenarios = [draw(2026, number) for number in (48, 49)]

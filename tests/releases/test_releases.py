@@ -13,7 +13,7 @@ from pyarrow import parquet
 from scipy.stats import mannwhitneyu
 
 from quorbit import Result, load_scenario, load_study, simulate
-from tests.cases import sized
+from tests.cases import SHARE
 from tests.releases.built_in_studies import identifiers
 from tests.releases.forked_commands import command_server
 from tests.releases.outcomes import SEEDS, outcome, write_by_line
@@ -99,7 +99,7 @@ def test_what_is_drawn_keeps_its_distribution(scenario):
     drawn = {key: found for key, found in before(scenario).items() if isinstance(found, list)}
     name, first = f"{scenario.parents[1].name}/{scenario.stem}", first_run(scenario)
     moved = {key: first[key] for key, found in drawn.items() if first[key] != found[0]}
-    if sized(in_ci=moved == read_pins().get(name, {}), full=False):
+    if SHARE < 1 and moved == read_pins().get(name, {}):
         return
     runs = [first, *(outcome(scenario, seed) for seed in SEEDS[1:])]
     for key, found in drawn.items():

@@ -56,6 +56,7 @@ def in_terminal(result: Result) -> str:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.ci_cases("hotstuff", "longest_chain")
 def test_no_time_has_five_digits_before_its_unit(runs: dict[str, Result], protocol: str) -> None:
     result = runs[protocol]
     lines = excerpt(RunReplayer(result), Selection(), "").rows()

@@ -214,6 +214,7 @@ LIBRARIES = ("pandas", "typer", "json", "__future__", "numpy", "dateutil", "clou
 
 @pytest.mark.validate
 @pytest.mark.parametrize("words", OPENING)
+@pytest.mark.ci_cases("report *", "export . a.trace.json")
 def test_no_command_executes_a_file_of_the_run_or_of_the_working_directory(run, tmp_path, marks, words):
     shutil.copytree(run, tmp_path / "other")
     for folder in (run, run / "protocol"):

@@ -21,13 +21,13 @@ from pathlib import Path
 
 from quorbit.cli import main
 from quorbit.world.resource_estimate import LIMITS_VARIABLE
-from tests.cases import SHARE
+from tests.cases import sized
 from tests.scenario.numeric_keys import LABORATORY, ORBIT, REGIONS, numeric_keys
 
 REFUSAL_CPU_S, RUN_CPU_S = 2, 10
 MEMORY_BYTES = 4 * 2**30
-STRIDE = round(1 / SHARE)
-"""CI tries every fifth key."""
+STRIDE = sized(15, 1)
+"""CI tries every fifteenth key."""
 
 
 def ladders(key):

@@ -189,6 +189,7 @@ def test_the_table_agrees_with_what_broadcast_methods_declare():
     [pair for pair in combinations(ALL, 2) if settings_for(*pair) is not None and Trait.NO_VIEWS not in pair],
     ids=lambda feature: feature.name.lower(),
 )
+@pytest.mark.ci_covers("one", "other")
 def test_every_other_pair_runs(build, one, other):
     """`NO_VIEWS` is left out, because its example is that of `LONGEST_CHAIN`."""
     if reasons := reasons_against(build, one, other):
@@ -225,6 +226,7 @@ def with_fault(folder, model, transport, *faults):
 @pytest.mark.validate
 @pytest.mark.parametrize("transport", ["none", "tcp"])
 @pytest.mark.parametrize("model", SWITCHES["network.model"])
+@pytest.mark.ci_cases("latency-*", "links-*", "contacts-*", "fixed-*")
 def test_every_network_fault_acts_or_is_refused(folder, model, transport):
     try:
         calm = simulate(with_fault(folder, model, transport))

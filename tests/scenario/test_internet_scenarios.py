@@ -123,6 +123,7 @@ EXPECTED_S = {"uplink=until_sent": (0.6, 1.1), "uplink=until_arrival": (0.8, 1.9
 
 @pytest.mark.validate
 @pytest.mark.parametrize("key", EXPECTED_S)
+@pytest.mark.ci_cases("uplink=until_sent")
 def test_peers_have_blocks_when_the_shipped_scenario_expects_it(key: str) -> None:
     """Half of them, and nine in ten."""
     overrides = ["duration_s=30_000", f"network.{key}"]

@@ -98,6 +98,7 @@ def test_the_wait_of_a_proposer_follows_the_slot_unless_the_user_sets_it(tmp_pat
     ("chain", "protocol"),
     quickly([(chain, name) for chain in chain_names() for name in BUILT_IN], lambda case: case == ("bitcoin", "pbft")),
 )
+@pytest.mark.ci_covers("chain", "protocol")
 def test_every_preset_runs_with_every_protocol_at_its_pace(chain, protocol):
     tables = range(len(Example(chain).tables["committee"]))
     settings = [*(f"committee.{index}.count={1 if index else 6}" for index in tables), f"consensus.protocol={protocol}"]

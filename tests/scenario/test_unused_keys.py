@@ -9,6 +9,7 @@ from quorbit.example_menu import FOLDER, Example, example_names
 from quorbit.scenario.unused.keys import unused_key_warnings, unused_keys
 from quorbit.study.plan import plan_study
 from quorbit.world.build import build_world, world_for
+from tests.cases import sized
 
 PEERS = 'network.gossip.peers has no effect without network.dissemination = "gossip"'
 VALIDATORS = "name,lat,lon,weight,access_delay_ms\n" + "".join(f"v{at},{at},{at},{at + 5},30\n" for at in range(4))
@@ -96,7 +97,7 @@ def test_no_example_warns_and_a_renamed_copy_only_of_keys_for_other_commands(nam
 @pytest.mark.validate
 def test_no_shipped_study_warns():
     studies = [file for file in FOLDER.rglob("*.toml") if "study" in tomllib.loads(file.read_text("utf-8"))]
-    jobs = [(file.name, job) for file in studies for job in plan_study(file, {}).jobs(1)]
+    jobs = [(file.name, job) for file in sorted(studies)[:: sized(4, 1)] for job in plan_study(file, {}).jobs(1)]
     assert jobs
     assert not {(name, warning) for name, job in jobs for warning in unused_key_warnings(job.scenario)}
 

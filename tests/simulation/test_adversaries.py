@@ -82,6 +82,7 @@ CHEAP = [name for name in LED if name not in ("alpenglow", "autobahn", "minimmit
     # `make test` deals the behaviours out to the cheap protocols in turn.
     quickly(PAIRS, lambda pair: CHEAP[VOTING.index(pair[1]) % len(CHEAP)] == pair[0]),
 )
+@pytest.mark.ci_covers("protocol", "behaviour")
 def test_f_adversaries_break_nothing_and_stop_nothing(protocol: str, behaviour: str) -> None:
     """Every check, among them that it did something, and that the others went on to the end."""
     leader = 0 if protocol == "pbft" else 1
@@ -314,6 +315,7 @@ def test_selfish_miners_lower_the_quality_of_the_chain() -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("share", "tie_break", "gamma"), [(0.4, "first_seen", 0.0), (0.25, "uniform", 0.5)])
+@pytest.mark.ci_cases("0.25-*")
 def test_selfish_miners_earn_what_eyal_and_sirer_say(share: float, tie_break: str, gamma: float) -> None:
     """Ties go to whoever was first, so never to the pool; or by a coin."""
     result = mine("selfish_mining", share, blocks=3000, tie_break=tie_break)

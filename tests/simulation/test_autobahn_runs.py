@@ -18,6 +18,7 @@ DELAY_MS, DELTA_MS = 10.0, 20.0
 @pytest.mark.validate
 @pytest.mark.parametrize("length_s", quickly((1.0, 4.0, 16.0), (4.0).__ge__))
 @pytest.mark.parametrize("alone", [1, 3], ids=["with a quorum", "without"])
+@pytest.mark.ci_cases("*-1.0")
 def test_there_is_no_backlog_after_an_outage_however_long_it_was(length_s: float, alone: int) -> None:
     """Lanes grow meanwhile where f+1 replicas hear each other, and few exchanges bring what was missed."""
     cut = partition(list(range(alone)), 1.0, 1.0 + length_s)
@@ -120,6 +121,7 @@ class CatchingUp(Observer):
 
 
 @pytest.mark.validate
+@pytest.mark.full
 def test_a_satellite_that_slept_two_minutes_catches_up_over_thin_links_without_stopping_the_others():
     shell = {"planes": 6, "satellites_per_plane": 11, "phasing": 2, "altitude_km": 780, "inclination_deg": 86.4}
     scenario = {

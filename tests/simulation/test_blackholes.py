@@ -82,6 +82,7 @@ def test_crossings_are_those_of_the_shortest_paths(among):
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("changes", [{}, LINKS, LINKS | {"network.dissemination": "multicast"}, TCP, LINKS | TCP])
 @pytest.mark.parametrize("among", ["satellites", "links"])
+@pytest.mark.ci_cases("*-changes1")
 def test_a_replica_commits_if_a_quorum_can_reach_it(among, changes):
     outcomes = set()
     for seed in range(1, 9):

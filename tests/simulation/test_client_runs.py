@@ -144,6 +144,7 @@ def test_the_nearest_replica_changes_as_satellites_pass() -> None:
 
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("protocol", protocol_names())
+@pytest.mark.ci_cases("hotstuff", "tendermint", "alpenglow", "autobahn", "raft", "longest_chain", "gasper")
 def test_every_protocol_orders_what_clients_send(protocol: str) -> None:
     consensus = {"parameters": {"block_interval_s": 0.2, "confirmations": 3}} if protocol == "longest_chain" else {}
     if protocol == "gasper":

@@ -61,6 +61,7 @@ ATTACKS = [name for name, kind in BEHAVIOURS.items() if kind.suits != "mining" a
 
 
 @pytest.mark.parametrize("behaviour", quickly(ATTACKS, lambda name: name == "twins"))
+@pytest.mark.ci_cases("equivocate", "double_vote", "fork", "inflate_view", "*_certificate")
 def test_attackers_cope_with_such_fields(behaviour):
     for protocol in ("Hashes", "Texts", "Numbers"):
         result = run(protocol, fault=[{"kind": "byzantine", "target": "replica/3", "behaviour": behaviour}])

@@ -252,6 +252,7 @@ def test_real_nodes_have_no_links_and_say_so() -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("dissemination", ["unicast", "gossip", *validated(["flood", "shreds"])])
+@pytest.mark.ci_cases("gossip", "flood")
 def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
     """Twice as long a run and twice as many messages leave no more behind: what the last of them need."""
     left, sent = [], []

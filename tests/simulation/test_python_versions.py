@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from quorbit import load_scenario, make_scenario, simulate
+from quorbit import make_scenario, simulate
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario.files.data_files import read_stations
 from quorbit.study.plan import plan_study
-from tests.laws.harness import BASES
+from tests.laws.harness import BASES, Case
 
 RELEASED = sorted((Path(__file__).parents[1] / "releases").glob("*/scenarios/*.toml"))
 """Together these use every released key."""
@@ -54,10 +54,10 @@ def test_a_sum_of_floats_is_noticed(float_sums):
 
 
 @pytest.mark.validate
-def test_no_run_passes_floats_to_sum(float_sums):
-    assert RELEASED
-    for scenario in (*map(load_scenario, RELEASED), *(base.load() for base in BASES)):
-        simulate(scenario)
+@pytest.mark.parametrize("case", [*BASES, *map(Case, RELEASED)], ids=lambda case: Path(case.name).stem)
+@pytest.mark.ci_cases(*(base.name for base in BASES))
+def test_no_run_passes_floats_to_sum(case, float_sums):
+    simulate(case.load())
     assert not float_sums
 
 

@@ -93,6 +93,7 @@ def check_leader_based(protocol: str, case: tuple[int, Any, list[dict[str, Any]]
 )
 @given(case=cases())
 @quick
+@pytest.mark.ci_cases("pbft", "hotstuff2", "streamlet")
 def test_restarts_are_safe_and_everyone_catches_up(protocol: str, case: Any) -> None:
     check_leader_based(protocol, case)
 
@@ -196,6 +197,7 @@ def test_replicas_that_forget_their_votes_vote_twice(protocol: str, mutant: Any)
     # One of each family: those left out fetch with the same code.
     [("pbft", 4.0), *validated([("jolteon", 8.0), ("tendermint", 4.0), ("minimmit", 3.0)])],
 )
+@pytest.mark.ci_cases("jolteon-*")
 def test_a_replica_that_slept_through_a_thousand_blocks_fetches_them(protocol: str, down_s: float) -> None:
     n = least(protocol) + 1
     fault = [crash(n - 1, 0.01, down_s)]

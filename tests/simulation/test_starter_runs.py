@@ -185,5 +185,6 @@ def test_one_byzantine_of_four_breaks_nothing_on_many_seeds() -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("mutant", [Unlocked, Late])
+@pytest.mark.ci_cases("Unlocked")
 def test_both_halves_of_the_rule_about_locks_are_needed(mutant: type[MyProtocol]) -> None:
     assert any("agreement" in troubles_of(mutant, seed) for seed in range(40))

@@ -51,6 +51,7 @@ def run(protocol: str, delay_ns: Any, duration_s: float, *faults: dict[str, Any]
         lambda case: case[1] < 7,
     ),
 )
+@pytest.mark.ci_covers("protocol", "n")
 def test_f_dead_replicas_from_the_start_do_not_stop_the_rest(protocol: str, n: int) -> None:
     f = tolerated(protocol, n)
     result = run(protocol, constant(n, 10), 4.0, *(crash(i, 0.0) for i in range(f)))
@@ -126,6 +127,7 @@ def test_a_dead_leader_costs_hotstuff_three_commits_in_each_rotation() -> None:
         lambda case: case[1] == [0, 1],
     ),
 )
+@pytest.mark.ci_covers("protocol", "side")
 def test_progress_resumes_when_a_partition_heals(protocol: str, side: list[int]) -> None:
     result = run(protocol, constant(max(4, least(protocol)), 10), 5.5, partition(side, 1.0, 2.5))
     assert not failed(result)
@@ -136,6 +138,7 @@ def test_progress_resumes_when_a_partition_heals(protocol: str, side: list[int])
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", quickly(LEADER_BASED, ("pbft", "hotstuff", "minimmit").__contains__))
+@pytest.mark.ci_cases("pbft", "jolteon", "monadbft", "minimmit")
 def test_a_partition_in_three_heals(protocol: str) -> None:
     faults = (partition([0, 1], 0.5, 2.0), partition([2], 1.0, 2.5), partition([3], 0.2, 1.5))
     result = run(protocol, constant(max(4, least(protocol)), 10), 7.0, *faults)
@@ -156,6 +159,7 @@ def test_a_partition_in_three_heals(protocol: str) -> None:
         lambda case: case[1:] == (0.2, 4),
     ),
 )
+@pytest.mark.ci_cases("*-0.2-4")
 def test_loss_slows_but_does_not_stop(protocol: str, loss: float, n: int) -> None:
     delay_ns = constant(n, 10)
     result = run(protocol, delay_ns, 30.0, network={"model": "fixed", "delay_ms": 10.0, "loss": loss})
@@ -178,6 +182,7 @@ def test_a_new_view_proposes_what_was_prepared_again_under_its_own_name() -> Non
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", quickly(LEADER_BASED, ("pbft", "hotstuff", "minimmit").__contains__))
+@pytest.mark.ci_cases("pbft", "hotstuff", "tendermint", "simplex", "raft")
 def test_a_late_replica_fetches_what_it_missed(protocol: str) -> None:
     result = run(protocol, constant(max(4, least(protocol)), 10), 9.0, partition([3], 0.5, 6.0))
     assert not failed(result)
@@ -247,6 +252,7 @@ def check_trouble(protocol: str, case: tuple[int, Any, list[dict[str, Any]], flo
 @pytest.mark.parametrize("protocol", [protocol for protocol in LEADER_BASED if protocol not in WATCHED])
 @given(case=troubles())
 @quick
+@pytest.mark.ci_cases("hotstuff", "monadbft", "raft")
 def test_after_any_trouble_everyone_commits_again(protocol: str, case: Any) -> None:
     check_trouble(protocol, case)
 

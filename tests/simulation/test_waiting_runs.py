@@ -60,6 +60,7 @@ def test_a_quorum_has_blocks_after_hours(stations: str, protocol: str, hours: fl
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("n", "hours"), quickly([(7, 3.91), (10, 2.59), (16, 2.03)], lambda case: case[0] == 7))
+@pytest.mark.ci_cases("7-*")
 def test_random_satellites_decide_after_the_hours_that_were_found_before(tmp_path: Path, n: int, hours: float) -> None:
     """The first decision of PBFT, proposed at the start: the median of ten draws, which belong to the values."""
     dice, committee, taken_h = np.random.default_rng(n), Committee.of(n), []

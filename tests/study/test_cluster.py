@@ -24,6 +24,7 @@ from quorbit.cli import main
 from quorbit.study.cluster import _next_done, on_cluster, pack, run_portable_jobs
 from quorbit.study.row import PROCESS_DIED, run_jobs
 from quorbit.study.sweep import Rows, Sweep, run_missing_jobs
+from tests.cases import sized
 from tests.dask_clusters import local_cluster
 
 MINE = """
@@ -61,8 +62,11 @@ def test_a_parcel_has_the_protocol_and_the_files_and_gives_the_same_run(
 def cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
     """Workers, two by default, that restart however often they die, as those of `dask worker` do."""
     # By default, a LocalCluster removes a worker for good if that is down again 15 s after an earlier death.
+    # It also retries a fatal task three times, each on a new process, which CI leaves out.
     with (
-        dask.config.set({"distributed.deploy.lost-worker-timeout": "1h"}),
+        dask.config.set(
+            {"distributed.deploy.lost-worker-timeout": "1h", "distributed.scheduler.allowed-failures": sized(0, 3)}
+        ),
         local_cluster(n_workers=getattr(request, "param", 2), threads_per_worker=1) as found,
     ):
         yield found

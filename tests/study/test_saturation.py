@@ -59,6 +59,7 @@ def _files(tmp_path, monkeypatch):
         ),
     ],
 )
+@pytest.mark.ci_cases("settings0-*", "settings3-*")
 def test_the_knee_is_the_known_capacity(settings, capacity, bottleneck, tmp_path):
     study = f"[study]\nscenario = 'lab.toml'\nsaturate = true\nrepeat = 1\nset = {json.dumps(settings)}\n"
     (tmp_path / "study.toml").write_text(study)

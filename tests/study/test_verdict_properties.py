@@ -140,6 +140,7 @@ def check_grid(study):
 
 
 @pytest.mark.parametrize("studies", [60, pytest.param(900, marks=pytest.mark.validate)])
+@pytest.mark.ci_cases
 def test_every_claim_follows_from_the_numbers(studies):
     rng, seen = np.random.default_rng(studies), Counter()
     for at in range(studies):

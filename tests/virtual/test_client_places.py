@@ -92,6 +92,7 @@ def test_a_laboratorys_client_shares_a_members_place() -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("network", ["laboratory", "fibre", "orbit"])
+@pytest.mark.ci_cases("orbit")
 def test_memory_grows_with_clients_and_not_with_their_square(network):
     few, many = (plan_bytes(network, clients) for clients in (500, 5000))
     assert many < 30 * few  # a square is a hundred times as large

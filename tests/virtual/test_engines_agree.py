@@ -127,8 +127,9 @@ def compare_each_key(base, keys):
 def test_each_key_of_the_schema(base):
     """`constellation` only abbreviates shells, and one of its choices has a million satellites."""
     keys, parts = [key for key in KEYS if key not in ("duration_s", "constellation")], 1 if SHARE == 1 else len(BASES)
-    # In CI each key is tried on one of the bases.
-    engines = compare_each_key(base, keys[list(BASES).index(base) % parts :: parts])
+    # In CI each key is tried on one of the bases, except `chain`, which runs whole presets.
+    keys = keys[list(BASES).index(base) % parts :: parts]
+    engines = compare_each_key(base, [key for key in keys if SHARE == 1 or key != "chain"])
     assert engines.count(BASES[base][0]) >= 25 // parts
     assert "events" in engines
 

@@ -144,6 +144,7 @@ def test_what_is_in_a_file_that_is_no_table_of_ours_stays_there(
         ({"fault": [{"kind": "partition", "target": "replica/0"}] * 3000}, None),
     ],
 )  # fmt: skip
+@pytest.mark.ci_cases("tables1-*", "tables2-*")
 def test_clients_and_faults_have_room_and_are_named_where_they_have_not(monkeypatch, tables, sentence):
     monkeypatch.setattr(resource_estimate, "free_bytes", lambda: 2e9 if sentence else 1e8)
     committee = [{"on": "laboratory", "count": tables.get("committee", 4)}]
