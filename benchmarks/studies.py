@@ -1,18 +1,23 @@
-"""`make studies` regenerates the tables and charts in docs/ that come from studies.
+"""`make studies` regenerates those tables and charts in docs/ whose studies have changed.
 
-This takes hours of CPU time. `python -m benchmarks.studies NAME ...` regenerates only the named tables. Runs that are
-already stored in `studies/` are reused.
+It runs the first repetition of each study, and the others only if the stamp in `study_stamps.json` has moved. Runs that
+are already stored in `studies/` are reused.
 """
 
 from __future__ import annotations
 
+import argparse
+import json
+import os
 import re
 import subprocess
 import sys
-from collections.abc import Collection
-from functools import cache
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
+
+from benchmarks.findings import FIGURES
+from benchmarks.study_stamps import stamp_of
 
 ROOT: Final = Path(__file__).parent.parent
 PAGES: Final = tuple(
@@ -25,6 +30,7 @@ PAGES: Final = tuple(
     )
 )
 PICTURES: Final = ROOT / "docs/pictures"
+STAMPS: Final = ROOT / "benchmarks/study_stamps.json"
 PHONE_WIDTH_MM: Final = "105"
 """The width of the claims' charts, at which their labels stay readable on a phone."""
 BLOCK: Final = re.compile(
@@ -38,40 +44,70 @@ LEFT_OUT: Final = re.compile(
 """Notes under a table on its ranking, on single replicas and on the block interval. The pages have their own words."""
 
 
-def main(names: Collection[str]) -> int:
-    """Regenerate the tables in `names`, or all of them, between their markers in the pages, and redraw their charts."""
-    pages = {file: file.read_text(encoding="utf-8") for file in PAGES}
-    charts = set(re.findall(r"pictures/(\w+)\.svg", "".join(pages.values())))
-    studies = {
-        name: f"{prefix}{name}"
+def main(arguments: Sequence[str]) -> None:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.studies", description=__doc__)
+    parser.add_argument("names", nargs="*", help="only these tables and charts")
+    parser.add_argument(
+        "--all", action="store_true", help="ignore the stamps, which miss rare events and changed analysis or drawing"
+    )
+    asked = parser.parse_args(arguments)
+    pages = "".join(file.read_text(encoding="utf-8") for file in PAGES)
+    charts = find_charts(pages)
+    commands = charts | {block[2]: block[3] for block in BLOCK.finditer(pages)}
+    if unknown := set(asked.names) - commands.keys():
+        parser.error(f"there is no table {min(unknown)}: use {', '.join(sorted(commands))}")
+    stamps = json.loads(STAMPS.read_text(encoding="utf-8"))
+    for name in asked.names or sorted(commands):
+        print(f"{name}: ", end="", flush=True)
+        found = stamps_of(commands[name])
+        if found == stamps.get(name) and not asked.all:
+            print("unchanged", flush=True)
+            continue
+        print("running all repetitions", flush=True)
+        write_table(name, printed(commands[name]))
+        if name in charts:
+            printed(charts[name])  # the table may show another metric
+            draw(name)
+        # The stamp comes last, so that an interrupted study is continued by the next call.
+        stamps[name] = found
+        STAMPS.write_text(json.dumps(stamps, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+
+
+def find_charts(pages: str) -> dict[str, str]:
+    """Return the command of each study whose chart the pages show."""
+    return {
+        name: f"quorbit sweep {prefix}{name}"
         for folder, prefix in (("studies", ""), ("claims", "claims/"))
-        for name in charts
+        for name in re.findall(r"pictures/(\w+)\.svg", pages)
         if (ROOT / f"scenarios/{folder}/{name}.toml").is_file()
     }
-    known = studies.keys() | {block[2] for page in pages.values() for block in BLOCK.finditer(page)}
-    if unknown := set(names) - known:
-        print(f"there is no table {min(unknown)}: use {', '.join(sorted(known))}", file=sys.stderr)
-        return 2
-    wanted = set(names) or known
-
-    def rewrite(block: re.Match[str]) -> str:
-        return f"{block[1]}{printed(block[3])}{block[4]}" if block[2] in wanted else block[0]
-
-    for file, page in pages.items():
-        file.write_text(BLOCK.sub(rewrite, page), encoding="utf-8")
-    for study in sorted(wanted & charts):
-        if study in studies:  # whose chart may stand without a table
-            printed(f"quorbit sweep {studies[study]}")
-        draw(study)
-    return 0
 
 
-@cache
+def stamps_of(command: str) -> dict[str, str]:
+    """Return the stamp of each study that a table's command runs."""
+    match command.split():
+        case ["python", "-m", "benchmarks.findings", "chains"]:
+            return {chain: stamp_of(chain, {"worlds": True}) for chain in FIGURES}
+        case ["python", "-m", "benchmarks.findings", study] | ["quorbit", "sweep", study]:
+            return {study: stamp_of(study, {})}
+        case ["quorbit", "sweep", study, "--metric", metric]:
+            return {study: stamp_of(study, {"metric": metric})}
+    raise ValueError(f"{command}: add this form of command to stamps_of, or move its options into the study's file")
+
+
+def write_table(name: str, table: str) -> None:
+    """Put a table between its markers, on each page that has them."""
+    for file in PAGES:
+        page = file.read_text(encoding="utf-8")
+        rewritten = BLOCK.sub(lambda block: f"{block[1]}{table}{block[4]}" if block[2] == name else block[0], page)
+        file.write_text(rewritten, encoding="utf-8")
+
+
 def printed(command: str) -> str:
     """Run `quorbit sweep STUDY` or `python -m MODULE`, and return the Markdown table that it prints."""
     program, *words = command.split()
     words = ["-m", program, *words, "--format", "markdown"] if program == "quorbit" else words
-    done = subprocess.run([sys.executable, *words], check=True, stdout=subprocess.PIPE, text=True, cwd=ROOT)
+    done = subprocess.run([sys.executable, *words], check=True, stdout=subprocess.PIPE, text=True)
     return LEFT_OUT.sub("", done.stdout).strip() + "\n"
 
 
@@ -80,8 +116,9 @@ def draw(study: str) -> None:
     command = [sys.executable, "-m", "quorbit", "plot", f"studies/{study}", "-o", str(PICTURES / f"{study}.svg")]
     if (ROOT / f"scenarios/claims/{study}.toml").is_file():
         command += ["--width", PHONE_WIDTH_MM]
-    subprocess.run(command, check=True, cwd=ROOT)
+    subprocess.run(command, check=True)
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    os.chdir(ROOT)
+    main(sys.argv[1:])

@@ -1,0 +1,125 @@
+"""`make studies` repeats a study if its results have changed, and only then."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from benchmarks import studies, study_stamps
+from quorbit.checks.caveats import RunCaveat
+from quorbit.study.row import append_rows, run_jobs
+
+pytestmark = pytest.mark.validate
+
+STUDY = """[study]
+scenario = "smoke"
+set = ["duration_s=1"]
+vary = ["consensus.protocol=pbft,simplex"]
+repeat = 3
+"""
+PAGE = (
+    "Before\n<!-- small: printed by quorbit sweep small.toml; `make studies` writes it -->\n{}<!-- /small -->\nAfter\n"
+)
+
+
+def running(change=lambda row: {}):
+    """Return a stand-in for the workers, which changes each row as new source might."""
+
+    def execute(groups, file):
+        for group in groups:
+            append_rows(file, [replace(row, **change(row)) for row in run_jobs(group)])
+            yield
+
+    return execute
+
+
+@pytest.fixture
+def checkout(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name, text in (("small.toml", STUDY), ("page.md", PAGE.format("")), ("stamps.json", "{}")):
+        Path(name).write_text(text)
+    monkeypatch.setattr(studies, "PAGES", [Path("page.md")])
+    monkeypatch.setattr(studies, "STAMPS", Path("stamps.json"))
+    monkeypatch.setattr(study_stamps, "on_all_cores", running())
+
+
+@pytest.fixture
+def repeats(checkout, monkeypatch):
+    """Stamp the study. Returns a function that says whether it is repeated in a new clone, without stored runs."""
+    commands = []
+    monkeypatch.setattr(studies, "printed", lambda command: commands.append(command) or "table\n")
+    studies.main([])
+
+    def is_repeated(*arguments):
+        commands.clear()
+        shutil.rmtree("studies")
+        studies.main(arguments)
+        return bool(commands)
+
+    return is_repeated
+
+
+def stored_runs():
+    return Path("studies/small/runs.jsonl").read_text().count('"repetition"')
+
+
+def test_a_new_study_gets_its_table_and_reuses_its_first_repetition(checkout):
+    studies.main([])
+    page = Path("page.md").read_text(encoding="utf-8")
+    assert "| PBFT " in page
+    assert studies.BLOCK.sub(r"\1\4", page) == PAGE.format("")
+    assert stored_runs() == 6
+
+
+def test_edits_that_change_no_result_cost_one_repetition(repeats, monkeypatch):
+    monkeypatch.setattr("quorbit.study.run_key.source_digest", lambda: "edited")
+    Path("small.toml").write_text(f"# A comment\n{STUDY}")
+    assert not repeats()
+    assert stored_runs() == 2
+    assert repeats("--all")
+
+
+def test_a_changed_file_is_repeated_once(repeats):
+    Path("small.toml").write_text(f'{STUDY}y_scale = "log"')
+    assert repeats()
+    assert not repeats()
+
+
+CHANGES = {
+    "digest": lambda row: {"digest": "other"},
+    "outcome": lambda row: {"outcome": "stopped"},
+    "caveat": lambda row: {"caveats": [RunCaveat(kind="clustered", summary="new", detail="", remedy="")]},
+    "figure": lambda row: {"numbers": {key: 1.0001 * value for key, value in row.numbers.items()}},
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_changed_result_is_repeated(change, repeats, monkeypatch):
+    monkeypatch.setattr(study_stamps, "on_all_cores", running(CHANGES[change]))
+    assert repeats()
+
+
+def test_an_interrupted_study_gets_no_stamp(checkout, monkeypatch):
+    def interrupt(command):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(studies, "printed", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        studies.main([])
+    assert Path("stamps.json").read_text() == "{}"
+
+
+def test_a_run_that_the_machine_ended_gets_no_stamp(checkout, monkeypatch):
+    monkeypatch.setattr(study_stamps, "on_all_cores", running(lambda row: {"outside": True, "error": "killed"}))
+    with pytest.raises(RuntimeError, match="pbft: killed"):
+        studies.main([])
+
+
+def test_each_table_and_chart_of_the_docs_has_its_stamps(monkeypatch):
+    monkeypatch.setattr(studies, "stamp_of", lambda study, options: "")
+    pages = "".join(file.read_text(encoding="utf-8") for file in studies.PAGES)
+    commands = studies.find_charts(pages) | {block[2]: block[3] for block in studies.BLOCK.finditer(pages)}
+    stamped = {name: set(stamps) for name, stamps in json.loads(studies.STAMPS.read_text()).items()}
+    assert stamped == {name: set(studies.stamps_of(command)) for name, command in commands.items()}
