@@ -59,7 +59,6 @@ def ended(program, words, folder):
         ("quorbit.emulate.emulation", ["emulate", "smoke", "--", "true"]),
     ],
 )
-@pytest.mark.ci_cases("pydantic-*", "numpy-*", "quorbit.world.*")
 def test_while_a_command_loads(tmp_path, module, words):
     (tmp_path / "missing").mkdir()
     found = ended(WHEN_LOADED.format(module=module), words, tmp_path)
@@ -109,7 +108,6 @@ popen_forkserver.Popen = Pressed
 
 @pytest.mark.validate
 @pytest.mark.parametrize("number", [1, 2, 3])
-@pytest.mark.ci_cases("2")
 def test_while_workers_start(tmp_path, number):
     """The first process of all is there to wait for the others' beginning."""
     program = "import os; os.setsid()\n" + WHILE_WORKERS_START.format(number=number)
