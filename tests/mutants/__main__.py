@@ -65,7 +65,7 @@ def by_tests(mutant: Mutant, root: Path) -> Found:
     for group, settings in GROUPS.items():
         code, output, cpu_s = run([*PYTEST, "-m", group, *mutant.tests], root, **settings)
         total_s += cpu_s
-        failed = re.search(r"^(?:FAILED|ERROR) \S*?(?:::)?([^\s:]+)(?: |$)", output, re.MULTILINE)
+        failed = re.search(r"^(?:FAILED|ERROR) (?:\S+?::)?(.+?)(?: - |$)", output, re.MULTILINE)
         if code == pytest.ExitCode.TESTS_FAILED and failed:
             return Found(failed[1], total_s)
         if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
