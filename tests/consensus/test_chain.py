@@ -338,6 +338,14 @@ def test_a_block_that_was_first_named_under_a_wrong_height_is_fetched_from_any_p
     assert held(tell(late, 3, answer)) == blocks
 
 
+def test_a_fetched_child_corrects_the_height_that_its_sender_claimed_for_the_parent():
+    blocks, late = line(4, by=2), replica()
+    tell(late, 2, Mined(Block(blocks[1].id, 1001, 1, 2, Payload(0, 0, 0))))
+    tell(late, 2, Mined(blocks[3]))
+    tell(late, 2, Ancestors((blocks[2],)))
+    assert held(tell(late, 3, Ancestors((blocks[1], blocks[0])))) == blocks
+
+
 def test_a_newly_missing_block_does_not_wait_for_the_backoff_of_another():
     late = replica()
     tell(late, 2, Mined(made_up(0, 2)))
