@@ -1,12 +1,13 @@
 """Break one rule after the other, and see what notices: `make mutants`.
 
 Each mutant is applied to a copy of the checkout, where its tests run, and with `--fuzz` also `quorbit fuzz` with its
-default budget. Exit code 1 if one survives its tests.
+default budget. Exit code 1 if one survives its tests, or if a test that noticed one also fails without it.
 """
 
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import re
 import shutil
@@ -27,7 +28,7 @@ from benchmarks.trees import Tree
 from tests.mutants.catalogue import SAMPLE, Mutant, catalogue
 
 ROOT = Path(__file__).parents[2]
-PYTEST = ("-m", "pytest", "-x", "-q", "-p", "no:cacheprovider")
+PYTEST = ("-m", "pytest", "-q", "--cache-clear")
 GROUPS = {
     "not validate and not realtime": {"CI": "true"},
     "(validate or drawn) and not full and not realtime": {"CI": "true", "FUZZ_RUNS": "20", "QUORBIT_EXAMPLES": "all"},
@@ -41,6 +42,7 @@ class Found(NamedTuple):
 
     by: str
     cpu_s: float
+    group: str = ""
 
     def __str__(self) -> str:
         return f"{self.cpu_s:6.1f}  {self.by or 'SURVIVES'}"
@@ -59,18 +61,32 @@ def run(command: Sequence[str], root: Path, **settings: str) -> tuple[int, str, 
         return process.returncode, output.read().decode(errors="replace"), used.ru_utime + used.ru_stime
 
 
+def run_tests(group: str, arguments: Sequence[str], root: Path) -> tuple[list[str], float]:
+    """Run the tests of one group; returns the ids of those that failed, and the CPU seconds."""
+    code, output, cpu_s = run([*PYTEST, "-m", group, *arguments], root, **GROUPS[group])
+    if code in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
+        return [], cpu_s
+    if code != pytest.ExitCode.TESTS_FAILED:
+        sys.exit(f"{' '.join(arguments)} could not run\n{output}")
+    return list(json.loads((root / ".pytest_cache/v/cache/lastfailed").read_bytes())), cpu_s
+
+
 def by_tests(mutant: Mutant, root: Path) -> Found:
     """Run the mutant's tests until one fails."""
     total_s = 0.0
-    for group, settings in GROUPS.items():
-        code, output, cpu_s = run([*PYTEST, "-m", group, *mutant.tests], root, **settings)
+    for group in GROUPS:
+        failed, cpu_s = run_tests(group, ["--exitfirst", *mutant.tests], root)
         total_s += cpu_s
-        failed = re.search(r"^(?:FAILED|ERROR) (?:\S+?::)?(.+?)(?: - |$)", output, re.MULTILINE)
-        if code == pytest.ExitCode.TESTS_FAILED and failed:
-            return Found(failed[1], total_s)
-        if code not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
-            sys.exit(f"{mutant.breaks}: its tests could not run\n{output}")
+        if failed:
+            return Found(failed[0], total_s, group)
     return Found("", total_s)
+
+
+def failing_anyway(found: Sequence[Found], root: Path) -> Iterator[str]:
+    """Run the tests that noticed mutants in a copy without one. A test that fails there has noticed nothing."""
+    for group in GROUPS:
+        if tests := sorted({each.by for each in found if each.group == group}):
+            yield from run_tests(group, tests, root)[0]
 
 
 def by_fuzzing(mutant: Mutant, root: Path) -> Found:
@@ -114,18 +130,22 @@ def main() -> int:
         finally:
             copies.put(root)
 
-    survivors = 0
+    found: list[Found] = []
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(os.cpu_count()) as pool:
         for number in range(os.cpu_count() or 1):
             copies.put(Path(shutil.copytree(ROOT, Path(folder, str(number)), symlinks=True, ignore=LEFT_OUT)))
         print("CPU-s  noticed by", flush=True)
         for mutant, (tests, fuzz) in zip(mutants, pool.map(seen, mutants), strict=True):
-            survivors += not tests.by
+            found.append(tests)
             print(f"\n{mutant.breaks}{' (unforeseen)' if mutant.unforeseen else ''}\n{tests}", flush=True)
             if fuzz is not None:
                 print(fuzz, flush=True)
-    print(f"\n{len(mutants) - survivors} of {len(mutants)} mutants were noticed by tests")
-    return 1 if survivors else 0
+        broken_tests = list(failing_anyway(found, copies.get()))
+    for test in broken_tests:
+        print(f"\n{test} FAILS WITHOUT A MUTANT")
+    noticed = sum(each.by not in ("", *broken_tests) for each in found)
+    print(f"\n{noticed} of {len(mutants)} mutants were noticed by tests")
+    return 0 if noticed == len(mutants) else 1
 
 
 if __name__ == "__main__":
