@@ -12,6 +12,7 @@ from __future__ import annotations
 import sqlite3
 import sys
 import time
+import weakref
 from collections.abc import Iterator
 from contextlib import closing
 from functools import cache
@@ -49,7 +50,9 @@ class SqliteStore:
         `owner` names the run and replica that the store belongs to. Raises ValueError if the store has another owner or
         comes from a later release. Raises sqlite3.Error if the file is not a store.
         """
-        self._database = sqlite3.connect(file, isolation_level=None)
+        self._database = sqlite3.connect(file, isolation_level=None, check_same_thread=False)
+        # A node that fails drops its store without `close`, which would commit. Any thread may then collect it.
+        weakref.finalize(self, self._database.close)
         (number,) = self._database.execute("PRAGMA user_version").fetchone()
         if number > _FORMAT:
             self._database.close()

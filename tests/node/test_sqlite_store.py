@@ -190,6 +190,16 @@ def test_what_does_not_fit_its_type_is_refused(tmp_path: Path) -> None:
     store.close()
 
 
+def test_a_dropped_store_is_closed_and_commits_nothing(tmp_path):
+    store = SqliteStore(tmp_path / "store")
+    store.put("k", Promise(1))
+    database = store._database
+    del store
+    with pytest.raises(sqlite3.ProgrammingError, match="closed database"):
+        database.execute("SELECT 1")
+    assert not SqliteStore(tmp_path / "store").recover()
+
+
 def test_a_store_belongs_to_whoever_used_it_first(tmp_path: Path) -> None:
     file = tmp_path / "store"
     for _ in range(2):
