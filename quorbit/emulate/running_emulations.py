@@ -63,7 +63,7 @@ def delete_earlier(folder: Path) -> None:
     """Delete the files and logs that an earlier emulation left in `folder`. Raises `FolderError` on failure."""
     for place in (folder / name for name in REPLACED):
         try:
-            if place.exists():
+            with suppress(FileNotFoundError):  # from Python 3.14 on, `exists` hides a lack of permission
                 shutil.rmtree(place)
         except OSError as error:
             why = f"{place}: cannot be deleted: {error.strerror or error}"
