@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -21,6 +20,7 @@ from quorbit.consensus.protocols.raft import HEARTBEAT, Raft, RequestVote
 from quorbit.consensus.protocols.simplex import Simplex
 from quorbit.consensus.protocols.streamlet import Echo, Streamlet
 from quorbit.consensus.protocols.tendermint import PRECOMMIT, PREVOTE, Tendermint, TendermintProposal
+from quorbit.node.contract import end_process
 from quorbit.protocol import (
     GENESIS,
     BftParameters,
@@ -365,10 +365,10 @@ class SleepingJolteon(Jolteon):
 
 
 class LeavingJolteon(Jolteon):
-    """It ends its process when a timer runs out."""
+    """It ends its process when a timer runs out, in a way that no run can intercept."""
 
     def on_timer(self, timer: str) -> None:
-        os._exit(5)
+        end_process(5)
 
 
 class FallingSilentJolteon(Jolteon):

@@ -17,6 +17,8 @@ from importlib.metadata import distribution
 from io import StringIO
 from itertools import chain, groupby
 from pathlib import Path
+from types import GenericAlias
+from typing import NewType
 
 import msgspec
 import typer
@@ -213,7 +215,9 @@ def python(module_name, module, made_by_users):
         found, title = getattr(module, name), f"{module_name}.{name}"
         is_class = isinstance(found, type)
         yield title, "can be imported"
-        if callable(found) and (name in made_by_users or not is_class) and not isinstance(found, enum.EnumType):
+        # Python defines the arguments of these, and only newer versions report them.
+        is_pythons = isinstance(found, (enum.EnumType, NewType, GenericAlias))
+        if callable(found) and (name in made_by_users or not is_class) and not is_pythons:
             yield from ((title, line) for line in signature("", found))
         if is_class:
             yield from ((title, line) for line in members(found))
@@ -225,7 +229,7 @@ def signature(name, function, skip=0):
     """A line for each argument, and one for those that must be given."""
     try:
         arguments = list(inspect.signature(function).parameters.values())[skip:]
-    except (TypeError, ValueError):  # such as a NewType of int
+    except (TypeError, ValueError):  # such as a subclass of a built-in type
         return
     needed = []
     for number, argument in enumerate(arguments, 1):
@@ -259,7 +263,7 @@ def members(kind):
 def attributes(kind):
     """Public names that come from Quorbit, and not from a library that it builds on."""
     ours = [each for each in kind.__mro__ if each.__module__.startswith("quorbit")]
-    names = chain.from_iterable((*vars(each), *vars(each).get("__annotations__", ())) for each in ours)
+    names = chain.from_iterable((*vars(each), *inspect.get_annotations(each)) for each in ours)
     return {name for name in names if not name.startswith(("_", "model_"))}
 
 

@@ -109,12 +109,12 @@ def test_without_a_quirk_it_is_a_protocol_like_others() -> None:
 
 
 def divides(self: Any) -> None:
-    self.now_ns //= 0  # the deed
+    self.now_ns /= 0  # the deed
 
 
 def test_who_raised_what_when_and_where() -> None:
     said = sentence(with_deed(divides))
-    deed = "raised ZeroDivisionError: integer division or modulo by zero"
+    deed = "raised ZeroDivisionError: division by zero"
     assert said == f"{WHERE}{deed} ({line_of('# the ' + 'deed')}, in divides)"
 
 
