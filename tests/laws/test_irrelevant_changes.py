@@ -221,11 +221,17 @@ def run_fast(case):
         patch.setattr(network_objects, "_SENDER_COST", 0)
         patch.setattr(mining, "MIN_ARRIVALS", 0)
         patch.setattr(fixed_point, "ROUND_COST", 0)
+        patch.setattr(mining, "BatchedGossip", in_arrays := mock.Mock(wraps=mining.BatchedGossip))
         result = run(case)
         if result is None:
             return None, set()
         is_lazy = isinstance(build_world(result.scenario).plan, network_objects.LazyOrbitDelays)
-    return result, ({result.engine.name} - {"events"}) | ({"routes on demand"} if is_lazy else set())
+    ran = {
+        result.engine.name: result.engine.name != "events",
+        "routes on demand": is_lazy,
+        "gossip in arrays": in_arrays.called and result.engine.name == "batched_mining",
+    }
+    return result, {name for name, did in ran.items() if did}
 
 
 def compare_with_general_engine(case, fast):
@@ -245,11 +251,12 @@ FEW_ON_THE_INTERNET = {
 SHORTCUTS = {
     "votes in orbit": (SMOKE.changed({"consensus.protocol": "pbft"}), {"batched_votes"}),
     "votes on fibre": (FIBRE, {"batched_votes"}),
+    "votes over TCP": (FIBRE.changed({"network.transport.kind": "tcp"}), {"batched_votes"}),
     "votes with clients": (CLIENTS.changed({"consensus.protocol": "pbft"}), {"batched_votes"}),
     "mining": (MINERS, {"batched_mining", "routes on demand"}),
     "flood": (MINERS.changed({"network": {"model": "links", "dissemination": "flood"}}), {"batched_mining"}),
     "gossip": (BITCOIN.changed({"consensus.parameters.build_ms": 0}), {"batched_mining"}),
-    "gossip in arrays": (Case("internet_gossip", FEW_ON_THE_INTERNET), {"batched_mining"}),
+    "gossip in arrays": (Case("internet_gossip", FEW_ON_THE_INTERNET), {"batched_mining", "gossip in arrays"}),
 }
 
 

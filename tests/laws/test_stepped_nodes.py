@@ -121,6 +121,17 @@ def test_protocols_with_a_restart(protocol):
     assert assert_same_on_nodes(*at_full_length(tables)).engine.node_deaths == 1
 
 
+def test_a_restarted_node_stores_what_its_next_restart_needs():
+    tables = {
+        "duration_s": 3,
+        "consensus": {"protocol": "pbft", "delta_ms": 100},
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 50},
+        "fault": [{"kind": "crash", "target": "replica/1", "window_s": [at_s, at_s + 0.3]} for at_s in (0.5, 1.8)],
+    }
+    assert assert_same_on_nodes(*at_full_length(tables)).engine.node_deaths == 2
+
+
 def test_a_crash_between_two_writes_of_one_handler(monkeypatch):
     """Signing takes time, so the replica stores one promise before the crash, and loses the next."""
     tables = {
