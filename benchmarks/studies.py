@@ -121,4 +121,7 @@ def draw(study: str) -> None:
 
 if __name__ == "__main__":
     os.chdir(ROOT)
-    main(sys.argv[1:])
+    try:
+        main(sys.argv[1:])
+    except KeyboardInterrupt:
+        sys.exit("\nInterrupted. Call `make studies` again to continue.")

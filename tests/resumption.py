@@ -12,17 +12,22 @@ import pytest
 OUT_OF_TIME = "the time is up"
 UNFINISHED = 75
 """The exit code if no case failed but some remain; EX_TEMPFAIL of sysexits.h."""
+SKIPPED = ".skipped"
 PASSED_BEFORE = pytest.StashKey[list]()
 
 
 class Record:
-    """Writes down each case once its teardown has passed too, and counts the cases that were not started."""
+    """Writes down each case once its teardown has passed too, and counts the cases that were not started.
+
+    The cases that skip for a reason of their own go into a second file, which holds only those of the latest call.
+    """
 
     def __init__(self, config):
         self.file = config.option.passed
         self.before = config.stash[PASSED_BEFORE]
         self.passing = set()
         self.remaining = 0
+        self.skipped = []
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_configure_node(self, node):
@@ -32,7 +37,10 @@ class Record:
     def pytest_runtest_logreport(self, report):
         if not report.passed:
             self.passing.discard(report.nodeid)
-            self.remaining += report.skipped and OUT_OF_TIME in str(report.longrepr)
+            if report.skipped and OUT_OF_TIME in str(report.longrepr):
+                self.remaining += 1
+            elif report.skipped:
+                self.skipped.append(f"{report.nodeid}\n")
         elif report.when == "call":
             self.passing.add(report.nodeid)
         elif report.when == "teardown" and report.nodeid in self.passing:
@@ -40,6 +48,7 @@ class Record:
                 lines.write(f"{report.nodeid}\n")
 
     def pytest_sessionfinish(self, session, exitstatus):
+        self.file.with_suffix(SKIPPED).write_text("".join(self.skipped), encoding="utf-8")
         if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self.before:
             session.exitstatus = pytest.ExitCode.OK
         elif exitstatus == pytest.ExitCode.OK and self.remaining:

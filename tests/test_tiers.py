@@ -83,6 +83,15 @@ def test_the_next_call_runs_what_has_not_passed(event, code, started, run_pytest
     assert Path("started").read_text() == started.replace(" ", "")
 
 
+def test_the_ending_counts_what_was_skipped(run_pytest, tmp_path):
+    option = f"--passed={validate.record_of('virtual', 2026, tmp_path)}"
+    run_pytest(FOUR_CASES.format("pytest.skip()"), option)
+    assert "3 fixed cases and 0 with new seeds" in validate.describe_ending(tmp_path)
+    assert "SKIPPED, and so show nothing: 1." in validate.describe_ending(tmp_path)
+    run_pytest(FOUR_CASES.format("pass"), option)
+    assert validate.describe_ending(tmp_path).endswith("No fixed case remains.")
+
+
 def test_a_worker_may_die(run_pytest):
     calls = [run_pytest(FOUR_CASES.format("os._exit(1)"), "-pxdist", "-n1", "--passed=passed") for _ in range(2)]
     assert [each.returncode for each in calls] == [1, 0]

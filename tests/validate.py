@@ -15,15 +15,15 @@ from pathlib import Path
 import pytest
 
 from tests.cases import EXAMPLES, FIXED_SEED, RUNS
-from tests.resumption import UNFINISHED
+from tests.resumption import SKIPPED, UNFINISHED
 
 ON_TWO_CORES = ("-n", "2", "--dist", "worksteal")
 FIXED = {
-    "virtual": (*ON_TWO_CORES, "-m", "(validate or drawn) and not realtime", "tests"),
+    "virtual": (*ON_TWO_CORES, "-rfEs", "-m", "(validate or drawn) and not realtime", "tests"),
     # Other work on the machine can make one of these fail, so it is tried again, and named in the summary.
-    "realtime": ("--reruns", "1", "-rfER", "-m", "validate and realtime", "tests/realtime"),
+    "realtime": ("--reruns", "1", "-rfEsR", "-m", "validate and realtime", "tests/realtime"),
 }
-FRESH = (*ON_TWO_CORES, "-m", "(validate or drawn) and (seeded or hypothesis) and not realtime", "tests")
+FRESH = (*ON_TWO_CORES, "-m", "(seeded or hypothesis and (validate or drawn)) and not realtime", "tests")
 
 
 def git(*words):
@@ -43,11 +43,30 @@ def state_of_checkout():
     return f"{commit}+{hashlib.sha256(changes).hexdigest()[:8]}" if changes else commit
 
 
+def record_of(name, seed, folder):
+    return folder / f"{name}-seed-{seed}-runs-{RUNS}.txt"
+
+
+def count_lines(files):
+    return sum(len(file.read_bytes().splitlines()) for file in files if file.exists())
+
+
+def describe_ending(folder):
+    """Say what all calls at this commit have shown, and what they have not."""
+    fixed = [record_of(name, FIXED_SEED, folder) for name in FIXED]
+    skipped = count_lines(file.with_suffix(SKIPPED) for file in fixed)
+    fresh = count_lines(folder.glob("fresh-*.txt"))
+    passed = f"At {folder.name}, {count_lines(fixed):,} fixed cases and {fresh:,} with new seeds have passed."
+    if skipped:
+        return f"{passed} Fixed cases that were SKIPPED, and so show nothing: {skipped:,}. Their reasons are above."
+    return f"{passed} No fixed case remains."
+
+
 def run_cases(name, options, seed, folder, deadline):
     """Run pytest, and return its exit code."""
     print(f"\nThe {name} cases, with FUZZ_SEED={seed}", flush=True)
-    record = folder / f"{name}-seed-{seed}-runs-{RUNS}.txt"
-    command = [sys.executable, "-m", "pytest", f"--passed={record}", f"--deadline={deadline}", *options]
+    record = record_of(name, seed, folder)
+    command = [sys.executable, "-m", "pytest", f"--passed={record}", f"--deadline={deadline}", "--cpu-report", *options]
     # Where CI is set, Hypothesis draws the same examples each time.
     environment = os.environ | {"FUZZ_SEED": str(seed), EXAMPLES: "all", "CI": "true"}
     with subprocess.Popen(command, env=environment) as process:
@@ -65,7 +84,9 @@ def draw_until(deadline, seed, folder):
         code = run_cases("fresh", (*drawing, f"--shuffle={seed}", *FRESH), seed, folder, deadline)
         if code not in (pytest.ExitCode.OK, UNFINISHED):
             settings = f"FUZZ_SEED={seed} FUZZ_RUNS={RUNS} {EXAMPLES}=all"
-            print(f"\nA new random case FAILED. Repeat it with:\n{settings} .venv/bin/pytest {' '.join(drawing)} CASE")
+            # Hypothesis also draws constants of the imported modules, so all tests must be collected again.
+            command = f"{settings} .venv/bin/pytest {' '.join(drawing)} tests -k NAME"
+            print(f"\nA new random case FAILED. Repeat it with:\n{command}")
             return False
         seed += 1
     return True
@@ -88,7 +109,7 @@ def main(arguments):
         return UNFINISHED
     if not draw_until(min(deadline, time.time() + 60 * asked.fresh_minutes), asked.seed, folder):
         return 1
-    print(f"\nNo fixed case remains at {folder.name}, and nothing failed in this call.")
+    print(f"\n{describe_ending(folder)}")
     return 0
 
 
