@@ -187,6 +187,16 @@ def test_returns_alternate_with_the_rotation_and_do_not_exhaust_the_fetch():
     assert asked.count(6) == 3
 
 
+def test_an_answer_during_a_return_does_not_extend_it():
+    fetcher = fetch_from(1)
+    for _ in range(3):
+        now_ns = fetcher.due_ns
+        peer = fetcher.ask(now_ns, named_by=(1,))
+    ends_ns = fetcher.due_ns
+    assert fetcher.answered(peer, now_ns + 10, fetcher.max_bytes)
+    assert (peer, fetcher.ask(ends_ns - 1, named_by=(1,)), fetcher.due_ns) == (1, 1, ends_ns)
+
+
 @pytest.mark.validate
 @pytest.mark.parametrize("block_bytes", [1000, 1_000_000])
 def test_miners_that_all_lack_the_longer_chain_fetch_it_soon_after_a_partition(block_bytes):
