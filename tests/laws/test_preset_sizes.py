@@ -38,7 +38,7 @@ def small_and_large(name):
 
 
 @pytest.mark.parametrize("name", chain_names())
-@pytest.mark.ci_cases("cardano")
+@pytest.mark.ci_cases("cosmos_hub")
 def test_ten_times_the_hosts_give_the_same_median_within_a_fifth(name):
     small, large = small_and_large(name)
     assert 0.8 < median_ms(small) / median_ms(large) < 1.2, f"{small}\n{large}"
