@@ -53,9 +53,41 @@ def test_the_connections_of_a_dish_share_its_rate(name, mbps):
     assert total_mbps(name, dishes | {"committee.0.cities": {"Paris": 1}, "duration_s": 3000}) == mbps
 
 
-@pytest.mark.parametrize("model", [{"network.model": "links"}, {"network.transport.kind": "none"}])
+def first_block_s(name, settings):
+    """Return when the last host has a block of 4 MB that goes straight to all seven."""
+    mining = {"consensus.protocol": "longest_chain", "consensus.parameters": {"block_interval_s": 1000}}
+    direct = {"network.dissemination": "unicast", "network.compact.enabled": False, "workload.block_bytes": 4_000_000}
+    still = {f"network.{key}_interval_s": float("inf") for key in ("update", "reconfiguration")}
+    scenario = load_scenario(name, set=SMALL | WIDE_WINDOWS | mining | direct | still | {"duration_s": 3000} | settings)
+    return simulate(scenario).propagation.t100_ms.p50 / 1e3
+
+
+@pytest.mark.parametrize("place", [{}, ORBIT], ids=["ground", "orbit"])
+@pytest.mark.parametrize(
+    ("name", "settings", "mbps"),
+    [
+        ("cardano", {"network.terrestrial_rate_gbps": 0.01}, 10),
+        ("cardano", {"committee.0.uplink_mbps": 20}, 20),
+        ("cosmos_hub", {"network.terrestrial_rate_gbps": 0.002}, 7 * 2),
+        ("cosmos_hub", {"network.terrestrial_rate_gbps": 0.002, "committee.0.uplink_mbps": 5}, 5),
+    ],
+)
+@pytest.mark.quick_cases(1)
+def test_a_host_keeps_its_rate_where_links_queue(name, settings, mbps, place):
+    assert first_block_s(name, settings | place | {"network.model": "links"}) == pytest.approx(7 * 32 / mbps, rel=0.04)
+
+
+@pytest.mark.validate
+def test_queues_on_idle_links_leave_ethereum_as_it_is():
+    scenarios = (load_scenario("ethereum", ["duration_s=60", f"network.model={each}"]) for each in ("latency", "links"))
+    plain_ms, queued_ms = (simulate(each).propagation.t50_ms.p50 for each in scenarios)
+    assert queued_ms == pytest.approx(plain_ms, rel=0.1)
+
+
+@pytest.mark.parametrize("model", ["latency", "links"])
 def test_a_model_without_rates_of_hosts_says_so(model):
-    scenario = load_scenario("cardano", set=SMALL | ORBIT | model | {"committee.0.uplink_mbps": 5})
+    ideal = {"network.model": model, "network.transport.kind": "none"}
+    scenario = load_scenario("cardano", set=SMALL | ORBIT | ideal | {"committee.0.uplink_mbps": 5})
     warnings = " ".join(build_world(scenario).warnings)
     assert "uplink_mbps has no effect" in warnings
     assert "not at the chain's 100 Mbit/s" in warnings
