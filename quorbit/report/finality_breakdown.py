@@ -22,10 +22,11 @@ from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.report.replay import can_recompute_routes, setup_of
 from quorbit.scenario.transport_keys import TransportTable
-from quorbit.virtual.simulation import Progress, simulate
+from quorbit.virtual.reruns import rerun_blocks
 from quorbit.world.run_settings import cpu_of
 
 if TYPE_CHECKING:
+    from quorbit.measure.block_ledger import Ledger
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
 
@@ -130,28 +131,22 @@ def _share_saved(result: Result, free: Scenario) -> float:
 
     `free` is the scenario without the cause. Returns the fraction of the delay above the lower bound that disappears.
     """
-    # The first blocks of `free` are simulated and compared with the first blocks of `result`.
-    made = 0
-
-    def count(progress: Progress) -> None:
-        nonlocal made
-        made = progress.blocks
-
     # Transport, loss and processors do not affect routes, so the run's world can be reused.
     world = setup_of(result).world
-    world = replace(
-        world, scenario=world.scenario.model_copy(update={"network": free.network, "committee": free.committee})
-    )
+    changed = {key: getattr(free, key) for key in ("network", "committee", "compute")}
     try:
-        rerun_ns, least_ns = _blocks_with_valid_bounds(
-            simulate(free, sky=world, progress=count, enough=lambda: made >= RERUN_BLOCKS)
-        )
+        rerun = rerun_blocks(replace(world, scenario=world.scenario.model_copy(update=changed)), _has_enough_blocks)
     except TimeStandsStillError:
         return 1.0  # nothing else takes any time, as with a single replica
+    rerun_ns, least_ns = _blocks_with_valid_bounds(rerun.result())
     finality_ns, bound_ns = (each[: len(rerun_ns)] for each in _blocks_with_valid_bounds(result))
     rerun_ns, least_ns = rerun_ns[: len(finality_ns)], least_ns[: len(finality_ns)]
     measured_ns = float((finality_ns - bound_ns).sum())
     return float(np.clip(1 - (rerun_ns - least_ns).sum() / measured_ns, 0.0, 1.0)) if measured_ns > 0 else 0.0
+
+
+def _has_enough_blocks(ledger: Ledger) -> bool:
+    return len(ledger.blocks) >= RERUN_BLOCKS
 
 
 def _share_of_queues(result: Result) -> float:

@@ -1,0 +1,49 @@
+"""Repeats the first blocks of a run with something changed, to measure what that change does."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
+
+from quorbit.node.watchdog import HANDLER_TIMEOUT_S
+from quorbit.virtual.assemble import Machine, assemble
+from quorbit.virtual.simulation import result_of, run_events
+
+if TYPE_CHECKING:
+    from quorbit.measure.block_ledger import Ledger
+    from quorbit.result.build_result import EngineReport
+    from quorbit.result.model import Result
+    from quorbit.world.build import World
+
+
+class FirstBlocks(NamedTuple):
+    """A run that was ended early."""
+
+    machine: Machine
+    report: EngineReport
+
+    @property
+    def ledger(self) -> Ledger:
+        return self.machine.watch.ledger
+
+    @property
+    def events(self) -> int:
+        """The number of events that were scheduled: a cost that, unlike CPU time, is the same on every machine."""
+        return self.machine.clock.scheduled
+
+    def result(self) -> Result:
+        return result_of(self.machine, self.report)
+
+
+def rerun_blocks(world: World, enough: Callable[[Ledger], bool], most_events: float = inf) -> FirstBlocks:
+    """Run a world's scenario until `enough(ledger)`, for `most_events`, or to its end.
+
+    Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
+    """
+    machine = assemble(world)
+
+    def is_over() -> bool:
+        return machine.clock.scheduled > most_events or enough(machine.watch.ledger)
+
+    return FirstBlocks(machine, run_events(machine, None, is_over, HANDLER_TIMEOUT_S, None))
