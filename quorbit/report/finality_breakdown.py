@@ -1,15 +1,16 @@
-"""Splits a run's median finality into its causes: propagation delay, transmission, queues, CPU, transport, timeouts.
+"""Splits a run's median finality into its causes: propagation delay, CPU, transport, links, timers, timeouts.
 
-Each block's lower bound is taken as its propagation delay. The CPU time is measured by rerunning the first blocks with
-infinitely fast processors. The transport's delay is measured by rerunning those blocks without TCP or QUIC. The
-remaining time is attributed to the links.
+Each block's lower bound is taken as its propagation delay. The other causes are removed one after the other, and the
+first blocks are rerun each time. What remains gets no name.
 
-If recomputing the routes would take too long, nothing is rerun, and CPU and links are reported together.
+If recomputing the routes would take too long, nothing is rerun.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
+from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
@@ -23,15 +24,19 @@ from quorbit.network.clock import TimeStandsStillError
 from quorbit.report.replay import can_recompute_routes, setup_of
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.virtual.reruns import rerun_blocks
+from quorbit.world.build import build_world
 from quorbit.world.run_settings import cpu_of
 
 if TYPE_CHECKING:
     from quorbit.measure.block_ledger import Ledger
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
+    from quorbit.world.build import World
 
 RERUN_BLOCKS: Final = 40
 """Number of blocks after which a rerun stops."""
+NEGLIGIBLE: Final = 1e-3
+"""No further cause is looked for once the rest is this share of the finality."""
 
 
 class FinalityParts(NamedTuple):
@@ -45,9 +50,11 @@ class FinalityParts(NamedTuple):
     timeouts: float
     """Time added by view changes, faults and the fetching of missing ancestors."""
     others: float = 0.0
-    """Links and processors combined, if the reruns that separate them would take too long."""
+    """Time whose cause no rerun has shown."""
     transport: float = 0.0
     """Time added by connections: handshakes, congestion windows, retransmissions, and sharing the sender's link."""
+    gossip: float = 0.0
+    """Time added by the sleeps and flushes of gossip."""
 
 
 def split_finality(result: Result) -> FinalityParts | None:
@@ -67,19 +74,25 @@ def split_finality(result: Result) -> FinalityParts | None:
     above_ns, lost_ns = calm_ns - light_ns, median_ns - calm_ns
     if not can_recompute_routes(result):
         return FinalityParts(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
-    scenario = result.scenario
-    processors_ns = transport_ns = 0.0
-    if any(cpu_of(scenario, group).takes_time for group in range(len(scenario.committee))):
-        scenario = _without_processors(scenario)
-        processors_ns = above_ns * _share_saved(result, scenario)
-    if result.network.transport is not None:
-        transport_ns = max(0.0, above_ns * _share_saved(result, _without_transport(scenario)) - processors_ns)
-    links_ns = max(0.0, above_ns - processors_ns - transport_ns)
+    saved_ns = dict.fromkeys(("processors", "transport", "gossip", "links"), 0.0)
+    rest_ns, causes = above_ns, _without_causes(result)
+    while rest_ns > NEGLIGIBLE * median_ns and (found := next(causes, None)):
+        cause, world = found
+        saved_ns[cause] = max(0.0, rest_ns - above_ns * (1 - _share_saved(result, world)))
+        rest_ns -= saved_ns[cause]
     if _under_faults(result, result.blocks.filter(result.blocks["finality_ns"].is_valid())).all():
-        links_ns, lost_ns = 0.0, lost_ns + links_ns  # link delays and fault delays cannot be separated
-    queues_ns = links_ns * _share_of_queues(result)
-    parts_ns = light_ns, links_ns - queues_ns, queues_ns, processors_ns, lost_ns, 0.0, transport_ns
-    return FinalityParts(*(part_ns / MS for part_ns in parts_ns))
+        rest_ns, lost_ns = 0.0, lost_ns + rest_ns  # the lower bounds know nothing of these faults
+    queues_ns = saved_ns["links"] * _share_of_queues(result)
+    return FinalityParts(
+        light=light_ns / MS,
+        transmission=(saved_ns["links"] - queues_ns) / MS,
+        queues=queues_ns / MS,
+        processors=saved_ns["processors"] / MS,
+        timeouts=lost_ns / MS,
+        others=rest_ns / MS,
+        transport=saved_ns["transport"] / MS,
+        gossip=saved_ns["gossip"] / MS,
+    )
 
 
 def _blocks_with_valid_bounds(result: Result, apart_from_faults: bool = False) -> tuple[FloatArray, FloatArray]:
@@ -110,6 +123,23 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
     return hit
 
 
+def _without_causes(result: Result) -> Iterator[tuple[str, World]]:
+    """Yield each cause that the run has, with a world that lacks it and those before it."""
+    world = setup_of(result).world
+    scenario, network = world.scenario, world.scenario.network
+    if any(cpu_of(scenario, group).takes_time for group in range(len(scenario.committee))):
+        scenario = _without_processors(scenario)
+        yield "processors", replace(world, scenario=scenario)
+    if network.transport.kind != "none":
+        scenario = _without_transport(scenario)
+        yield "transport", replace(world, scenario=scenario)
+    if network.dissemination == "gossip" and (network.gossip.sleep_ms or network.gossip.flush_ms):
+        scenario = _without_gossip_timers(scenario)
+        yield "gossip", replace(world, scenario=scenario)
+    if not (network.laboratory or network.store_and_forward):
+        yield "links", build_world(_without_rates(scenario), before=world, to_run=False, warn=False)
+
+
 def _without_processors(scenario: Scenario) -> Scenario:
     no_time = {key: 0.0 for key, value in scenario.compute if isinstance(value, float)}  # messages keep their sizes
     compute = scenario.compute.model_copy(update={"signatures": "modelled", **no_time})
@@ -126,16 +156,30 @@ def _without_transport(scenario: Scenario) -> Scenario:
     return scenario.model_copy(update={"network": network})
 
 
-def _share_saved(result: Result, free: Scenario) -> float:
-    """Measure how much one cause, such as CPU time, slows a run's finality, by simulating again without that cause.
+def _without_gossip_timers(scenario: Scenario) -> Scenario:
+    gossip = scenario.network.gossip.model_copy(update={"sleep_ms": 0.0, "flush_ms": 0.0})
+    return scenario.model_copy(update={"network": scenario.network.model_copy(update={"gossip": gossip})})
 
-    `free` is the scenario without the cause. Returns the fraction of the delay above the lower bound that disappears.
-    """
-    # Transport, loss and processors do not affect routes, so the run's world can be reused.
-    world = setup_of(result).world
-    changed = {key: getattr(free, key) for key in ("network", "committee", "compute")}
+
+def _without_rates(scenario: Scenario) -> Scenario:
+    """Return a copy of the scenario whose links are infinitely fast."""
+    ground = scenario.network.gsl_rate_mbps.model_copy(update={"up": inf, "down": inf})
+    rates = {"isl_rate_gbps": inf, "terrestrial_rate_gbps": inf, "gsl_rate_mbps": ground}
+    return scenario.model_copy(
+        update={
+            "network": scenario.network.model_copy(update=rates),
+            "shell": tuple(each.model_copy(update={"isl_rate_gbps": None}) for each in scenario.shell),
+            "ground_station": tuple(
+                each.model_copy(update={"gsl_rate_mbps": None}) for each in scenario.ground_station
+            ),
+        }
+    )
+
+
+def _share_saved(result: Result, free: World) -> float:
+    """Return the share of a run's delay above the lower bound that its first blocks lose in the world `free`."""
     try:
-        rerun = rerun_blocks(replace(world, scenario=world.scenario.model_copy(update=changed)), _has_enough_blocks)
+        rerun = rerun_blocks(free, _has_enough_blocks)
     except TimeStandsStillError:
         return 1.0  # nothing else takes any time, as with a single replica
     rerun_ns, least_ns = _blocks_with_valid_bounds(rerun.result())

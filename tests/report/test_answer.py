@@ -181,6 +181,21 @@ def test_what_was_made_slow_is_found(settings: list[str], part: str) -> None:
 
 
 @pytest.mark.validate
+def test_the_timers_of_gossip_are_not_called_transmission():
+    found = split_finality(simulate(load_scenario("cosmos_hub", ["committee.0.count=12", "duration_s=20"])))
+    assert found.gossip > 5 * (found.transmission + found.others)
+
+
+def test_a_cause_that_no_rerun_removes_gets_no_name():
+    gossip = {"dissemination": "gossip", "gossip": {"push": 0}}
+    found = split_finality(
+        run_matrix("pbft", constant(4, 10), 0.5, network={"model": "fixed", "delay_ms": 10} | gossip)
+    )
+    assert found.others == pytest.approx(sum(found) - found.light)
+    assert found.others > 10
+
+
+@pytest.mark.validate
 def test_all_is_processors_where_no_message_takes_time() -> None:
     """Without their time, a replica alone would make blocks without end."""
     result = simulate(load_scenario("smoke", ["committee.0.count=1", "duration_s=0.01"]))

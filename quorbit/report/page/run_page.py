@@ -52,24 +52,25 @@ _PHONE_IN: Final = 4.0
 
 _PARTS: Final = {
     "light": ("propagation delay", "The lower bound, which the lengths of the routes set."),
-    "transmission": ("transmission", ""),
+    "transmission": ("transmission", "The time saved when the first blocks are repeated with infinitely fast links."),
     "transport": (
         "transport",
         "The time saved when the first blocks are repeated without TCP or QUIC: handshakes, slow start, retransmissions"
         " and the sender's shared link.",
     ),
-    "queues": ("queues", ""),
+    "gossip": ("gossip's timers", "The time saved when the first blocks are repeated without sleeps and flushes."),
+    "queues": ("queues", "The part of the links' time that messages waited for each other."),
     "processors": (
         "processors",
         "The time saved when the first blocks are repeated with infinitely fast processors.",
     ),
     "timeouts": ("timeouts", ""),
-    "others": ("everything else", "Links and processors. Telling them apart would take as long as the run."),
+    "others": ("everything else", "Its causes were not measured."),
 }
 """The label and the explanation of each part of finality on the page."""
 _STORE_AND_FORWARD_PARTS: Final = {
     "light": ("contacts", "The lower bound, which the times of the contacts set."),
-    "transmission": ("missed contacts", "Pauses between blocks and busy links make messages miss contacts."),
+    "others": ("everything else", "Its causes were not measured; messages may have missed contacts."),
     "timeouts": ("faults and timeouts", ""),
 }
 """Overrides of `_PARTS` for store-and-forward networks, where a slightly late message may wait hours for a contact."""
