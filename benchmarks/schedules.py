@@ -11,7 +11,7 @@ from quorbit.fuzz.twins.enumeration import has_schedules, space_of
 from quorbit.fuzz.twins.play import play_all
 from quorbit.fuzz.twins.schedules import FANS, Choices
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
-from quorbit.virtual.simulation import gc_disabled
+from quorbit.virtual.event_loop import gc_disabled
 
 _FAMILY = math.prod(FANS)
 _FAMILIES, _APART, _PASSES = 4, 7, 3

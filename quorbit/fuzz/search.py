@@ -33,7 +33,7 @@ from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched
 from quorbit.scenario import make_scenario
 from quorbit.virtual.assemble import assemble
-from quorbit.virtual.simulation import gc_disabled
+from quorbit.virtual.event_loop import gc_disabled
 from quorbit.world.build import build_world
 
 DELTA_MS = 50.0

@@ -11,7 +11,7 @@ import msgspec
 from quorbit.virtual.cost_meter import Cost
 
 if TYPE_CHECKING:
-    from quorbit.virtual.simulation import Progress
+    from quorbit.virtual.event_loop import Progress
 
 _AGAIN_S: Final = 30.0
 """Wall time after which a run reports its forecast again."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
-from quorbit.virtual.simulation import result_of, run_events
+from quorbit.virtual.event_loop import result_of, run_events
 
 if TYPE_CHECKING:
     from quorbit.measure.block_ledger import Ledger

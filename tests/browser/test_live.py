@@ -9,14 +9,14 @@ from playwright.sync_api import Browser, expect
 
 from quorbit import load_scenario, simulate
 from quorbit.report.globe.live import LiveView
-from quorbit.virtual.simulation import Progress
+from quorbit.virtual.event_loop import Progress
 from quorbit.world.build import build_world
 from tests.browser.pages import WAIT_MS
 
 
 @pytest.mark.validate
 def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 100)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 100)
     world = build_world(load_scenario("smoke", ["duration_s=3"]))
     seen, blocks = Event(), []
     context = browser.new_context(reduced_motion="reduce", device_scale_factor=0.25)

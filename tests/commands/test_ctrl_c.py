@@ -74,10 +74,10 @@ def test_in_a_callback_from_where_no_exception_comes_out(tmp_path):
 
 BEFORE_THE_CLOCK = """
 import os, signal
-from quorbit.virtual import simulation
+from quorbit.virtual import event_loop
 
-begin = simulation._run
-simulation._run = lambda *given: (os.kill(os.getpid(), signal.SIGINT), begin(*given))[1]
+begin = event_loop._run
+event_loop._run = lambda *given: (os.kill(os.getpid(), signal.SIGINT), begin(*given))[1]
 """
 
 

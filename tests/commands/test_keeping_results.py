@@ -101,7 +101,7 @@ def test_where_links_cannot_be_made_a_file_names_the_latest_run(
 def test_a_run_that_was_stopped_does_not_replace_the_whole_one(tiny: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert main(["run", str(tiny)]) == 0
     whole = Path("runs/latest").resolve()
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 10)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 10)
     monkeypatch.setattr(ProgressLine, "__call__", lambda line, state: os.kill(os.getpid(), signal.SIGINT))
     assert main(["run", str(tiny)]) == 130
     assert Path("runs/latest").resolve() == whole.with_name(f"{whole.name}-partial")

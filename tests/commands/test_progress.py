@@ -16,7 +16,8 @@ from quorbit.commands.fuzz import format_progress
 from quorbit.commands.progress import ProgressLine
 from quorbit.fuzz.campaign import Campaign
 from quorbit.scenario import make_scenario
-from quorbit.virtual.simulation import Progress, simulate
+from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.simulation import simulate
 
 LABORATORY = {
     "duration_s": 2,
@@ -93,7 +94,7 @@ def test_a_long_study_says_once_how_long_it_will_take() -> None:
 
 
 def test_a_run_tells_that_it_is_over_while_its_result_is_worked_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 10)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 10)
     told: list[Progress] = []
     simulate(make_scenario(LABORATORY), progress=told.append)
     assert [each.over for each in told[-2:]] == [False, True]

@@ -21,7 +21,7 @@ from quorbit.cli import main
 from quorbit.report.globe import live
 from quorbit.report.globe.live import LiveView
 from quorbit.report.globe.packed_columns import unpack
-from quorbit.virtual.simulation import Progress
+from quorbit.virtual.event_loop import Progress
 from quorbit.world.build import World, build_world
 
 
@@ -72,7 +72,7 @@ def test_nobody_else_reads_it(view: LiveView, world: World) -> None:
 def test_it_shows_the_run_grow_and_the_run_does_not_notice(
     view: LiveView, world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 100)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 100)
     monkeypatch.setattr(live, "LEAST_PAUSE_S", 0.0)
     monkeypatch.setattr(live, "PAUSES", 0)
     found: list[dict[str, Any]] = []
@@ -117,7 +117,7 @@ def test_a_run_leaves_its_report_and_ctrl_c_keeps_what_was_measured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("webbrowser.open", lambda address: False)
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 100)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 100)
     monkeypatch.setattr(LiveView, "wants_scene", lambda view: os.kill(os.getpid(), signal.SIGINT))
     assert main(["run", "smoke", "--live", "--out", str(tmp_path)]) == 130
     assert json.loads((tmp_path / "result.json").read_text())["partial"] is True

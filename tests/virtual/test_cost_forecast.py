@@ -99,7 +99,7 @@ def test_address_space_is_kept_for_the_library_that_stores_the_result(monkeypatc
 @pytest.fixture
 def each_slice(monkeypatch):
     """Let the meter sample after each few events, and settle at once."""
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 50)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 50)
     monkeypatch.setattr(cost_meter, "SAMPLE_S", 0)
     monkeypatch.setattr(cost_meter, "_SETTLED", ((0, 6), (1e9, 1)))
 

@@ -17,7 +17,8 @@ from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.batched_mining import engine as mining
 from quorbit.virtual.batched_mining import fixed_point
 from quorbit.virtual.batched_mining.arrival_table import NeedsEventsError
-from quorbit.virtual.simulation import Progress, simulate
+from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.cases import RUNS, SEED, sized
 

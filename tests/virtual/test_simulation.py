@@ -26,8 +26,9 @@ from quorbit.report.summary import render_summary
 from quorbit.result.model import TABLES, EngineMetrics, LatenessPercentiles, Result
 from quorbit.result.schema import result_schema
 from quorbit.scenario import load_scenario, make_scenario
-from quorbit.virtual import simulation
-from quorbit.virtual.simulation import Progress, simulate
+from quorbit.virtual import event_loop
+from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.simulation import simulate
 from tests.cases import validated
 from tests.laboratory import MS, constant, run_matrix
 
@@ -48,7 +49,7 @@ def text_of(renderable: Any) -> str:
 
 
 def test_progress_comes_in_order_and_ends_at_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 20)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 20)
     seen: list[Progress] = []
     simulate(make_scenario({**LABORATORY, "duration_s": 2}), progress=seen.append)
     assert len(seen) > 1
@@ -74,7 +75,7 @@ def test_ctrl_c_keeps_what_was_measured_and_says_partial() -> None:
 
 
 def test_a_partial_run_is_a_prefix_of_the_whole_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorbit.virtual.simulation._SLICE", 100)
+    monkeypatch.setattr("quorbit.virtual.event_loop._SLICE", 100)
 
     def interrupt(progress: Progress) -> None:
         os.kill(os.getpid(), signal.SIGINT)
@@ -313,11 +314,11 @@ def test_the_result_is_a_value(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("n", "protocol", "limit"),
-    [(4, "pbft", 2_000), *validated([(1, name, simulation._STANDSTILL) for name in ("pbft", "hotstuff")])],
+    [(4, "pbft", 2_000), *validated([(1, name, event_loop._STANDSTILL) for name in ("pbft", "hotstuff")])],
 )
 def test_a_network_without_any_delay_is_a_mistake_not_a_hang(n: int, protocol: str, limit: int, monkeypatch) -> None:
     """Zero delay, zero CPU, zero interval: blocks without end at one instant."""
-    monkeypatch.setattr(simulation, "_STANDSTILL", limit)
+    monkeypatch.setattr(event_loop, "_STANDSTILL", limit)
     monkeypatch.setenv("QUORBIT_LIMITS", "off")  # the estimate of the run's cost would refuse it earlier
     tables = {
         **LABORATORY,
@@ -333,7 +334,7 @@ def test_a_network_without_any_delay_is_a_mistake_not_a_hang(n: int, protocol: s
 @pytest.mark.validate
 def test_much_that_is_due_at_one_instant_is_no_standstill(monkeypatch):
     """Two thousand shreds of each message, all of them equally long on their way."""
-    monkeypatch.setattr(simulation, "_STANDSTILL", 100)
+    monkeypatch.setattr(event_loop, "_STANDSTILL", 100)
     network = {"model": "fixed", "delay_ms": 20, "dissemination": "shreds"}
     shreds = {"data": 2000, "parity": 2000, "whole_below_bytes": 0}
     tables = {"consensus": {"protocol": "pbft"}, "network": {**network, "shreds": shreds}, "duration_s": 0.2}

@@ -24,7 +24,7 @@ from quorbit.fuzz.twins.targeted import search
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.node.watchdog import give_up, interrupt, patience_s, wakeable
-from quorbit.virtual.simulation import gc_disabled
+from quorbit.virtual.event_loop import gc_disabled
 
 ROUNDS = 8
 BATCH = 5 * math.prod(FANS)

@@ -41,7 +41,7 @@ from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
-    from quorbit.virtual.simulation import Progress
+    from quorbit.virtual.event_loop import Progress
 
 Part = TypeVar("Part")
 _HERE: Final = Path(__file__).parent

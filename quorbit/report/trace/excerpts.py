@@ -17,7 +17,7 @@ from quorbit.time_units import format_timestamps
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
-    from quorbit.virtual.simulation import Progress
+    from quorbit.virtual.event_loop import Progress
 
 
 @dataclass(frozen=True)
