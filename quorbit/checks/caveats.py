@@ -24,7 +24,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
-from quorbit.scenario.assumptions.alternatives import has_access_delay
+from quorbit.scenario.assumptions.alternatives import has_access_delay, uses_satellites
 from quorbit.scenario.features import Feature
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, shells_of
@@ -43,6 +43,8 @@ COLD_FACTOR: Final = 1.25
 """Cold connections are reported if a block takes this many times as long over them as over warm ones."""
 MOST_COLD: Final = 25
 """Number of blocks on new connections whose times are examined."""
+MOST_SENDERS: Final = 16
+"""About this many replicas' routes stand for all, where a median is enough."""
 ACCESS_FACTOR: Final = 1.5
 """A missing access delay is reported if Starlink's would multiply the median delay by this factor."""
 FULL_UPLINK: Final = 1 / 3
@@ -108,19 +110,53 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
 
 def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Iterator[RunCaveat]:
     largest_bytes = max((block.payload.size_bytes for block in metrics.ledger.blocks), default=0)
-    # A transport spreads a burst over time, but the counters have it at the moment when it was handed over.
-    bursts = Feature.TRANSPORT not in setup.features
-    found = most_overloaded_link(setup.world.network, carried.loads, metrics.duration_ns, largest_bytes, bursts=bursts)
+    found = most_overloaded_link(setup.world.network, carried.loads, metrics.duration_ns, largest_bytes)
     if found is not None:
         rate = Label("", "Mbit/s").value(float(f"{8e3 / found.ns_per_byte:.4g}"))
-        when = f" within {_format_time(found.span_ns)}" if found.span_ns < metrics.duration_ns else ""
         key = keys_for_waiting(setup.scenario) if setup.scenario.network.laboratory else 'network.model = "links"'
         yield RunCaveat(
             kind="overloaded_link",
             summary="a link carries more than its rate",
-            detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}{when}",
+            detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}",
             remedy="messages do not queue at links in this model" + (key and f", so set {key}"),
         )
+    else:
+        yield from _queued_copies(setup, metrics)
+
+
+def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
+    """Yield a caveat if the copies of a block take longer to send than to travel, on satellites without queues.
+
+    Without a transport they then use a link all at once. With one, a satellite has only one of its lasers.
+    """
+    if not setup.world.network.can_exceed_rates or not uses_satellites(setup.scenario) or not metrics.ledger.blocks:
+        return
+    copies, size_bytes = _copies_of_block(setup, metrics)
+    snapshot, senders = setup.world.plan.at(0), slice(0, None, 1 + setup.committee.n // MOST_SENDERS)
+    delay_ns, routed = snapshot.delay_ns[senders], snapshot.hops[senders] > 0
+    if copies < 2 or not routed.any():
+        return
+    sending_ns = copies * size_bytes * float(np.median(snapshot.ns_per_byte[senders][routed]))
+    travel_ns = float(np.median(delay_ns[routed]))
+    if sending_ns > travel_ns:
+        yield RunCaveat(
+            kind="overloaded_link",
+            summary="the copies of a block take longer to send than to travel",
+            detail=f"{copies:,} copies take {_format_time(sending_ns)} on one link, against {_format_time(travel_ns)}",
+            remedy='messages do not queue at links in this model, so set network.model = "links"',
+        )
+
+
+def _copies_of_block(setup: Setup, metrics: BlockMetrics) -> tuple[int, float]:
+    """Return the number of copies of a block that a host sends, and their mean size in bytes."""
+    scenario, network, compact = setup.scenario, setup.scenario.network, setup.scenario.network.compact
+    size_bytes = float(np.mean([block.payload.size_bytes for block in metrics.ledger.blocks]))
+    if compact.enabled:
+        references = compact.reference_bytes / scenario.workload.transaction_bytes
+        size_bytes *= references + compact.misses * float(np.mean(compact.missing))
+    if Feature.GOSSIP in setup.features:
+        return min(network.rules(GossipRules).peers, setup.hosts - 1), size_bytes
+    return 1 if Feature.SHREDS in setup.features else setup.committee.n - 1, size_bytes
 
 
 def _split_gossip(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
@@ -159,19 +195,15 @@ def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     Fewer peers keep the number of hops, but real nodes have more peers to serve.
     """
     scenario, network, blocks = setup.scenario, setup.scenario.network, metrics.ledger.blocks
-    real, compact = scenario.real_chain, network.compact
+    real = scenario.real_chain
     if real is None or setup.hosts >= real.nodes or Feature.GOSSIP not in setup.features or not blocks:
         return
     if mesh_factor(scenario) > 1 or network.rules(GossipRules).peers >= (real.mesh_peers or real.nodes):
         return  # the hosts have the load of real nodes
-    size_bytes = float(np.mean([block.payload.size_bytes for block in blocks]))
-    if compact.enabled:
-        references = compact.reference_bytes / scenario.workload.transaction_bytes
-        size_bytes *= references + compact.misses * float(np.mean(compact.missing))
     uplink_gbps = float(np.median(uplinks_gbps(setup.world))) if network.limits_hosts else network.terrestrial_rate_gbps
     if network.terrestrial_rate_of == "link":
         uplink_gbps = min(uplink_gbps, network.terrestrial_rate_gbps)
-    peers = min(network.rules(GossipRules).peers, setup.hosts - 1)
+    peers, size_bytes = _copies_of_block(setup, metrics)
     upload_ms = peers * size_bytes * 8e-6 / uplink_gbps
     reach_ms = metrics.propagation().pooled_ms
     if reach_ms is not None and upload_ms > FULL_UPLINK * reach_ms.p50:

@@ -75,6 +75,14 @@ ArtefactsFolder = Annotated[
     Path | None, typer.Option(metavar="DIR", help="Output folder. [default: runs/SCENARIO-seedN-HASH]")
 ]
 Show = Annotated[bool, typer.Option("--open", help="Open the page in the browser.")]
+CrossChecking = Annotated[
+    bool | None,
+    typer.Option(
+        "--cross-check/--no-cross-check",
+        help="Repeat a few blocks with TCP and queues, to see what the simpler model hides. [default: if it is cheap]",
+        show_default=False,
+    ),
+]
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON instead of a table.")]
 
 

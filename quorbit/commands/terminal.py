@@ -131,7 +131,7 @@ def print_table(renderable: "RenderableType") -> None:
     from quorbit.commands.literal_console import LiteralConsole
 
     stdout = _RESULTS.get() or sys.stdout
-    LiteralConsole(stdout, None if stdout.isatty() else WIDE).print(renderable)
+    LiteralConsole(stdout, None if stdout.isatty() else WIDE).print(renderable, crop=False)
     stdout.flush()
 
 

@@ -125,3 +125,16 @@ def plain(value: object) -> Any:
     if isinstance(value, (list, tuple)):
         return [plain(entry) for entry in value]
     return value
+
+
+def flat_numbers(found: Mapping[str, Any], above: str = "") -> Iterator[tuple[str, float]]:
+    """Yield (dotted key, value) for each finite number of a result, except the scenario's own settings."""
+    # Faults are keyed by their index, as in `faults.0.recovery.level_ms`.
+    for key, value in found.items():
+        whole = f"{above}{key}"
+        if whole == "faults":
+            value = {str(number): fault for number, fault in enumerate(value)}
+        if isinstance(value, Mapping) and whole != "scenario":
+            yield from flat_numbers(value, f"{whole}.")
+        elif isinstance(value, (int, float)) and not isinstance(value, bool) and math.isfinite(value):
+            yield whole, float(value)

@@ -22,6 +22,7 @@ from quorbit.measure.statistics import MS, around_median
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.report.replay import can_recompute_routes, setup_of
+from quorbit.scenario.features import Feature
 from quorbit.scenario.transport_keys import TransportTable
 from quorbit.virtual.reruns import rerun_blocks
 from quorbit.world.build import build_world
@@ -125,18 +126,18 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
 
 def _without_causes(result: Result) -> Iterator[tuple[str, World]]:
     """Yield each cause that the run has, with a world that lacks it and those before it."""
-    world = setup_of(result).world
-    scenario, network = world.scenario, world.scenario.network
+    setup = setup_of(result)
+    world, scenario = setup.world, setup.world.scenario
     if any(cpu_of(scenario, group).takes_time for group in range(len(scenario.committee))):
         scenario = _without_processors(scenario)
         yield "processors", replace(world, scenario=scenario)
-    if network.transport.kind != "none":
+    if Feature.TRANSPORT in setup.features:
         scenario = _without_transport(scenario)
         yield "transport", replace(world, scenario=scenario)
-    if network.dissemination == "gossip" and (network.gossip.sleep_ms or network.gossip.flush_ms):
+    if Feature.GOSSIP_TIMERS in setup.features:
         scenario = _without_gossip_timers(scenario)
         yield "gossip", replace(world, scenario=scenario)
-    if not (network.laboratory or network.store_and_forward):
+    if not scenario.network.laboratory and world.network.contacts is None:
         yield "links", build_world(_without_rates(scenario), before=world, to_run=False, warn=False)
 
 
@@ -157,7 +158,7 @@ def _without_transport(scenario: Scenario) -> Scenario:
 
 
 def _without_gossip_timers(scenario: Scenario) -> Scenario:
-    gossip = scenario.network.gossip.model_copy(update={"sleep_ms": 0.0, "flush_ms": 0.0})
+    gossip = dict(scenario.network)["gossip"].model_copy(update={"sleep_ms": 0.0, "flush_ms": 0.0})
     return scenario.model_copy(update={"network": scenario.network.model_copy(update={"gossip": gossip})})
 
 

@@ -7,6 +7,7 @@ from html import escape
 from typing import TYPE_CHECKING
 
 from quorbit.report.answer import answer, other_violations
+from quorbit.report.cross_check_sentences import full_run_options
 from quorbit.report.figures.canvas import Drawing
 from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
 from quorbit.report.run_tables import cells
@@ -22,7 +23,8 @@ def notebook_html(result: Result) -> str:
     table = summary_table(result)
     rows = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in cells(table))
     figure = "".join(_picture(result, name) for name in figures_of(result)[:1])
-    return f"<p>{escape(answer(result).text)}</p>{failed}<table>{rows}</table>{figure}"
+    options = "".join(f"<p>{label}: <code>{escape(option)}</code></p>" for label, option in full_run_options(result))
+    return f"<p>{escape(answer(result).text)}</p>{options}{failed}<table>{rows}</table>{figure}"
 
 
 def _picture(result: Result, name: str) -> str:

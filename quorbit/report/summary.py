@@ -18,6 +18,7 @@ from quorbit.report.answer import (
     shown_propagation,
     violation_text,
 )
+from quorbit.report.cross_check_sentences import full_run_options, summarise_cross_check
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import counted, describe_interval, describe_rate, time_text
 from quorbit.report.run_tables import (
@@ -49,7 +50,13 @@ def render_summary(result: Result, *, verbose: bool = False) -> RenderableType:
     """Build the terminal summary of a run. Tables without rows are omitted."""
     tables = (times_table(result), facts_table(result)) if verbose else (summary_table(result),)
     spaced = [part for table in tables if table.row_count for part in (table, "")]
-    return Group(_title(result), answer(result).text, "", *spaced, *_check_lines(result, verbose))
+    options = [_unwrapped(f"{label}: {option}") for label, option in full_run_options(result)]
+    return Group(_title(result), answer(result).text, *options, "", *spaced, *_check_lines(result, verbose))
+
+
+def _unwrapped(line: str) -> Text:
+    """Leave wrapping to the terminal, so that a long option can be copied in one piece."""
+    return Text(line, no_wrap=True, overflow="ignore")
 
 
 def summary_table(result: Result) -> Table:
@@ -159,6 +166,8 @@ def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
         for check in safety.checks:
             if not check.applies and check.kind == "advisory":
                 yield Text.assemble((check.name, "dim"), f": {check.detail}")
+        if measured := summarise_cross_check(result):
+            yield Text.assemble(("cross-check", "dim"), f": {measured}")
         if stall:
             yield Text(stall, "yellow")
     for violation in safety.violations:

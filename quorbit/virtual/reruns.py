@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
@@ -15,6 +15,9 @@ if TYPE_CHECKING:
     from quorbit.result.build_result import EngineReport
     from quorbit.result.model import Result
     from quorbit.world.build import World
+
+EVENTS_PER_CHECK: Final = 250
+"""A rerun goes on for up to this many events after it has enough. The usual number would double a small one."""
 
 
 class FirstBlocks(NamedTuple):
@@ -46,4 +49,4 @@ def rerun_blocks(world: World, enough: Callable[[Ledger], bool], most_events: fl
     def is_over() -> bool:
         return machine.clock.scheduled > most_events or enough(machine.watch.ledger)
 
-    return FirstBlocks(machine, run_events(machine, None, is_over, HANDLER_TIMEOUT_S, None))
+    return FirstBlocks(machine, run_events(machine, None, is_over, HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK))

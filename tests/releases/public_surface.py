@@ -82,6 +82,7 @@ def commands():
             if option not in arguments:
                 value = "" if option.is_flag else " VALUE"
                 yield from ((name, f"{each}{value}{default_of(option)}") for each in option.opts)
+                yield from ((name, each) for each in option.secondary_opts)
 
 
 def default_of(parameter):

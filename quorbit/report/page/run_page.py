@@ -23,6 +23,7 @@ from quorbit.report.answer import (
     other_violations,
     shows_overload,
 )
+from quorbit.report.cross_check_sentences import full_run_options, other_warnings, summarise_cross_check
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.message_picker import message_picker
 from quorbit.report.figures.registry import FIGURES, figure_svg, figures_of
@@ -170,8 +171,10 @@ def _header_context(result: Result) -> dict[str, Any]:
         "uneven": result.outcome.kind in (SPLIT, UNEVEN) or has_reversals(result) or shows_overload(result),
         "violated": bool(safety.violations),
         "violations": other_violations(result),
+        "options": full_run_options(result),
+        "cross_check": summarise_cross_check(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
-        "warnings": [*result.warnings, *([result.invalid] if result.invalid else []), *no_blocks],
+        "warnings": [*other_warnings(result), *([result.invalid] if result.invalid else []), *no_blocks],
     }
 
 

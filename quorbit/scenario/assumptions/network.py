@@ -36,6 +36,14 @@ _TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
 
 _NO_RESTART: Final = "network.transport.restart_after_idle=false"
 
+# A run's cross-check tries these too.
+DEFAULT_TCP: Final = Alternative("default TCP", _TCP, "Linux's defaults: CUBIC, and slow start after idle.")
+TUNED_TCP: Final = Alternative("tuned TCP", (_NO_RESTART, *_TCP), "Linux with tcp_slow_start_after_idle = 0.")
+QUEUES: Final = Alternative("queues at links", ["network.model=links"], "A link sends one packet at a time.")
+ONE_ANTENNA: Final = Alternative(
+    "one antenna per station", ["network.gsl_policy=best"], "A dish follows one satellite at a time."
+)
+
 
 _SLOW_LASERS: Final = "Lasers built to the Space Development Agency's standard have up to 2.5 Gbit/s."
 
@@ -164,8 +172,7 @@ def antennas(scenario: Scenario) -> Assumption | None:
         others = [Alternative("unlimited antennas", ["network.gsl_policy=all"], "A gateway with many dishes.")]
     elif unlimited and network.bookings is None:
         each = [f"ground_station.{index}.antennas=1" for index in unlimited]
-        settings = each if network.store_and_forward else ["network.gsl_policy=best"]
-        others = [Alternative("one antenna per station", settings, "A dish follows one satellite at a time.")]
+        others = [ONE_ANTENNA._replace(settings=each) if network.store_and_forward else ONE_ANTENNA]
     key = "ground_station.antennas" if network.gsl_policy == "all" else "network.gsl_policy"
     return Assumption(_describe_antennas(scenario), key, others if uses_ground_links(scenario) else ())
 
@@ -221,20 +228,18 @@ def queues(scenario: Scenario) -> Assumption | None:
     network = scenario.network
     if network.laboratory:
         return Assumption(_describe_queues(scenario), "network.store_and_forward") if network.contact_file else None
-    queues = Alternative("queues at links", ["network.model=links"], "A link sends one packet at a time.")
     queued = network.model == "links" or network.store_and_forward
-    return Assumption(_describe_queues(scenario), "network.model", () if queued else [queues])
+    return Assumption(_describe_queues(scenario), "network.model", () if queued else [QUEUES])
 
 
 def connections(scenario: Scenario) -> Assumption:
     transport = scenario.network.transport
-    default, tuned = "Linux's defaults: CUBIC, and slow start after idle.", "Linux with tcp_slow_start_after_idle = 0."
     others = []
     if transport.kind == "none":
-        others = [Alternative("default TCP", _TCP, default), Alternative("tuned TCP", (_NO_RESTART, *_TCP), tuned)]
+        others = [DEFAULT_TCP, TUNED_TCP]
     elif transport.kind == "tcp" and transport.control != "bbr":
-        restart = Alternative("default TCP", ["network.transport.restart_after_idle=true"], default)
-        others = [Alternative("tuned TCP", [_NO_RESTART], tuned) if transport.restart_after_idle else restart]
+        restart = DEFAULT_TCP._replace(settings=["network.transport.restart_after_idle=true"])
+        others = [TUNED_TCP._replace(settings=[_NO_RESTART]) if transport.restart_after_idle else restart]
     if transport.kind != "none" and not transport.warm:
         others.append(Alternative("warm connections", _TCP[1:], "A chain that has run for a long time."))
     elif transport.kind != "none" and scenario.real_chain is not None:

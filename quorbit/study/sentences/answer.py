@@ -50,10 +50,12 @@ class Sentence(NamedTuple):
     text: str
 
 
-def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[list[str], list[Caveat]]:
+def write_answer(
+    comparison: Comparison, notes: Sequence[Caveat] = (), new_leaders: Sequence[str] = ()
+) -> tuple[list[str], list[Caveat]]:
     """Return the sentences of a verdict, and a caveat wherever the repetitions are too few for them.
 
-    `notes` are the caveats that do not come from the runs.
+    `notes` are the caveats that do not come from the runs. `new_leaders` are the sentences of the cross-checks.
     """
     writer = Writer(comparison)
     opening, following = describe_outcomes(writer)
@@ -64,6 +66,7 @@ def write_answer(comparison: Comparison, notes: Sequence[Caveat] = ()) -> tuple[
         *opening,
         Sentence(Importance.ESSENTIAL, main),
         *(Sentence(Importance.ESSENTIAL if moved else Importance.COMPARISON, text) for text in further),
+        *(Sentence(Importance.ESSENTIAL, text) for text in new_leaders),
         *following,
         *_mention_timers(writer),
         *(Sentence(Importance.ESSENTIAL, note.text) for note in notes if note.kind == PACES),

@@ -124,7 +124,7 @@ def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
         rate = "the rate of network.isl_rate_gbps" if has_laser_rate(scenario) else "the fibre's rate"
         text += f" Hosts keep their stakes, processors and parameters, and lasers get {rate}."
     else:
-        text += ' Hosts keep their stakes, processors and parameters, but without a transport only links have rates.'
+        text += " Hosts keep their stakes, processors and parameters, but without a transport only links have rates."
     if gateways := gateways_of(scenario, share):
         text += f" Gateways in {join_words([each.city_name for each in gateways])} join the satellites to the fibre."
     yield Caveat(MOVE, [], "", text, marked=False)

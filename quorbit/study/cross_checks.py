@@ -1,0 +1,130 @@
+"""Cross-checks each variant of a study once, and says what that does to the comparison."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+import msgspec
+
+from quorbit.checks.caveats import RunCaveat
+from quorbit.checks.cross_check import NOTABLE_RATIO, CrossCheck, Rerun
+from quorbit.consensus.float_sums import sum_in_order
+from quorbit.escaping import command_line
+from quorbit.result.outcome import HEALTHY, UNEVEN
+from quorbit.study.comparison import Comparison
+from quorbit.study.row import Job, Row
+from quorbit.study.stored_study import digest_of
+from quorbit.virtual.cross_check_plan import TOO_COSTLY, allowed_events, plan_cross_check, spent_events
+
+CrossChecks = Mapping[str, CrossCheck]
+"""The cross-check of each variant that has one."""
+
+
+def check_variants(
+    jobs: Sequence[Job], rows: Sequence[Row], run: Callable[[Sequence[Job]], Sequence[Row]], *, forced: bool
+) -> dict[str, CrossCheck]:
+    """Cross-check the `jobs` of the first repetition, cheapest first. `rows` are all runs, and `run` executes jobs."""
+    spent = sum_in_order(spent_events(row.numbers.get("engine.deliveries", 0), batched=row.batched) for row in rows)
+    allowed = left = math.inf if forced else allowed_events(spent)
+    sound = {row.key: row.numbers for row in rows if row.ok and row.outcome in (HEALTHY, UNEVEN)}
+    plans = [
+        (job, plan)
+        for job in jobs
+        if (plan := plan_cross_check(job.scenario, sound.get(job.key, {}), allowed, tuned=False))
+    ]
+    found, checks = {}, []
+    for job, plan in sorted(plans, key=lambda each: each[1].events):
+        left -= plan.events
+        if not plan.metrics or left < 0:
+            found[job.variant] = CrossCheck(skipped=plan.skipped or TOO_COSTLY)
+        else:
+            key = digest_of([job.key, "cross-check", plan.metrics, plan.blocks, str(plan.most_events)])
+            checks.append(msgspec.structs.replace(job, key=key, cross_check=plan))
+    for row in run(checks) if checks else ():
+        found[row.variant] = row.cross_check or CrossCheck(skipped=row.error)
+    return {job.variant: found[job.variant] for job in jobs if job.variant in found}
+
+
+def with_measured_caveats(rows: Sequence[Row], checks: CrossChecks) -> list[Row]:
+    """Replace the guessed caveats of all runs by those that their variants' cross-checks have measured."""
+    measured = _shared_caveats(checks)
+
+    def measure(row: Row) -> Row:
+        check = checks[row.variant]
+        is_steady = not any(key.startswith(("faults.", "epochs.")) for key in row.numbers)
+        guessed = [each for each in row.caveats if check.replaces(each, is_steady=is_steady)]
+        own = [measured[rerun.name] for rerun in check.notable]
+        return msgspec.structs.replace(
+            row,
+            caveats=[*(each for each in row.caveats if each not in guessed), *own],
+            warnings=[each for each in row.warnings if all(each != guess.warning for guess in guessed)],
+        )
+
+    return [measure(row) if row.variant in checks else row for row in rows]
+
+
+def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
+    """Return one caveat for each fuller model, with an option that suits all variants."""
+    groups: dict[str, list[tuple[Rerun, RunCaveat]]] = {}
+    for check in checks.values():
+        for rerun, caveat in zip(check.notable, check.caveats(), strict=True):
+            groups.setdefault(rerun.name, []).append((rerun, caveat))
+    found = {}
+    for name, group in groups.items():
+        ratios = sorted(rerun.ratio for rerun, _ in group)
+        factor = " to ".join(dict.fromkeys(f"{float(f'{each:.2g}'):g}" for each in (ratios[0], ratios[-1])))
+        option = command_line("--set", *_longest_settings([rerun for rerun, _ in group]))
+        summary = f"a few blocks take {factor} times as long with {name}"
+        found[name] = RunCaveat(
+            kind=group[0][1].kind, summary=summary, detail="", remedy=f"for whole runs, add {option}"
+        )
+    return found
+
+
+def _longest_settings(reruns: Sequence[Rerun]) -> list[str]:
+    """Join the settings of reruns. They differ only in times, of which the longest is enough for all."""
+    values: dict[str, set[str]] = {}
+    for key, _, value in (setting.partition("=") for rerun in reruns for setting in rerun.settings):
+        values.setdefault(key, set()).add(value)
+    return [f"{key}={max(each, key=float) if len(each) > 1 else each.pop()}" for key, each in values.items()]
+
+
+def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterator[str]:
+    """Yield a sentence for each fuller model under which another variant is clearly ahead of the study's leader."""
+    for part in ("full", "one_antenna"):
+        reruns = {name: rerun for name, check in checks.items() if (rerun := getattr(check, part)) is not None}
+        if changes := list(_find_new_leaders(comparison, reruns)):
+            factor, new, old = max(changes)
+            label = comparison.design.label
+            yield (
+                f"But with {reruns[new].name}, the lead changes: in a few blocks, {label(old)} then takes"
+                f" {float(f'{factor:.2g}'):g} times as long as {label(new)}."
+            )
+
+
+def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> Iterator[tuple[float, str, str]]:
+    """Yield (factor, new leader, old leader) for each group of variants whose leader falls behind."""
+    design, estimates = comparison.design, comparison.estimates
+    for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
+        means = {name: estimates[name].mean for name in group if estimates[name].count}
+        means = {name: mean for name, mean in means.items() if name not in comparison.caveats.unranked}
+        old = min(means, key=means.__getitem__, default="")
+        if old not in reruns or not _scales_with(comparison, reruns[old]):
+            continue
+        # Variants that lack different things are a study of the network model itself.
+        alike = [name for name in means if name in reruns and reruns[name].name == reruns[old].name]
+        scaled = {name: means[name] * reruns[name].ratio for name in alike if reruns[name].metric == reruns[old].metric}
+        new = min(scaled, key=scaled.__getitem__)
+        if scaled[old] > NOTABLE_RATIO * scaled[new] > 0:
+            yield scaled[old] / scaled[new], new, old
+
+
+def _scales_with(comparison: Comparison, rerun: Rerun) -> bool:
+    """Return True if the study's metric is the time that a rerun has compared, or grows in proportion to it."""
+    metric = comparison.metric
+    is_time = metric.label.unit == "ms" and not metric.is_own
+    if rerun.metric.startswith("propagation."):
+        return metric.counts_forks or (metric.key.startswith("propagation.") and is_time)
+    _, time, _ = rerun.metric.split(".")
+    return is_time and time in metric.key.split(".")

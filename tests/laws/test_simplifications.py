@@ -1,0 +1,122 @@
+"""A simplification does not decide the answer in silence.
+
+The first answer has a figure within a factor of 1.25 of a whole run with TCP and queues, and its option leads to that
+run. A few scenarios may miss, because a few blocks are only a sample.
+"""
+
+import random
+
+import pytest
+
+from quorbit import make_scenario, simulate
+from quorbit.report.answer import answer
+from quorbit.virtual.cross_check import with_cross_check
+from tests.cases import SEED, sized
+
+pytestmark = [pytest.mark.validate, pytest.mark.seeded]
+
+SHELLS = [(12, 12, 1200, 55), (18, 18, 1200, 55), (20, 15, 1000, 70), (10, 12, 1400, 52)]
+CITIES = ["London", "Singapore", "New York", "Tokyo", "Sydney", "Frankfurt", "Mumbai"]
+FULL = ["network.model=links", "network.transport.kind=tcp", "network.transport.warm=true"]
+CLOSE = 1.25
+
+
+def draw_plain(seed):
+    """Return an ordinary small scenario with about 30 blocks."""
+    rng = random.Random(seed)
+    shell = dict(
+        zip(("planes", "satellites_per_plane", "altitude_km", "inclination_deg"), rng.choice(SHELLS), strict=True)
+    )
+    protocol = rng.choice(["pbft", "hotstuff", "tendermint", "simplex", "longest_chain", "longest_chain"])
+    tables = {
+        "seed": seed,
+        "duration_s": 6,
+        "consensus": {"protocol": protocol, "delta_ms": 10_000},
+        "shell": [shell],
+        "committee": [{"on": "s1", "count": rng.choice([4, 7, 10, 16]), "select": "random"}],
+        "network": {"isl_rate_gbps": rng.choice([0.1, 0.1, 1, 10, 100]), "gsl_max_range_km": 3000},
+        "workload": {"block_bytes": rng.choice([5_000, 100_000, 1_000_000, 2_000_000])},
+    }
+    if protocol == "longest_chain":
+        tables["consensus"]["parameters"] = {"block_interval_s": 10}
+        tables["duration_s"] = 300
+    if rng.random() < 0.5:
+        tables["ground_stations"] = rng.sample(CITIES, 3)
+        tables["committee"].append({"on": "ground"})
+    return tables
+
+
+def small(seed):
+    """Return a scenario of seven satellites, with a Δ that suits only the ideal network."""
+    tables = draw_plain(seed)
+    tables["consensus"]["delta_ms"] = 300
+    tables["committee"][0]["count"] = 7
+    return tables
+
+
+def with_gossip(seed):
+    tables = small(seed)
+    tables["network"] |= {"dissemination": "gossip", "gossip": {"peers": 3}}
+    return tables
+
+
+def with_clients(seed):
+    tables = small(seed)
+    rate = random.Random(seed).choice([20, 200]) / (50 if tables["duration_s"] > 100 else 1)
+    tables["workload"] = {"transaction_bytes": 4000}
+    return tables | {"client": [{"at": "sat/s1/00/00", "transactions_per_s": rate}]}
+
+
+def with_faults(seed):
+    """The first blocks meet a fault that the others do not, or all meet one."""
+    tables = small(seed)
+    early = {"window_s": [0, tables["duration_s"] / 4]}
+    faults = [
+        {"kind": "partition", "target": ["replica/0", "replica/1", "replica/2"], **early},
+        {"kind": "slow", "target": "all", "delay_ms": 200, **early},
+        {"kind": "slow", "target": "all", "delay_ms": 50},
+        {"kind": "crash", "target": "replica/6"},
+    ]
+    return tables | {"fault": [faults[seed % len(faults)]], "duration_s": 1.5 * tables["duration_s"]}
+
+
+def compare(tables):
+    """Return the first answer's figure and the run's own, as multiples of the full model's, and whether it warned."""
+    result = with_cross_check(simulate(make_scenario(tables)), forced=False)
+    rerun = result.cross_check.full
+    warns = rerun is not None and rerun.moves
+    assert not warns or f"about {rerun.estimate}" in answer(result).details[1]
+    full = simulate(make_scenario(tables, rerun.settings if rerun else FULL))
+    assert full.ok
+    assert "short_timeout" not in [each.kind for each in full.caveats]
+    is_mined = result.consensus.reversals is not None
+    own_ms, full_ms = (
+        (each.propagation.t90_ms if is_mined else each.running.finality_ms).p50 for each in (result, full)
+    )
+    return (rerun.estimate_ms if warns else own_ms) / full_ms, own_ms / full_ms, warns
+
+
+def is_close(ratio):
+    return 1 / CLOSE <= ratio <= CLOSE
+
+
+@pytest.mark.parametrize(
+    ("draw", "count"),
+    [(draw_plain, sized(2, 40)), *((each, sized(1, 8)) for each in (with_gossip, with_clients, with_faults))],
+)
+def test_the_first_answer_has_the_figure_of_the_full_model(draw, count):
+    found = {seed: compare(draw(seed)) for seed in range(SEED, SEED + count)}
+    print(*(f"{draw.__name__}({seed}): {each}" for seed, each in found.items()), sep="\n")
+    assert sum(not is_close(told) for told, _, _ in found.values()) <= round(count / 10)
+    assert sum(warns and is_close(own) for _, own, warns in found.values()) <= -(-count // 20) * (count > 2)
+
+
+@pytest.mark.parametrize("transport", ["none", "tcp"])
+def test_queues_on_idle_links_change_nothing(transport):
+    tables = small(SEED) | {"workload": {"block_bytes": 1000}}
+    settings = ["network.isl_rate_gbps=100", "network.transport.warm=true"][: 1 + (transport == "tcp")]
+    settings += [f"network.transport.kind={transport}"]
+    plain, queued = (
+        simulate(make_scenario(tables, [*settings, f"network.model={each}"])) for each in ("latency", "links")
+    )
+    assert queued.propagation.t90_ms.p50 == pytest.approx(plain.propagation.t90_ms.p50, rel=0.02)

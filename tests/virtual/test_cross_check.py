@@ -1,0 +1,193 @@
+"""The cross-check of a run and of a study: what it measures, says, stores and leaves alone."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+import tomli_w
+
+from quorbit import Result, load_scenario, load_study, make_scenario, run_study, simulate
+from quorbit.cli import main
+from quorbit.report.answer import answer
+from quorbit.report.page.run_page import report_page
+from quorbit.virtual import cross_check, cross_check_plan
+from quorbit.virtual.cross_check import with_cross_check
+
+pytestmark = [pytest.mark.validate, pytest.mark.cross_check]
+
+SHELL = {"planes": 10, "satellites_per_plane": 12, "altitude_km": 1400, "inclination_deg": 55}
+SIMPLEX = {
+    "duration_s": 2,
+    "consensus": {"protocol": "simplex", "delta_ms": 150},
+    "shell": [SHELL],
+    "committee": [{"on": "s1", "count": 4}],
+    "workload": {"block_bytes": 200_000},
+}
+MINERS = SIMPLEX | {
+    "duration_s": 12_000,
+    "consensus": {"protocol": "longest_chain", "parameters": {"block_interval_s": 600}},
+    "network": {"update_interval_s": 2000, "reconfiguration_interval_s": 2000},
+}
+ON_STATIONS = SIMPLEX | {
+    "consensus": {"protocol": "pbft"},
+    "shell": [SHELL | {"altitude_km": 8000}],
+    "network": {"isl_max_range_km": 20_000},
+    "ground_stations": ["London", "New York", "Tokyo", "Sydney"],
+    "committee": [{"on": "ground"}],
+    "workload": {"block_bytes": 1000},
+    "duration_s": 5,
+}
+TCP = ["network.transport.kind=tcp", "network.transport.warm=true"]
+
+
+def checked(tables, *settings):
+    return with_cross_check(simulate(make_scenario(tables, settings)), forced=False)
+
+
+def kinds(result):
+    return [each.kind for each in result.caveats]
+
+
+@pytest.fixture
+def command(tmp_path, monkeypatch, capsys):
+    """Run a command on a scenario, and return its exit code, its output in one line, and its warnings."""
+    monkeypatch.chdir(tmp_path)
+
+    def run(name, tables, *words):
+        Path("own.toml").write_text(tomli_w.dumps(tables))
+        code = main([name, "own.toml", *words])
+        out, err = capsys.readouterr()
+        return code, out, [line for line in err.splitlines() if line.startswith("warning")]
+
+    return run
+
+
+def test_the_printed_option_leads_to_the_figure_in_one_step(command):
+    slow = ("--set", "workload.block_bytes=500000", "committee.0.count=7", "consensus.protocol=tendermint")
+    code, out, warnings = command("run", SIMPLEX, *slow, "--out", "first")
+    assert (code, warnings) == (0, [])
+    assert "That is on an ideal network. With Linux's TCP and queues, a block is final after about" in " ".join(
+        out.split()
+    )
+    (option,) = (line.partition("add: ")[2] for line in out.splitlines() if line.startswith("For a whole run"))
+    assert "consensus.delta_ms=600" in option
+    code, out, warnings = command("run", SIMPLEX, *slow, *shlex.split(option), "--out", "full")
+    first, full = Result.read("first"), Result.read("full")
+    assert (code, warnings, full.cross_check, full.consensus.view_changes) == (0, [], None, 0)
+    assert full.consensus.committed_blocks >= 12
+    assert first.cross_check.full.estimate_ms == pytest.approx(full.running.finality_ms.p50, rel=0.15)
+    assert option in report_page(first, Path("first"))
+
+
+def test_a_measured_caveat_replaces_the_guess_and_the_metrics_stay():
+    scenario = make_scenario(MINERS)
+    plain, result = simulate(scenario), simulate(scenario, cross_check=True)
+    assert plain.cross_check is None
+    assert kinds(plain) == kinds(result) == ["no_transport"]
+    assert result.warnings == [result.caveats[0].warning] != plain.warnings
+    assert (result.digest, result.consensus) == (plain.digest, plain.consensus)
+    # Each miner is idle for long, so a block of 200 kB takes four round trips of slow start, less half of one.
+    assert result.cross_check.full.ratio == pytest.approx(7, rel=0.1)
+    assert result.cross_check.tuned.ratio == pytest.approx(1, rel=0.1)
+    assert "the fork rate grows with that time" in answer(result).details[1]
+
+
+def test_nothing_is_said_if_nothing_moves(command):
+    steady = SIMPLEX | {"consensus": {"protocol": "pbft"}, "workload": {"block_bytes": 20_000}}
+    _, guessed, (warning,) = command("run", steady, "--no-cross-check")
+    assert "no transport" in warning
+    assert command("run", steady)[1:] == (guessed, [])
+    assert "cross-check: 12 blocks with Linux's TCP and queues took 1.0" in command("run", steady, "--verbose")[1]
+
+
+def test_an_own_transport_is_kept_and_only_queues_are_added():
+    tuned = (*TCP, "network.transport.restart_after_idle=false", "network.isl_rate_gbps=0.002", "committee.0.count=8")
+    result = checked(MINERS, *tuned)
+    assert (result.cross_check.full.settings, result.cross_check.tuned) == (["network.model=links"], None)
+    assert kinds(result) == ["overloaded_link"]
+    assert "the fork rate shrinks" in answer(result).text  # a satellite has four lasers
+
+
+def test_one_antenna_is_tried_unless_the_user_chose():
+    result = checked(ON_STATIONS)
+    one = simulate(make_scenario(ON_STATIONS, result.cross_check.one_antenna.settings))
+    assert result.cross_check.one_antenna.estimate_ms == pytest.approx(one.running.finality_ms.p50, rel=0.1)
+    assert kinds(result) == ["unlimited_antennas"]
+    assert answer(result).details[0].startswith("The run assumes")
+    assert checked(ON_STATIONS, "network.gsl_policy=all").cross_check.one_antenna is None
+
+
+def test_the_antennas_of_clients_are_judged_by_their_transactions():
+    clients = {
+        "committee": SIMPLEX["committee"],
+        "workload": {},
+        "client": [{"at": "gs/London", "transactions_per_s": 20}],
+    }
+    assert checked(ON_STATIONS | clients).cross_check.one_antenna.metric == "running.transaction_latency_ms.p50"
+
+
+def test_a_fault_in_the_first_blocks_does_not_hide_the_effect():
+    slow = {"kind": "slow", "target": "all", "delay_ms": 5000, "window_s": [0, 5000]}
+    plain, struck = (checked(MINERS | {"fault": faults}).cross_check.full for faults in ([], [slow]))
+    assert struck.ratio == pytest.approx(plain.ratio, rel=0.01)
+
+
+def test_a_costly_check_is_not_begun_unless_it_is_forced(command, monkeypatch):
+    monkeypatch.setattr(cross_check_plan, "SHORT_EVENTS", 1000)
+    with monkeypatch.context() as patch:
+        patch.delattr(cross_check, "rerun_blocks")
+        _, out, (warning,) = command("run", MINERS, "--verbose")
+    assert "may be several times slower" in warning
+    assert "skipped: the reruns would take too long" in out
+    assert "That is on an ideal network" in command("run", MINERS, "--cross-check")[1]
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, MemoryError])
+def test_an_accident_in_the_check_loses_neither_the_run_nor_its_warning(error, command, monkeypatch):
+    def fail(*_):
+        raise error
+
+    monkeypatch.setattr(cross_check, "rerun_blocks", fail)
+    code, _, (warning,) = command("run", MINERS, "--out", "run")
+    assert (code, Result.read("run").partial) == (0, False)
+    assert "may be several times slower" in warning
+
+
+def test_a_forced_check_that_cannot_apply_says_so(command):
+    laboratory = {
+        "duration_s": 1,
+        "committee": [{"on": "laboratory", "count": 4}],
+        "network": {"model": "fixed", "delay_ms": 50},
+    }
+    assert "--cross-check has no effect" in command("run", laboratory, "--cross-check")[2][0]
+
+
+def test_a_dag_is_compared_over_rounds():
+    rerun = checked(SIMPLEX, "consensus.protocol=mysticeti", "workload.block_bytes=1000").cross_check.full
+    assert rerun.blocks >= 4 * 6
+
+
+def test_a_study_checks_each_variant_once_and_names_a_new_leader(command):
+    words = ("--vary", "consensus.protocol=pbft,minimmit", "--repeat", "2", "--workers", "1", "--out", "study")
+    tables = SIMPLEX | {"committee": [{"on": "s1", "count": 7}], "consensus": {"delta_ms": 1000}}
+    tables["workload"] = {"block_bytes": 400_000}
+    code, out, warnings = command("sweep", tables, *words)
+    verdict = json.loads(Path("study/study.json").read_text())["verdict"]
+    assert (code, warnings) == (0, [])
+    assert "the lead changes" in verdict
+    assert "may be several times slower" not in out
+    assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 2
+    assert len(load_study("study").runs) == 4
+
+
+def test_run_study_checks_only_when_asked(tmp_path):
+    plain, asked = (
+        run_study(make_scenario(MINERS), repeat=1, out=tmp_path, cross_check=each) for each in (False, True)
+    )
+    assert "no transport" in plain.table()["caveats"][0].as_py()
+    assert "times as long with Linux's TCP" in asked.table("propagation.t50_ms.p50")["caveats"][0].as_py()
+
+
+def test_a_scenario_without_satellites_has_no_check():
+    assert simulate(load_scenario("fibre_pbft", ["duration_s=1"]), cross_check=True).cross_check is None
