@@ -29,6 +29,8 @@ def rows_of(*suites, seeds=2):
         pytest.param(("outages",), marks=pytest.mark.validate),
         pytest.param(("loss-0.1", "loss-1"), marks=pytest.mark.validate),
         pytest.param(("simplex-cubic",), marks=pytest.mark.validate),
+        pytest.param(("uplink-10", "uplink-10-tuned"), marks=pytest.mark.validate),
+        pytest.param(("lasers-10", "lasers-10-tuned", "lasers-30"), marks=[pytest.mark.validate, pytest.mark.full]),
     ],
     ids=lambda suites: suites[0],
 )
@@ -55,6 +57,12 @@ def test_bbr_under_loss_and_quic_are_as_close_as_cubic_must_be(group, suites):
 def test_a_wrong_model_misses_each_target(suite):
     rows = [Row(each, 5 * each.median_ms) for each in STORED if each.suite == suite]
     assert Counter(met for _, _, met in comparison.verdicts(rows)).keys() == {False}
+
+
+@pytest.mark.validate
+def test_a_known_miss_is_reported(capsys):
+    assert main(["--stored", "lasers-2-tuned"]) == 1
+    assert "MISSED Lasers, 2 Mbit/s" in capsys.readouterr().out
 
 
 def test_every_suite_has_stored_measurements():

@@ -12,7 +12,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from benchmarks.transport import comparison, measure, replay, simplex
+from benchmarks.transport import broadcast, comparison, measure, replay, simplex
 from benchmarks.transport.cases import SUITES
 from benchmarks.transport.comparison import NAMES, STORED, Measurement
 from quorbit.scenario import load_scenario
@@ -20,6 +20,7 @@ from quorbit.scenario import load_scenario
 METHOD = """Written by `python -m benchmarks.transport --out FILE` on {system}. cases.py defines each suite.
 A time runs from sending a message (fresh: from connect) to reading its last byte, under `quorbit emulate`.
 Outages: the longest wait of any message. Simplex: from the proposal to finality at the median replica.
+Lasers and uplinks: from one host to another, in a broadcast.
 late_p99_ms is the emulator's lateness in that run, and valid is its verdict."""
 
 
@@ -28,6 +29,8 @@ def medians(name, times_ms, late_p99_ms, valid):
     if name in SUITES:
         runs = ((script, times_ms[number]) for number, script in enumerate(SUITES[name].scripts))
         samples_ms = replay.by_case(SUITES[name], runs)
+    elif name in broadcast.SUITES:
+        samples_ms = broadcast.measured(broadcast.SUITES[name], times_ms)
     else:
         samples_ms = simplex.measured(simplex.SUITES[name], times_ms)
     return [
@@ -42,6 +45,8 @@ def measure_suite(name):
         folder = Path(temporary)
         if name in SUITES:
             scenario = load_scenario(str(measure.write_scenario(SUITES[name], folder)))
+        elif name in broadcast.SUITES:
+            scenario = broadcast.probe_scenario(broadcast.SUITES[name])
         else:
             scenario = simplex.probe_scenario(simplex.SUITES[name])
         print(f"Measuring {name} for {scenario.duration_s:.0f} s", file=sys.stderr)
@@ -82,7 +87,7 @@ def print_summary(rows):
 def main(arguments=None):
     """Measure or read, compare and print. Return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.transport", description=__doc__)
-    parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"default: all, about an hour. {', '.join(NAMES)}")
+    parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"default: all, over an hour. {', '.join(NAMES)}")
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--stored", action="store_true", help=f"use the measurements in {STORED.name}")
     source.add_argument("--out", type=Path, metavar="FILE", help="write the new measurements to this CSV file")

@@ -5,12 +5,12 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.transport import replay, simplex
+from benchmarks.transport import broadcast, replay, simplex
 from benchmarks.transport.cases import SUITES, TRANSPORTS
 from quorbit.network.transport.rules import TransportRules
 
 STORED = Path(__file__).with_name("measured.csv")
-NAMES = [*SUITES, *simplex.SUITES]
+NAMES = [*SUITES, *simplex.SUITES, *broadcast.SUITES]
 CLOSE = 0.15
 
 
@@ -44,6 +44,8 @@ class Row(NamedTuple):
     def group(self):
         """The kind of case, which decides the target."""
         suite, keys = SUITES.get(self.measured.suite), TRANSPORTS[self.measured.transport]
+        if self.measured.suite in broadcast.SUITES:
+            return broadcast.SUITES[self.measured.suite].group
         if suite is None:
             return "Simplex"
         if keys["kind"] == "quic":
@@ -75,6 +77,10 @@ TARGETS = [
     ("TCP outages", "every case within one backoff step", lambda rows: all(row.within_backoff_step for row in rows)),
     ("TCP outages", "two cases of three within 15 %", lambda rows: share_close(rows) >= 2 / 3),
     ("Simplex", "every case within 10 %", lambda rows: all(abs(row.error) <= 0.1 for row in rows)),
+    *(
+        (group, "median error at most 15 %", lambda rows: median_error(rows) <= CLOSE)
+        for group in dict.fromkeys(suite.group for suite in broadcast.SUITES.values())
+    ),
 ]
 
 
@@ -92,12 +98,16 @@ def write(file, measurements, comment):
         csv.writer(out, lineterminator="\n").writerows([Measurement._fields, *measurements])
 
 
+def modelled(name, seeds):
+    """Return the model's times for each case of a suite."""
+    if name in broadcast.SUITES:
+        return broadcast.modelled(broadcast.SUITES[name])
+    return replay.modelled(SUITES[name], seeds) if name in SUITES else simplex.modelled(simplex.SUITES[name])
+
+
 def compare(measurements, seeds=10):
     """Run the model on the suites of these measurements, and return a row for each measurement."""
-    samples_ms = {
-        name: replay.modelled(SUITES[name], seeds) if name in SUITES else simplex.modelled(simplex.SUITES[name])
-        for name in {each.suite for each in measurements}
-    }
+    samples_ms = {name: modelled(name, seeds) for name in {each.suite for each in measurements}}
     return [
         Row(each, median(samples_ms[each.suite][each.transport, each.round_trip_ms, each.size_bytes, each.state]))
         for each in measurements
