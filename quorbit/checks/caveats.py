@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
 CLUSTERED: Final = "clustered"
+QUEUED_COPIES: Final = "the copies of a block take longer to send than to travel"
 COLD_FACTOR: Final = 1.25
 """Cold connections are reported if a block takes this many times as long over them as over warm ones."""
 MOST_COLD: Final = 25
@@ -141,7 +142,7 @@ def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     if sending_ns > travel_ns:
         yield RunCaveat(
             kind="overloaded_link",
-            summary="the copies of a block take longer to send than to travel",
+            summary=QUEUED_COPIES,
             detail=f"{copies:,} copies take {_format_time(sending_ns)} on one link, against {_format_time(travel_ns)}",
             remedy='messages do not queue at links in this model, so set network.model = "links"',
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Final
 
-from quorbit.checks.caveats import RunCaveat
+from quorbit.checks.caveats import QUEUED_COPIES, RunCaveat
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
 from quorbit.time_units import format_duration
@@ -26,29 +26,22 @@ _EVENTS: Final = {
 }
 
 
-class Rerun(ReportPart, frozen=True, kw_only=True):
-    """A few blocks under a fuller model, compared with the same blocks under the scenario's own."""
+class ScaledTime(ReportPart, frozen=True, kw_only=True):
+    """One of a run's times, and its estimate under a fuller model."""
 
-    name: str
-    """What was added, as a phrase that can follow "with"."""
-    settings: Sequence[str]
-    """The settings for a whole run under that model, as after `--set`."""
     metric: str
-    """Key of the run's time that was compared."""
-    blocks: Annotated[int, NEITHER]
-    """Number of blocks that were compared."""
+    """Key of the run's time."""
     ratio: float
-    """Median time of these blocks under the fuller model, divided by that under the scenario's own."""
+    """That time in a rerun under the fuller model, divided by that in a rerun under the scenario's own."""
     estimate_ms: Annotated[float, Unit("ms")]
-    """The run's value of `metric`, multiplied by `ratio`."""
+    """The run's time, multiplied by `ratio`."""
 
     @property
     def moves(self) -> bool:
-        return not 1 / NOTABLE_RATIO <= self.ratio <= NOTABLE_RATIO
+        return is_notable(self.ratio)
 
     @property
     def estimate(self) -> str:
-        """The estimate with two digits, which is all that a few blocks support."""
         return _rounded(self.estimate_ms)
 
     @property
@@ -57,12 +50,39 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
 
     @property
     def finding(self) -> str:
-        """A clause such as "with queues, a block is final after about 1.1 s"."""
-        return f"with {self.name}, {_EVENTS.get(self.metric, 'it ends')} after about {self.estimate}"
+        """A clause such as "a block is final after about 1.1 s"."""
+        return f"{_EVENTS.get(self.metric, self.metric)} after about {self.estimate}"
+
+
+class Rerun(ReportPart, frozen=True, kw_only=True):
+    """A few blocks under a fuller model, compared with the same blocks under the scenario's own."""
+
+    name: str
+    """What was added, as a phrase that can follow "with"."""
+    settings: Sequence[str]
+    """The settings for a whole run under that model, as after `--set`."""
+    blocks: Annotated[int, NEITHER]
+    """Number of blocks that were compared."""
+    block: ScaledTime
+    """Finality, or propagation for mining and Gasper."""
+    client: ScaledTime | None = None
+    """The time that clients wait. Only if some of their transactions finished in both reruns."""
+
+    @property
+    def times(self) -> list[ScaledTime]:
+        """The compared times, first the one that a run's headline gives."""
+        return [each for each in (self.client, self.block) if each is not None]
+
+    @property
+    def moves(self) -> bool:
+        return any(each.moves for each in self.times)
 
     @property
     def option(self) -> str:
         return command_line("--set", *self.settings)
+
+    def describe(self) -> str:
+        return f"with {self.name}, {', and '.join(each.finding for each in self.times)}"
 
 
 class CrossCheck(ReportPart, frozen=True, kw_only=True):
@@ -73,7 +93,7 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
     full: Rerun | None = None
     """The effect of a transport and queues at links. Only if the scenario lacks one of them."""
     tuned: Rerun | None = None
-    """The same with tuned TCP. Only if `full` adds a transport and moves its time by over a quarter, and if the cost
+    """The same with tuned TCP. Only if `full` adds a transport and moves a time by over a quarter, and if the cost
     allows it."""
     one_antenna: Rerun | None = None
     """The effect of one antenna per station, on the scenario's own model. Only if the scenario chooses no antennas."""
@@ -87,34 +107,35 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
 
     def caveats(self) -> Iterator[RunCaveat]:
         """Yield a caveat for each of the `notable` reruns."""
-        if self.full is not None and self.full.moves:
-            tuned = "" if self.tuned is None else f", or {self.tuned.estimate} with tuned TCP"
-            lacking = "a transport" if self.adds_transport else "queues"
-            yield RunCaveat(
-                kind="no_transport" if self.adds_transport else "overloaded_link",
-                summary=f"the lack of {lacking} changes times by over a quarter",
-                detail=f"{self.full.finding}{tuned}",
-                remedy=f"add {self.full.option}",
-            )
-        if self.one_antenna is not None and self.one_antenna.moves:
-            yield RunCaveat(
-                kind="unlimited_antennas",
-                summary="unlimited antennas change times by over a quarter",
-                detail=self.one_antenna.finding,
-                remedy=f"for one antenna, add {self.one_antenna.option}",
-            )
+        for rerun in self.notable:
+            kind, cause = "unlimited_antennas", "unlimited antennas change"
+            if rerun is self.full and self.adds_transport:
+                kind, cause = "no_transport", "the lack of a transport changes"
+            elif rerun is self.full:
+                kind, cause = "overloaded_link", "the lack of queues changes"
+            summary, remedy = f"{cause} times by over a quarter", f"for a whole run, add {rerun.option}"
+            yield RunCaveat(kind=kind, summary=summary, detail=rerun.describe(), remedy=remedy)
 
-    def replaces(self, guess: RunCaveat, *, is_steady: bool) -> bool:
-        """Return True if a rerun has measured what a caveat guesses.
+    def without_guesses(
+        self, caveats: Sequence[RunCaveat], warnings: Sequence[str]
+    ) -> tuple[list[RunCaveat], list[str]]:
+        """Return a run's caveats and warnings without those whose subject a rerun has measured."""
+        guesses = [each for each in caveats if self._replaces(each)]
+        guessed = {each.warning for each in guesses}
+        return [each for each in caveats if each not in guesses], [each for each in warnings if each not in guessed]
 
-        Unless the scenario `is_steady`, a link may be overloaded at a time that a few blocks do not show.
-        """
-        if guess.kind == "unlimited_antennas":
+    def _replaces(self, caveat: RunCaveat) -> bool:
+        if caveat.kind == "unlimited_antennas":
             return self.one_antenna is not None
-        if self.full is None:
-            return False
-        return guess.kind == "no_transport" or (guess.kind == "overloaded_link" and (is_steady or self.full.moves))
+        # A link above its rate is no guess. Its queue may delay only a follower, or grow long after the first blocks.
+        return self.full is not None and (caveat.kind == "no_transport" or caveat.summary == QUEUED_COPIES)
+
+
+def is_notable(ratio: float) -> bool:
+    return not 1 / NOTABLE_RATIO <= ratio <= NOTABLE_RATIO
 
 
 def _rounded(time_ms: float) -> str:
-    return format_duration(float(f"{time_ms / 1e3:.2g}"))
+    """Format a time with two digits, which is all that a few blocks support."""
+    rounded_ms = float(f"{time_ms:.2g}")
+    return f"{rounded_ms:g} ms" if rounded_ms < 1000 else format_duration(rounded_ms / 1e3)

@@ -135,9 +135,13 @@ def _describe_stall(metrics: BlockMetrics) -> str | None:
 
 def _slow_transport_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     """Yield a warning if TCP or QUIC slow start explains why views timed out or no block became final."""
-    ledger = metrics.ledger
-    failed = len(ledger.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None
-    if failed and setup.facts.timeout_deltas is not None and setup.config.conditions.transport is not None:
+    if len(metrics.ledger.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None:
+        yield from blame_transport(setup, metrics.ledger)
+
+
+def blame_transport(setup: Setup, ledger: Ledger) -> Iterator[str]:
+    """Yield a warning if a run in which views timed out has a transport that is too slow for its timeouts."""
+    if setup.facts.timeout_deltas is not None and setup.config.conditions.transport is not None:
         yield from slow_transport(setup, ledger, _round_trip_ns(setup))
 
 

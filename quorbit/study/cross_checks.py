@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 import msgspec
 
 from quorbit.checks.caveats import RunCaveat
-from quorbit.checks.cross_check import NOTABLE_RATIO, CrossCheck, Rerun
+from quorbit.checks.cross_check import NOTABLE_RATIO, CrossCheck, Rerun, ScaledTime
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.escaping import command_line
 from quorbit.result.outcome import HEALTHY, UNEVEN
@@ -36,14 +36,31 @@ def check_variants(
     found, checks = {}, []
     for job, plan in sorted(plans, key=lambda each: each[1].events):
         left -= plan.events
-        if not plan.metrics or left < 0:
+        if not plan.parts or left < 0:
             found[job.variant] = CrossCheck(skipped=plan.skipped or TOO_COSTLY)
         else:
-            key = digest_of([job.key, "cross-check", plan.metrics, plan.blocks, str(plan.most_events)])
+            key = digest_of([job.key, "cross-check", plan.parts, plan.blocks, str(plan.most_events)])
             checks.append(msgspec.structs.replace(job, key=key, cross_check=plan))
     for row in run(checks) if checks else ():
         found[row.variant] = row.cross_check or CrossCheck(skipped=row.error)
-    return {job.variant: found[job.variant] for job in jobs if job.variant in found}
+    return {job.variant: _for_all(found[job.variant], jobs) for job in jobs if job.variant in found}
+
+
+def _for_all(check: CrossCheck, jobs: Sequence[Job]) -> CrossCheck:
+    """Keep a check's settings from changing a time in which the variants differ, since that is the study's subject."""
+    timeouts = {(job.scenario.consensus.delta_ms, job.scenario.consensus.timeout_ms) for job in jobs}
+    has_one_duration = len({job.scenario.duration_s for job in jobs}) == 1
+
+    def shared(rerun: Rerun | None) -> Rerun | None:
+        if rerun is None or (len(timeouts) > 1 and any(each.startswith("consensus.") for each in rerun.settings)):
+            return None
+        settings = [each for each in rerun.settings if has_one_duration or not each.startswith("duration_s=")]
+        return msgspec.structs.replace(rerun, settings=settings)
+
+    changed = msgspec.structs.replace(check, full=shared(check.full), one_antenna=shared(check.one_antenna))
+    if (changed.full is None, changed.one_antenna is None) == (check.full is None, check.one_antenna is None):
+        return changed
+    return msgspec.structs.replace(changed, skipped="under the fuller model, a variant needs a longer Δ than its own")
 
 
 def with_measured_caveats(rows: Sequence[Row], checks: CrossChecks) -> list[Row]:
@@ -52,14 +69,9 @@ def with_measured_caveats(rows: Sequence[Row], checks: CrossChecks) -> list[Row]
 
     def measure(row: Row) -> Row:
         check = checks[row.variant]
-        is_steady = not any(key.startswith(("faults.", "epochs.")) for key in row.numbers)
-        guessed = [each for each in row.caveats if check.replaces(each, is_steady=is_steady)]
-        own = [measured[rerun.name] for rerun in check.notable]
-        return msgspec.structs.replace(
-            row,
-            caveats=[*(each for each in row.caveats if each not in guessed), *own],
-            warnings=[each for each in row.warnings if all(each != guess.warning for guess in guessed)],
-        )
+        caveats, warnings = check.without_guesses(row.caveats, row.warnings)
+        caveats = [*caveats, *(measured[rerun.name] for rerun in check.notable)]
+        return msgspec.structs.replace(row, caveats=caveats, warnings=warnings)
 
     return [measure(row) if row.variant in checks else row for row in rows]
 
@@ -72,10 +84,10 @@ def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
             groups.setdefault(rerun.name, []).append((rerun, caveat))
     found = {}
     for name, group in groups.items():
-        ratios = sorted(rerun.ratio for rerun, _ in group)
+        ratios = sorted(each.ratio for rerun, _ in group for each in rerun.times if each.moves)
         factor = " to ".join(dict.fromkeys(f"{float(f'{each:.2g}'):g}" for each in (ratios[0], ratios[-1])))
         option = command_line("--set", *_longest_settings([rerun for rerun, _ in group]))
-        summary = f"a few blocks take {factor} times as long with {name}"
+        summary = f"times change by a factor of {factor} with {name}"
         found[name] = RunCaveat(
             kind=group[0][1].kind, summary=summary, detail="", remedy=f"for whole runs, add {option}"
         )
@@ -92,8 +104,10 @@ def _longest_settings(reruns: Sequence[Rerun]) -> list[str]:
 
 def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterator[str]:
     """Yield a sentence for each fuller model under which another variant is clearly ahead of the study's leader."""
-    for part in ("full", "one_antenna"):
-        reruns = {name: rerun for name, check in checks.items() if (rerun := getattr(check, part)) is not None}
+    for reruns in (
+        {name: check.full for name, check in checks.items() if check.full},
+        {name: check.one_antenna for name, check in checks.items() if check.one_antenna},
+    ):
         if changes := list(_find_new_leaders(comparison, reruns)):
             factor, new, old = max(changes)
             label = comparison.design.label
@@ -106,25 +120,28 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
 def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> Iterator[tuple[float, str, str]]:
     """Yield (factor, new leader, old leader) for each group of variants whose leader falls behind."""
     design, estimates = comparison.design, comparison.estimates
+    ratios = {
+        name: each.ratio for name, rerun in reruns.items() for each in rerun.times if _scales_with(comparison, each)
+    }
     for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
         means = {name: estimates[name].mean for name in group if estimates[name].count}
         means = {name: mean for name, mean in means.items() if name not in comparison.caveats.unranked}
         old = min(means, key=means.__getitem__, default="")
-        if old not in reruns or not _scales_with(comparison, reruns[old]):
+        if old not in ratios:
             continue
         # Variants that lack different things are a study of the network model itself.
-        alike = [name for name in means if name in reruns and reruns[name].name == reruns[old].name]
-        scaled = {name: means[name] * reruns[name].ratio for name in alike if reruns[name].metric == reruns[old].metric}
+        alike = [name for name in means if name in ratios and reruns[name].name == reruns[old].name]
+        scaled = {name: means[name] * ratios[name] for name in alike}
         new = min(scaled, key=scaled.__getitem__)
         if scaled[old] > NOTABLE_RATIO * scaled[new] > 0:
             yield scaled[old] / scaled[new], new, old
 
 
-def _scales_with(comparison: Comparison, rerun: Rerun) -> bool:
+def _scales_with(comparison: Comparison, time: ScaledTime) -> bool:
     """Return True if the study's metric is the time that a rerun has compared, or grows in proportion to it."""
     metric = comparison.metric
     is_time = metric.label.unit == "ms" and not metric.is_own
-    if rerun.metric.startswith("propagation."):
+    if time.metric.startswith("propagation."):
         return metric.counts_forks or (metric.key.startswith("propagation.") and is_time)
-    _, time, _ = rerun.metric.split(".")
-    return is_time and time in metric.key.split(".")
+    _, name, _ = time.metric.split(".")
+    return is_time and name in metric.key.split(".")

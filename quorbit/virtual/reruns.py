@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -35,8 +36,9 @@ class FirstBlocks(NamedTuple):
         """The number of events that were scheduled: a cost that, unlike CPU time, is the same on every machine."""
         return self.machine.clock.scheduled
 
-    def result(self) -> Result:
-        return result_of(self.machine, self.report)
+    def result(self, warm_up_s: float = 0.0) -> Result:
+        """Build the result. Its `running` part leaves out the blocks that were proposed before `warm_up_s`."""
+        return result_of(self.machine, replace(self.report, warm_up_s=warm_up_s))
 
 
 def rerun_blocks(world: World, enough: Callable[[Ledger], bool], most_events: float = inf) -> FirstBlocks:

@@ -12,15 +12,12 @@ LEAST_BLOCKS, LEAST_MINED, LEAST_LATENCIES = 20, 200, 6
 """A shortened run has this many final blocks, or mined ones, and lasts this many times its median latency."""
 
 
-def has_timed_events(scenario: Scenario) -> bool:
-    return bool(scenario.fault or scenario.consensus.epochs or any(client.trace for client in scenario.client))
-
-
 def is_steady(scenario: Scenario) -> bool:
     """Return True unless a scenario has events at certain times, or a start-up, that a shorter run would distort."""
     network = scenario.network
     cold = network.transport.kind != "none" and not network.transport.warm
-    return not (cold or has_timed_events(scenario) or network.store_and_forward or network.file)
+    timed = scenario.fault or scenario.consensus.epochs or any(client.trace for client in scenario.client)
+    return not (cold or timed or network.store_and_forward or network.file)
 
 
 def estimate_runs(result: Result, *, may_shorten: bool) -> float:

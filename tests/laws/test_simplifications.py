@@ -5,6 +5,7 @@ run. A few scenarios may miss, because a few blocks are only a sample.
 """
 
 import random
+from operator import attrgetter
 
 import pytest
 
@@ -81,19 +82,21 @@ def with_faults(seed):
 
 
 def compare(tables):
-    """Return the first answer's figure and the run's own, as multiples of the full model's, and whether it warned."""
+    """Return the first answer's figure and the run's own, as multiples of the full model's, and whether it warned.
+
+    With clients, the figure is that of their wait.
+    """
     result = with_cross_check(simulate(make_scenario(tables)), forced=False)
     rerun = result.cross_check.full
-    warns = rerun is not None and rerun.moves
-    assert not warns or f"about {rerun.estimate}" in answer(result).details[1]
     full = simulate(make_scenario(tables, rerun.settings if rerun else FULL))
     assert full.ok
     assert "short_timeout" not in [each.kind for each in full.caveats]
-    is_mined = result.consensus.reversals is not None
-    own_ms, full_ms = (
-        (each.propagation.t90_ms if is_mined else each.running.finality_ms).p50 for each in (result, full)
-    )
-    return (rerun.estimate_ms if warns else own_ms) / full_ms, own_ms / full_ms, warns
+    metric = "propagation.t90_ms.p50" if result.consensus.reversals is not None else "running.finality_ms.p50"
+    own_ms, full_ms = (attrgetter(rerun.times[0].metric if rerun else metric)(each) for each in (result, full))
+    if rerun is None or not rerun.moves:
+        return own_ms / full_ms, own_ms / full_ms, False
+    assert rerun.times[0].finding in answer(result).details[1]
+    return rerun.times[0].estimate_ms / full_ms, own_ms / full_ms, True
 
 
 def is_close(ratio):

@@ -38,6 +38,7 @@ ON_STATIONS = SIMPLEX | {
     "workload": {"block_bytes": 1000},
     "duration_s": 5,
 }
+SLOW_START = ["workload.block_bytes=500000", "committee.0.count=7", "consensus.protocol=tendermint"]
 TCP = ["network.transport.kind=tcp", "network.transport.warm=true"]
 
 
@@ -64,7 +65,7 @@ def command(tmp_path, monkeypatch, capsys):
 
 
 def test_the_printed_option_leads_to_the_figure_in_one_step(command):
-    slow = ("--set", "workload.block_bytes=500000", "committee.0.count=7", "consensus.protocol=tendermint")
+    slow = ("--set", *SLOW_START)
     code, out, warnings = command("run", SIMPLEX, *slow, "--out", "first")
     assert (code, warnings) == (0, [])
     assert "That is on an ideal network. With Linux's TCP and queues, a block is final after about" in " ".join(
@@ -76,7 +77,7 @@ def test_the_printed_option_leads_to_the_figure_in_one_step(command):
     first, full = Result.read("first"), Result.read("full")
     assert (code, warnings, full.cross_check, full.consensus.view_changes) == (0, [], None, 0)
     assert full.consensus.committed_blocks >= 12
-    assert first.cross_check.full.estimate_ms == pytest.approx(full.running.finality_ms.p50, rel=0.15)
+    assert first.cross_check.full.block.estimate_ms == pytest.approx(full.running.finality_ms.p50, rel=0.15)
     assert option in report_page(first, Path("first"))
 
 
@@ -88,8 +89,8 @@ def test_a_measured_caveat_replaces_the_guess_and_the_metrics_stay():
     assert result.warnings == [result.caveats[0].warning] != plain.warnings
     assert (result.digest, result.consensus) == (plain.digest, plain.consensus)
     # Each miner is idle for long, so a block of 200 kB takes four round trips of slow start, less half of one.
-    assert result.cross_check.full.ratio == pytest.approx(7, rel=0.1)
-    assert result.cross_check.tuned.ratio == pytest.approx(1, rel=0.1)
+    assert result.cross_check.full.block.ratio == pytest.approx(7, rel=0.1)
+    assert result.cross_check.tuned.block.ratio == pytest.approx(1, rel=0.1)
     assert "the fork rate grows with that time" in answer(result).details[1]
 
 
@@ -112,7 +113,7 @@ def test_an_own_transport_is_kept_and_only_queues_are_added():
 def test_one_antenna_is_tried_unless_the_user_chose():
     result = checked(ON_STATIONS)
     one = simulate(make_scenario(ON_STATIONS, result.cross_check.one_antenna.settings))
-    assert result.cross_check.one_antenna.estimate_ms == pytest.approx(one.running.finality_ms.p50, rel=0.1)
+    assert result.cross_check.one_antenna.block.estimate_ms == pytest.approx(one.running.finality_ms.p50, rel=0.1)
     assert kinds(result) == ["unlimited_antennas"]
     assert answer(result).details[0].startswith("The run assumes")
     assert checked(ON_STATIONS, "network.gsl_policy=all").cross_check.one_antenna is None
@@ -124,12 +125,30 @@ def test_the_antennas_of_clients_are_judged_by_their_transactions():
         "workload": {},
         "client": [{"at": "gs/London", "transactions_per_s": 20}],
     }
-    assert checked(ON_STATIONS | clients).cross_check.one_antenna.metric == "running.transaction_latency_ms.p50"
+    assert checked(ON_STATIONS | clients).cross_check.one_antenna.client.metric == "running.transaction_latency_ms.p50"
+
+
+def test_an_overloaded_link_is_still_named_if_blocks_do_not_cross_it():
+    tables = SIMPLEX | {
+        "ground_stations": ["London"],
+        "follower": [{"on": "ground"}],
+        "workload": {"block_bytes": 10_000},
+    }
+    result = checked(tables, "network.gsl_rate_mbps.down=0.1", "network.gsl_max_range_km=4000")
+    assert not result.cross_check.full.moves
+    assert "overloaded_link" in kinds(result)
+
+
+def test_a_study_of_delta_is_not_told_to_change_it(command):
+    words = ("--vary", "consensus.delta_ms=150,3000", "--repeat", "1", "--workers", "1", "--set", *SLOW_START)
+    _, out, _ = command("sweep", SIMPLEX, *words)
+    assert "for whole runs" in " ".join(out.split())
+    assert "consensus.delta_ms" not in out
 
 
 def test_a_fault_in_the_first_blocks_does_not_hide_the_effect():
     slow = {"kind": "slow", "target": "all", "delay_ms": 5000, "window_s": [0, 5000]}
-    plain, struck = (checked(MINERS | {"fault": faults}).cross_check.full for faults in ([], [slow]))
+    plain, struck = (checked(MINERS | {"fault": faults}).cross_check.full.block for faults in ([], [slow]))
     assert struck.ratio == pytest.approx(plain.ratio, rel=0.01)
 
 
@@ -186,7 +205,7 @@ def test_run_study_checks_only_when_asked(tmp_path):
         run_study(make_scenario(MINERS), repeat=1, out=tmp_path, cross_check=each) for each in (False, True)
     )
     assert "no transport" in plain.table()["caveats"][0].as_py()
-    assert "times as long with Linux's TCP" in asked.table("propagation.t50_ms.p50")["caveats"][0].as_py()
+    assert "with Linux's TCP and queues" in asked.table("propagation.t50_ms.p50")["caveats"][0].as_py()
 
 
 def test_a_scenario_without_satellites_has_no_check():

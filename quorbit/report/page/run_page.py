@@ -207,7 +207,7 @@ def _finality_parts(result: Result) -> list[dict[str, Any]]:
         words = words | {"light": (words["light"][0], ""), "timeouts": ("timers", "")}
     return [
         {"name": name, "called": words[name][0], "meaning": words[name][1], "ms": ms}
-        for name, ms in parts.items()
+        for name, ms in sorted(parts.items(), key=lambda part: part[0] == "others")
         if name in words and ms >= max(0.05, 1e-3 * sum(parts.values()))
     ]
 
