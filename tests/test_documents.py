@@ -113,6 +113,7 @@ def decision() -> str:
         ("docs/protocols.md", "decision", decision),
     ],
 )
+@pytest.mark.cross_check
 def test_documents_show_what_the_code_prints(file: str, name: str, text: Callable[[], str]) -> None:
     document = ROOT / file
     block = re.compile(rf"(<!-- {name}:[^\n]*-->\n).*?(<!-- /{name} -->)", re.DOTALL)

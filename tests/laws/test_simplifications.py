@@ -14,7 +14,7 @@ from quorbit.report.answer import answer
 from quorbit.virtual.cross_check import with_cross_check
 from tests.cases import SEED, sized
 
-pytestmark = [pytest.mark.validate, pytest.mark.seeded]
+pytestmark = pytest.mark.validate
 
 SHELLS = [(12, 12, 1200, 55), (18, 18, 1200, 55), (20, 15, 1000, 70), (10, 12, 1400, 52)]
 CITIES = ["London", "Singapore", "New York", "Tokyo", "Sydney", "Frankfurt", "Mumbai"]
@@ -103,15 +103,22 @@ def is_close(ratio):
     return 1 / CLOSE <= ratio <= CLOSE
 
 
-@pytest.mark.parametrize(
-    ("draw", "count"),
-    [(draw_plain, sized(2, 40)), *((each, sized(1, 8)) for each in (with_gossip, with_clients, with_faults))],
-)
-def test_the_first_answer_has_the_figure_of_the_full_model(draw, count):
+def check(draw, count, misses, needless):
     found = {seed: compare(draw(seed)) for seed in range(SEED, SEED + count)}
     print(*(f"{draw.__name__}({seed}): {each}" for seed, each in found.items()), sep="\n")
-    assert sum(not is_close(told) for told, _, _ in found.values()) <= round(count / 10)
-    assert sum(warns and is_close(own) for _, own, warns in found.values()) <= -(-count // 20) * (count > 2)
+    assert sum(not is_close(told) for told, _, _ in found.values()) <= misses
+    assert sum(warns and is_close(own) for _, own, warns in found.values()) <= needless
+
+
+@pytest.mark.seeded
+def test_the_first_answer_has_the_figure_of_the_full_model():
+    check(draw_plain, count=sized(2, 40), misses=sized(0, 4), needless=sized(0, 2))
+
+
+@pytest.mark.parametrize("draw", [with_gossip, with_clients, with_faults])
+def test_it_has_it_under_other_features_too(draw):
+    """These samples are too small for new seeds, since about one in ten misses."""
+    check(draw, count=sized(1, 8), misses=sized(0, 1), needless=sized(0, 1))
 
 
 @pytest.mark.parametrize("transport", ["none", "tcp"])
