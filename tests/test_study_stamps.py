@@ -62,7 +62,7 @@ def repeats(checkout, monkeypatch):
 
 
 def stored_runs():
-    return Path("studies/small/runs.jsonl").read_text().count('"repetition"')
+    return Path("studies/small/runs.jsonl").read_text().count('"cross_check":null')
 
 
 def test_a_new_study_gets_its_table_and_reuses_its_first_repetition(checkout):

@@ -49,6 +49,7 @@ ELSEWHERE = {
         "study/worlds/network_variants.py",
         "world/bookings.py",
     ),  # below
+    *("checks/cross_check.py", "study/cross_checks.py"),  # test_cross_check.py follows their advice
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     "study/worlds/orbit_study.py",  # test_orbit_study.py follows its advice
     "scenario/checks/committee.py",  # test_merge.py follows its advice

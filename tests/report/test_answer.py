@@ -246,7 +246,8 @@ def test_hours_of_an_outage_are_not_put_down_to_links() -> None:
 @pytest.mark.validate
 def test_the_page_says_what_keeps_blocks_waiting_beside_contacts() -> None:
     page = report_page(simulate(five_satellites(consensus={"protocol": "hotstuff"})), Path("here"))
-    assert "missed contacts</dt>" in page
+    assert "everything else</dt>" in page
+    assert "messages may have missed contacts" in page
     assert "transmission</dt>" not in page
 
 

@@ -1,6 +1,7 @@
 """The cross-check of a run and of a study: what it measures, says, stores and leaves alone."""
 
 import json
+import re
 import shlex
 from pathlib import Path
 
@@ -162,7 +163,7 @@ def test_a_costly_check_is_not_begun_unless_it_is_forced(command, monkeypatch):
     assert "That is on an ideal network" in command("run", MINERS, "--cross-check")[1]
 
 
-@pytest.mark.parametrize("error", [KeyboardInterrupt, MemoryError])
+@pytest.mark.parametrize("error", [KeyboardInterrupt, OverflowError])
 def test_an_accident_in_the_check_loses_neither_the_run_nor_its_warning(error, command, monkeypatch):
     def fail(*_):
         raise error
@@ -198,6 +199,8 @@ def test_a_study_checks_each_variant_once_and_names_a_new_leader(command):
     assert "may be several times slower" not in out
     assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 2
     assert len(load_study("study").runs) == 4
+    option = re.search(r"add (--set .*?)\.( |$)", " ".join(out.split()))[1]
+    assert command("sweep", tables, *words, *shlex.split(option), "--repeat", "1")[1].startswith("PBFT")
 
 
 def test_run_study_checks_only_when_asked(tmp_path):
