@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -126,6 +127,7 @@ def test_new_random_cases_come_last_and_matter_only_if_they_fail(codes, expected
         return codes[len(seeds) - 1]
 
     monkeypatch.setattr(validate, "run_cases", run_for_a_minute)
+    monkeypatch.setattr(validate, "real_time_beside", lambda *_: nullcontext())
     monkeypatch.setattr(validate, "state_of_checkout", lambda: "commit")
     monkeypatch.setattr(validate, "time", SimpleNamespace(time=lambda: 60 * len(seeds)))
     assert validate.main(["--fresh-minutes=2", "--seed=7"]) == expected

@@ -10,6 +10,7 @@ import os
 import subprocess
 import sys
 import time
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -18,10 +19,11 @@ from tests.cases import EXAMPLES, FIXED_SEED, RUNS
 from tests.resumption import SKIPPED, UNFINISHED
 
 ON_TWO_CORES = ("-n", "2", "--dist", "worksteal")
+IN_REAL_TIME = ("-m", "validate and realtime", "tests/realtime")
 FIXED = {
     "virtual": (*ON_TWO_CORES, "-rfEs", "-m", "(validate or drawn) and not realtime", "tests"),
     # Other work on the machine can make one of these fail, so it is tried again, and named in the summary.
-    "realtime": ("--reruns", "1", "-rfEsR", "-m", "validate and realtime", "tests/realtime"),
+    "realtime": ("--reruns", "1", "-rfEsR", *IN_REAL_TIME),
 }
 FRESH = (*ON_TWO_CORES, "-m", "(seeded or hypothesis and (validate or drawn)) and not realtime", "tests")
 
@@ -62,14 +64,28 @@ def describe_ending(folder):
     return f"{passed} No fixed case remains."
 
 
-def run_cases(name, options, seed, folder, deadline):
-    """Run pytest, and return its exit code."""
-    print(f"\nThe {name} cases, with FUZZ_SEED={seed}", flush=True)
+def start_cases(name, options, seed, folder, deadline, **how):
+    """Start pytest. `how` is passed to `Popen`."""
     record = record_of(name, seed, folder)
     command = [sys.executable, "-m", "pytest", f"--passed={record}", f"--deadline={deadline}", "--cpu-report", *options]
     # Where CI is set, Hypothesis draws the same examples each time.
     environment = os.environ | {"FUZZ_SEED": str(seed), EXAMPLES: "all", "CI": "true"}
-    with subprocess.Popen(command, env=environment) as process:
+    return subprocess.Popen(command, env=environment, **how)
+
+
+@contextmanager
+def real_time_beside(folder, deadline):
+    """Try the cases in real time meanwhile, since they mostly wait. Those that fail so are left for an idle machine."""
+    with start_cases("realtime", IN_REAL_TIME, FIXED_SEED, folder, deadline, stdout=subprocess.DEVNULL):
+        yield
+        print("\nWaiting for the cases in real time", flush=True)
+
+
+def run_cases(name, options, seed, folder, deadline):
+    """Run pytest, and return its exit code."""
+    print(f"\nThe {name} cases, with FUZZ_SEED={seed}", flush=True)
+    yielding = {"preexec_fn": lambda: os.nice(19)} if name == "virtual" else {}
+    with start_cases(name, options, seed, folder, deadline, **yielding) as process:
         try:
             return process.wait()
         finally:
@@ -100,7 +116,9 @@ def main(arguments):
     asked = parser.parse_args(arguments)
     deadline = time.time() + 60 * asked.minutes
     folder = Path("build/validate", state_of_checkout())
-    codes = {run_cases(name, options, FIXED_SEED, folder, deadline) for name, options in FIXED.items()}
+    with real_time_beside(folder, deadline):
+        codes = {run_cases("virtual", FIXED["virtual"], FIXED_SEED, folder, deadline)}
+    codes.add(run_cases("realtime", FIXED["realtime"], FIXED_SEED, folder, deadline))
     if codes - {pytest.ExitCode.OK, UNFINISHED}:
         print("\nA fixed case FAILED. The next call runs those that have not passed.")
         return 1
