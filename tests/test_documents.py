@@ -114,6 +114,7 @@ def decision() -> str:
     ],
 )
 @pytest.mark.cross_check
+@pytest.mark.ci_cases("README.md-*", "docs/faults.md-*", "docs/applications.md-*", "docs/networks.md-*")
 def test_documents_show_what_the_code_prints(file: str, name: str, text: Callable[[], str]) -> None:
     document = ROOT / file
     block = re.compile(rf"(<!-- {name}:[^\n]*-->\n).*?(<!-- /{name} -->)", re.DOTALL)

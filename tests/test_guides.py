@@ -127,6 +127,7 @@ def test_each_example_is_shown_or_named() -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("name", PRINTED)
+@pytest.mark.ci_cases("own_energy.py")
 def test_the_named_examples_print_their_results(name, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     source = (ROOT / "examples" / name).read_text(encoding="utf-8")

@@ -122,7 +122,7 @@ def test_after_each_change_of_the_first_hour_the_scenario_loads(tmp_path: Path) 
 @pytest.mark.validate
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", PAGES)
-@pytest.mark.ci_cases("first_hour", "timing", "leader_crash")
+@pytest.mark.ci_cases("first_hour", "leader_crash")
 def test_the_commands_print_what_is_shown(name: str, tmp_path: Path, run: Run) -> None:
     walkthrough = read_walkthrough(name)
     expected = follow(walkthrough, tmp_path, run)

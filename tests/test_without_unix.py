@@ -87,7 +87,7 @@ def python_without_unix(folder, *arguments):
         (["doctor"], "real nodes need"),
     ],
 )
-@pytest.mark.ci_cases("commands0-*", "commands4-*")
+@pytest.mark.ci_cases("commands0-*")
 def test_virtual_time_needs_nothing_that_only_unix_has(commands, printed, tmp_path):
     out = "".join(python_without_unix(tmp_path, "-m", "quorbit", *each.split()) for each in commands)
     assert printed in " ".join(out.split())

@@ -654,6 +654,7 @@ def frozen(protocol: str, shell: dict[str, Any], members: int, duration_s: float
         *validated((name, STARLINK_SHELL_1, 50) for name in ALL_KINDS if name != "pbft"),
     ],
 )
+@pytest.mark.ci_cases("*-10", "pbft-*-50", "hotstuff-*-50")
 def test_runs_are_at_their_bound_on_frozen_constellations(protocol: str, shell: dict[str, Any], members: int) -> None:
     """Routed delays over inter-satellite links, to the nanosecond."""
     scenario = frozen(protocol, shell, members, duration_s={"streamlet": 3.5, "mysticeti": 0.6}.get(protocol, 1.5))

@@ -72,6 +72,7 @@ def moving(update_interval_s, model="latency"):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("model", ["latency", "links"])
+@pytest.mark.ci_cases("latency")
 def test_delays_are_measured_when_somebody_needs_them_however_often_they_change(monkeypatch, model):
     """By messages, and by the bound."""
     made = Counter()

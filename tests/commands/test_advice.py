@@ -105,6 +105,7 @@ def test_no_advice_of_a_setting_is_left_out():
 
 @pytest.mark.validate
 @pytest.mark.parametrize("command", ADVISING.values())
+@pytest.mark.ci_cases("run *", "sweep programs.toml *")
 def test_an_advised_setting_makes_the_command_work(command, capsys, scattered_file):
     assert main(command.split()) == 2
     advice = re.search(r"--set .*", capsys.readouterr().err)[0]

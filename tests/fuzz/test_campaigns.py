@@ -43,7 +43,7 @@ MUTANTS = "tests.fuzz.mutants"
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.seeded
 def test_nothing_drawn_breaks_a_protocol_and_much_is_tried(protocol: str) -> None:
-    runs = RUNS if RUNS >= 40 else RUNS // 4
+    runs = RUNS if RUNS >= 40 else RUNS // 5
     campaign = run_campaign(protocol, seed=SEED, runs=runs, processes=1)
     assert not campaign.failed, f"repeat with: quorbit fuzz {protocol} --seed {SEED} --runs {runs} --twins 0"
     assert campaign.runs == runs

@@ -193,6 +193,7 @@ def test_nothing_breaks_a_protocol_and_much_happens(name: str) -> None:
         ("LocklessTendermint", 4_780, 4_800, "agreement: two blocks are final"),
     ],
 )
+@pytest.mark.ci_cases("FastJolteon-*")
 def test_a_mutant_is_found(mutant: str, begin: int, end: int, sentence: str) -> None:
     seen = play_enumerated(f"{MUTANTS}:{mutant}", begin, end)
     assert seen.failures
@@ -308,7 +309,7 @@ def test_no_aimed_schedule_breaks_a_protocol(name: str) -> None:
         ),
     ],
 )
-@pytest.mark.ci_cases("FewerHotStuff-*", "RaisingHotStuff-*")
+@pytest.mark.ci_cases("FewerHotStuff-*")
 def test_what_is_found_is_small_and_repeats_with_one_command(
     mutant: str, check: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

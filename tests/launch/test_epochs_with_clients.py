@@ -65,6 +65,7 @@ async def test_followers_on_nodes_apply_the_blocks_of_virtual_time(protocol):
 @pytest.mark.parametrize(
     ("host", "at_s"), [(4, 0.75), (4, 1.0), (0, 0.92)], ids=["new_leader_before", "new_leader_after", "old_voter"]
 )
+@pytest.mark.ci_cases("new_leader_after")
 async def test_no_transaction_is_lost_if_a_process_is_killed_around_the_handover(tmp_path, host, at_s):
     nodes = InstantNodes(backlog(tmp_path, application={}, duration_s=2.6), ALONE)
     nodes.at(round(at_s * 1e9), lambda *_: nodes.restart((host,)))

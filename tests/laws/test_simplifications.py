@@ -116,6 +116,7 @@ def test_the_first_answer_has_the_figure_of_the_full_model():
 
 
 @pytest.mark.parametrize("draw", [with_gossip, with_clients, with_faults])
+@pytest.mark.ci_cases("with_faults")
 def test_it_has_it_under_other_features_too(draw):
     """These samples are too small for new seeds, since about one in ten misses."""
     check(draw, count=sized(1, 8), misses=sized(0, 1), needless=sized(0, 1))

@@ -87,14 +87,7 @@ def assert_same_on_nodes(world, virtual, without=()):
 
 @pytest.mark.parametrize("name", example_names())
 @pytest.mark.ci_cases(
-    "cardano",
-    "cosmos_hub",
-    "five_satellites",
-    "hijacked_relays",
-    "ledger",
-    "orbit_clients",
-    "raft_in_orbit",
-    "attacks/tail_forking",
+    "cardano", "cosmos_hub", "five_satellites", "hijacked_relays", "ledger", "orbit_clients", "attacks/tail_forking"
 )
 def test_examples(name):
     if Example(name).missing_keys():
@@ -104,7 +97,7 @@ def test_examples(name):
 
 
 @pytest.mark.parametrize("protocol", BUILT_IN)
-@pytest.mark.ci_cases("pbft", "jolteon", "tendermint", "mysticeti", "longest_chain", "gasper")
+@pytest.mark.ci_cases("pbft", "tendermint", "longest_chain", "gasper")
 def test_protocols_with_a_restart(protocol):
     tables = {
         "duration_s": 4,
@@ -167,7 +160,7 @@ def test_epochs_with_an_application():
 
 
 @pytest.mark.seeded
-@pytest.mark.ci_cases("ethereum", "orbit_forks")
+@pytest.mark.ci_cases("ethereum")
 @pytest.mark.parametrize("base", BASES, ids=lambda base: base.name)
 def test_drawn_changes(base):
     """A draw that is refused, or that never reaches a commit and its faults, is replaced by the next."""

@@ -10,7 +10,7 @@ import pytest
 
 from quorbit import ScenarioError, simulate
 from quorbit.scenario.unused.keys import unused_keys
-from tests.cases import quickly, sample
+from tests.cases import quickly, sample, sized
 from tests.laws.harness import (
     BASES,
     Case,
@@ -144,7 +144,7 @@ def acts(scenario, before):
 
 
 @pytest.mark.seeded
-@pytest.mark.ci_cases("cardano", "idle stations")
+@pytest.mark.ci_cases("idle stations")
 @pytest.mark.parametrize("name", quickly(CASES, lambda name: name == "random delays"))
 def test_a_key_is_reported_if_and_only_if_it_cannot_act(name):
     case = CASES[name]
@@ -169,7 +169,7 @@ def test_reported_keys_change_nothing_among_unlike_tables():
 @pytest.mark.seeded
 def test_reported_keys_change_nothing_under_other_protocols_and_faults():
     tally = Tally()
-    for number in range(sample(3, 16)):
+    for number in range(sized(2, 16)):
         rng = rng_for("reported keys", number)
         case = rng.choice(list(CASES.values()))
         # A preset's run is too long for a protocol without its pace.

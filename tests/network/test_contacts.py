@@ -42,6 +42,7 @@ def plan_between(count: int, *contacts: Contact) -> ContactPlan:
 @pytest.mark.validate
 @pytest.mark.parametrize("acquisition_s", [0, 45])
 @pytest.mark.parametrize("orbits", ["stations", "lasers"])
+@pytest.mark.ci_cases("stations-45", "lasers-0")
 def test_all_times_at_once_give_the_contacts_of_each_step(tmp_path: Path, orbits: str, acquisition_s: int) -> None:
     drawn = drawn_satellites(tmp_path, np.random.default_rng(3), 7)
     topology = build_world(five_satellites() if orbits == "stations" else drawn).topology
@@ -79,6 +80,7 @@ def test_skipping_positions_far_from_stations_changes_no_contact(monkeypatch, al
 
 @pytest.mark.validate
 @pytest.mark.parametrize("lasers", [2, 15])
+@pytest.mark.ci_cases("15")
 def test_contacts_are_the_same_in_whatever_order_one_asks(lasers: int) -> None:
     """With two lasers a satellite keeps those that it has, so that a choice hangs on all before it."""
     changes = [f"shell.0.isl_per_satellite={lasers}", "network.isl_acquisition_s=40"]

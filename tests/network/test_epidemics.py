@@ -143,6 +143,7 @@ def test_r5_a_flood_over_exponential_links_is_first_passage_percolation(
 
 @pytest.mark.validate
 @pytest.mark.parametrize(("fanout", "expected", "runs"), [(4, 8.3, 12), (8, 5.1, 150)])
+@pytest.mark.ci_cases("4-*")
 def test_r6_infect_and_die_takes_more_rounds_than_log_k_of_n(fanout: int, expected: float, runs: int) -> None:
     """4.98 and 3.3."""
     _, rounds = infect_and_die(fanout, runs)

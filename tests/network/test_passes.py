@@ -65,6 +65,7 @@ def test_passes_and_gaps_are_those_of_skyfield(shell):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("policy", [{}, {"max_range_km": 2500.0}, {"shells": ("high",)}, {"kind": "best"}])
+@pytest.mark.ci_cases("policy3")
 def test_a_satellite_is_in_view_while_a_link_could_stand(policy):
     """Looking every ten seconds at which links there are gives the same share, to a look at each end of a gap."""
     network = topology(LOW, HIGH, **policy)

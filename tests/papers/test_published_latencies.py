@@ -129,6 +129,7 @@ def test_pbft_equals_bft_simulator(n: int) -> None:
 
 @pytest.mark.validate
 @pytest.mark.parametrize("n", COMMITTEES)
+@pytest.mark.ci_cases("16")
 def test_pbft_equals_the_oracle(n: int) -> None:
     """The same four statistics from order statistics alone, with 2f+1 votes."""
     seen = at_ranks(pbft(n, PBFT_QUORUM[n]).finality_ns / 1e6, n)
@@ -136,6 +137,7 @@ def test_pbft_equals_the_oracle(n: int) -> None:
 
 
 @pytest.mark.parametrize("n", WHERE_2F_PLUS_1_IS_UNSAFE)
+@pytest.mark.ci_cases("32")
 def test_pbft_with_its_safe_quorum_equals_the_oracle_with_that_quorum(n: int) -> None:
     """⌈(n+f+1)/2⌉ votes, one more than the tables use; the run's own check agrees."""
     quorum = Committee.of(n).quorum

@@ -66,7 +66,7 @@ def test_the_first_format_gains_intervals_and_the_outcome_of_the_bound():
 
 @pytest.mark.validate
 @pytest.mark.parametrize("folder", folders("result.json", of_releases=False))
-@pytest.mark.ci_cases("*-clients", "*-run")
+@pytest.mark.ci_cases("*-clients")
 def test_every_command_takes_a_run(folder, tmp_path, monkeypatch):
     shutil.copytree(folder, tmp_path / "run")
     monkeypatch.chdir(tmp_path)

@@ -18,7 +18,7 @@ DELAY_MS, DELTA_MS = 10.0, 20.0
 @pytest.mark.validate
 @pytest.mark.parametrize("length_s", quickly((1.0, 4.0, 16.0), (4.0).__ge__))
 @pytest.mark.parametrize("alone", [1, 3], ids=["with a quorum", "without"])
-@pytest.mark.ci_cases("*-1.0")
+@pytest.mark.ci_cases("without-1.0")
 def test_there_is_no_backlog_after_an_outage_however_long_it_was(length_s: float, alone: int) -> None:
     """Lanes grow meanwhile where f+1 replicas hear each other, and few exchanges bring what was missed."""
     cut = partition(list(range(alone)), 1.0, 1.0 + length_s)

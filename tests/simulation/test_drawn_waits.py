@@ -56,7 +56,7 @@ def scenario(protocol: str, seed: int) -> Scenario:
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @drawn(1, 10)
 @given(seed=st.integers(0, 10_000))
-@pytest.mark.ci_cases("hotstuff", "tendermint", "raft", "longest_chain")
+@pytest.mark.ci_cases("tendermint", "raft", "longest_chain")
 def test_nothing_is_lost_early_or_decided_twice(protocol: str, seed: int) -> None:
     result = simulate(scenario(protocol, seed))
     broken = [each for each in result.safety.violations if not each.startswith(("progress", "something happened"))]

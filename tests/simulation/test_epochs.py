@@ -200,6 +200,7 @@ def test_the_fuzzer_finds_a_host_that_accepts_the_votes_of_an_old_epoch(monkeypa
 
 @pytest.mark.validate
 @pytest.mark.parametrize("protocol", ["raft", "pbft", "jolteon", "simplex"])
+@pytest.mark.ci_cases("pbft", "raft")
 def test_the_fuzzer_finds_nothing_around_the_handovers(protocol):
     trial = attempt(draw_handovers(protocol, 1, 17))
     assert not trial.failed, trial.sentences

@@ -73,6 +73,7 @@ def first_block_s(name, settings):
     ],
 )
 @pytest.mark.quick_cases(1)
+@pytest.mark.ci_cases("cardano-*-20-orbit", "cosmos_hub-*-14-orbit")
 def test_a_host_keeps_its_rate_where_links_queue(name, settings, mbps, place):
     assert first_block_s(name, settings | place | {"network.model": "links"}) == pytest.approx(7 * 32 / mbps, rel=0.04)
 

@@ -93,7 +93,7 @@ def check_leader_based(protocol: str, case: tuple[int, Any, list[dict[str, Any]]
 )
 @given(case=cases())
 @quick
-@pytest.mark.ci_cases("pbft", "hotstuff2", "streamlet")
+@pytest.mark.ci_cases("hotstuff2", "streamlet")
 def test_restarts_are_safe_and_everyone_catches_up(protocol: str, case: Any) -> None:
     check_leader_based(protocol, case)
 

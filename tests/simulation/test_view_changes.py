@@ -159,7 +159,7 @@ def test_a_partition_in_three_heals(protocol: str) -> None:
         lambda case: case[1:] == (0.2, 4),
     ),
 )
-@pytest.mark.ci_cases("*-0.2-4")
+@pytest.mark.ci_cases("pbft-0.2-4", "hotstuff-0.2-4")
 def test_loss_slows_but_does_not_stop(protocol: str, loss: float, n: int) -> None:
     delay_ns = constant(n, 10)
     result = run(protocol, delay_ns, 30.0, network={"model": "fixed", "delay_ms": 10.0, "loss": loss})
@@ -252,7 +252,7 @@ def check_trouble(protocol: str, case: tuple[int, Any, list[dict[str, Any]], flo
 @pytest.mark.parametrize("protocol", [protocol for protocol in LEADER_BASED if protocol not in WATCHED])
 @given(case=troubles())
 @quick
-@pytest.mark.ci_cases("hotstuff", "monadbft", "raft")
+@pytest.mark.ci_cases("hotstuff", "raft")
 def test_after_any_trouble_everyone_commits_again(protocol: str, case: Any) -> None:
     check_trouble(protocol, case)
 

@@ -71,7 +71,7 @@ def test_each_uncertain_value_has_a_row_or_is_measured(chain):
 
 @pytest.mark.validate
 @pytest.mark.parametrize("case", SMALL_PRESETS, ids=lambda case: case.name)
-@pytest.mark.ci_cases("cardano", "cosmos_hub")
+@pytest.mark.ci_cases("cosmos_hub")
 def test_a_value_without_a_row_hardly_changes_the_answer(case):
     def median_ms(scenario):
         result = simulate(scenario)

@@ -204,6 +204,7 @@ def test_a_varied_key_is_not_changed_and_further_keys_get_a_table_each():
 @pytest.mark.validate
 @pytest.mark.parametrize("width_in", [PHONE_IN, FULL_IN])
 @pytest.mark.parametrize("make", [single, compared])
+@pytest.mark.ci_cases("*-3.7")
 def test_the_texts_of_a_tornado_chart_fit_and_do_not_overlap(make, width_in):
     figure = chart(make(), width_in)
     figure.draw_without_rendering()

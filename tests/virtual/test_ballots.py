@@ -199,6 +199,7 @@ def test_delays_that_move(protocol: str, staked: bool, monkeypatch: pytest.Monke
         ("tendermint", "none", {"kind": "byzantine", "behaviour": "silent", "relay_loss": 1.0}),
     ],
 )
+@pytest.mark.ci_cases("*-fault2", "*-fault3")
 def test_relays_that_drop_votes(
     protocol: str, transport: str, fault: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
