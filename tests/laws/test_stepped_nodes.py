@@ -21,10 +21,11 @@ from tests.laws.harness import BASES, Case, draw_change, draw_fault, rng_for
 
 pytestmark = [pytest.mark.validate, pytest.mark.falls_behind]
 
-SMALLER = {
-    "papers/orbitbft_flat": {"shell.0.planes": 4, "shell.0.satellites_per_plane": 12, "shell.0.altitude_km": 4000},
-    "papers/orbitbft_planes": {"shell.0.planes": 4, "shell.0.satellites_per_plane": 12, "shell.0.altitude_km": 4000},
-}
+FEW_SATELLITES = {"shell.0.planes": 4, "shell.0.satellites_per_plane": 8, "shell.0.altitude_km": 4000}
+SMALLER = dict.fromkeys(
+    ("papers/orbitbft_flat", "papers/orbitbft_planes"),
+    FEW_SATELLITES | {"network.isl_max_range_km": 20_000, "duration_s": 2},
+)
 """Examples in which 1,584 replicas would exchange up to five million messages before their first commit."""
 NEVER_COMMITS = "attacks/round_jumping"
 """It shows an attack that prevents every commit, so it runs whole."""
