@@ -38,7 +38,7 @@ def stamp_of(study: str, options: Mapping[str, Any]) -> str:
 
     plan = plan.with_trials(run)
     rows = run(plan.jobs(1))
-    findings = plan.analyse(rows)
+    findings = plan.with_cross_checks(rows, run, forced=False).analyse(rows)  # a table has their footnotes
     measures = filter(None, (findings, findings.x, *findings.columns.values()))
     # A chart shows more digits than a table, but the last ones may depend on the processor.
     figures = [f"{point.mean:.6g}" for measure in measures for point in measure.variants if point.mean is not None]

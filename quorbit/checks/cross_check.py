@@ -127,7 +127,7 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
     def _replaces(self, caveat: RunCaveat) -> bool:
         if caveat.kind == "unlimited_antennas":
             return self.one_antenna is not None
-        # A link above its rate is no guess. Its queue may delay only a follower, or grow long after the first blocks.
+        # An overload over the whole run stays: it may delay only a follower, or show long after the first blocks.
         return self.full is not None and (caveat.kind == "no_transport" or caveat.summary == QUEUED_COPIES)
 
 
