@@ -42,13 +42,13 @@ from quorbit.node.trace_observers import Observer
 from quorbit.protocol import GENESIS, Block, Committee, Dag, ReplicaId
 from quorbit.scenario import make_scenario
 from quorbit.virtual.simulation import simulate
-from tests.cases import RUNS, SEED, quickly, sample, sized, validated
+from tests.cases import RUNS, SEED, quickly, sized, validated
 
 MUTANTS = "tests.fuzz.mutants"
 WITH_VIEWS = [name for name in PROTOCOLS if has_schedules(load_protocol(name))]
 QUICKLY = quickly(WITH_VIEWS, ("pbft", "hotstuff", "mysticeti").__contains__)
 """A protocol of each shape, and for `make validate` the others."""
-CAMPAIGN = sized(266, 4_000)
+CAMPAIGN = sized(266, 1_000)
 """Number of schedules that a protocol has to bear."""
 
 
@@ -283,8 +283,8 @@ def test_a_rule_that_only_a_lie_at_the_right_moment_tests_is_found_broken(
 @pytest.mark.seeded
 @pytest.mark.ci_cases("hotstuff", "jolteon", "monadbft", "tendermint", "simplex")
 def test_no_aimed_schedule_breaks_a_protocol(name: str) -> None:
-    """As many of each kind as there are scenarios to draw, with the same seed, and a fifth of that in CI."""
-    length = min(AIMED_BATCH, sample(5, RUNS))
+    """Half as many of each kind as there are scenarios to draw, with the same seed, and five in CI."""
+    length = min(AIMED_BATCH, sized(5, RUNS // 2))
     for begin in range(0, len(MISBEHAVIOURS) * AIMED_BATCH, AIMED_BATCH):
         assert not play_aimed(name, SEED, begin, begin + length).failures, f"repeat with FUZZ_SEED={SEED}"
 

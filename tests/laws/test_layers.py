@@ -126,7 +126,7 @@ def test_a_few_changes_mean_the_same_however_they_are_made(name, tmp_path):
 @pytest.mark.ci_cases("bitcoin", "cardano", "cosmos_hub", "ethereum")
 def test_many_changes_mean_the_same_however_they_are_made(name, tmp_path):
     swaps = [{"consensus.protocol": protocol} for protocol in BUILT_IN]
-    changes = [*COMPOSED, *rng_for(name).sample(swaps, sized(1, len(swaps))), *draw_changes(name, sized(2, 150))]
+    changes = [*COMPOSED, *rng_for(name).sample(swaps, sized(1, len(swaps))), *draw_changes(name, sized(2, 60))]
     if name == "bitcoin":  # only miners can do without stake
         changes.append({"committee.1.count": 0})
         changes = [

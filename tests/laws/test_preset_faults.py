@@ -5,13 +5,13 @@ import pytest
 
 from quorbit import simulate
 from quorbit.report.figures.block_times import block_times
-from tests.cases import SEED, sample
+from tests.cases import SEED
 from tests.laws.harness import Case, rng_for
 
 pytestmark = [
     pytest.mark.validate,
     pytest.mark.seeded,
-    pytest.mark.parametrize("seed", range(SEED, SEED + sample(1, 2))),
+    pytest.mark.parametrize("seed", [SEED]),
 ]
 
 

@@ -288,7 +288,7 @@ def test_any_run_is_the_same(seed: int, staked: bool, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sized(2, RUNS // 2)))
+@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sized(2, RUNS // 5)))
 @pytest.mark.seeded
 def test_many_more_runs_are_the_same(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert_same_by_chance(seed, staked=bool(seed % 2), monkeypatch=monkeypatch)

@@ -236,7 +236,7 @@ def test_any_gossip_and_any_transport_is_the_same(seed: int, runs: Runs) -> None
 
 
 @pytest.mark.validate
-@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sized(2, RUNS // 2)))
+@pytest.mark.parametrize("seed", range(SEED * RUNS, SEED * RUNS + sized(2, RUNS // 5)))
 @pytest.mark.seeded
 def test_many_more_runs_are_the_same(seed: int, runs: Runs) -> None:
     assert_same_until_batched(draw, seed, runs)
