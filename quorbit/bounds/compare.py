@@ -28,7 +28,7 @@ from quorbit.bounds.zero_load import (
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
-from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery, overrides
+from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery, PlaneByPlane, overrides
 from quorbit.consensus.types import Leaders, View
 from quorbit.measure.block_ledger import NOT_YET, Ledger
 from quorbit.measure.metrics import BlockMetrics
@@ -318,9 +318,13 @@ def _incidents(
         misbehaving |= (adversary.begin_ns <= final_ns) & (start_ns < end_ns)
     # Not every protocol reports a view change when it skips a leader that is down.
     led = proposals.up[np.arange(len(rows))[:, None], proposals.leaders].all(axis=1)
+    view_changed = (_next_view_change_ns(ledger, rows) <= final_ns) | ~led
+    if isinstance(setup.facts.shape, PlaneByPlane) and setup.committee.planes:
+        # Every representative answers a request with its newest certificate, so a replica need not wait for its own.
+        view_changed |= _any_between(ledger.view_change_requests_ns, start_ns, final_ns)
     happened = {
         "a Byzantine replica": misbehaving,
-        "a view change": (_next_view_change_ns(ledger, rows) <= final_ns) | ~led,
+        "a view change": view_changed,
         "a fetched ancestor": fetched,
         "a missed round": missed,
     }

@@ -16,6 +16,7 @@ import numpy as np
 
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, LanePayload, Message
 from quorbit.consensus.protocols.mysticeti_messages import FetchVertices
+from quorbit.consensus.protocols.pbft import ViewChange
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.contract import BreachError
@@ -46,6 +47,8 @@ class Ledger(Observer):
         """For each view entered after a timeout, the time at which the first replica entered it."""
         self.fetches_ns: list[int] = []
         """Times at which replicas requested missing ancestors of a block."""
+        self.view_change_requests_ns: list[int] = []
+        """Times at which replicas sent PBFT's request for a view change, also for a view that has begun."""
         self.max_reorg_depth = 0
         self._abandoned: set[BlockId] = set()
         self.commits = 0
@@ -212,6 +215,8 @@ class Ledger(Observer):
         self.bytes[kind] += copies * envelope.size_bytes
         if type(envelope.message) in (Fetch, FetchVertices):
             self.fetches_ns.append(now_ns)
+        elif type(envelope.message) is ViewChange:
+            self.view_change_requests_ns.append(now_ns)
 
     def carried(
         self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray

@@ -26,6 +26,7 @@ from quorbit.bounds.zero_load import (
     star,
     two_paths,
 )
+from quorbit.fuzz.draw import draw_for_campaign
 from quorbit.network.arrays import UNREACHABLE, IntArray
 from quorbit.network.delay_map import DelayMap, MatrixDelays
 from quorbit.network.delivery.channel import Propagation
@@ -780,6 +781,17 @@ def test_a_block_in_whose_life_something_happened_is_counted_apart(case: str) ->
     assert bound["ok"] is True
     assert bound["check"].startswith(f"ok: {checked} of {bound['blocks']} blocks; the others are not checked, because ")
     assert f"{incident} ({unchecked[incident]})" in bound["check"]
+
+
+@pytest.mark.validate
+def test_a_certificate_from_another_plane_is_no_breach_of_the_bound() -> None:
+    """After a partition, replicas without a vote ask for a view that has begun, and a nearer representative answers."""
+    tables = draw_for_campaign("orbitbft", 2026, 95) | {"duration_s": 81.0, "expect": {}}
+    result = simulate(make_scenario(tables))
+    blocks = result.blocks.to_pylist()
+    early = [block for block in blocks if block["bound_ns"] and block["finality_ns"] < block["bound_ns"]]
+    assert {block["bound_lifted_by"] for block in early} == {"a view change"}
+    assert result.bound.ok is True
 
 
 def test_where_something_happened_in_every_block_s_life_nothing_is_checked() -> None:
