@@ -6,7 +6,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -14,6 +13,7 @@ from typing import Final
 
 from quorbit import run_study
 from quorbit.escaping import markdown_table
+from quorbit.node.capacity import usable_cores
 from quorbit.study.comparison import Comparison
 from quorbit.study.run_table import rows_in_table
 from quorbit.study.sentences.orbit_verdict import (
@@ -40,7 +40,7 @@ FIGURES: Final = {
 
 def compare(study: str) -> dict[str, Comparison]:
     """Run a study, or reuse its stored runs, and compare its variants by each column, keyed by its heading."""
-    result = run_study(study, workers=os.cpu_count() or 1)
+    result = run_study(study, workers=usable_cores())
     stored = read_stored_study(result.folder)
     assert stored is not None
     rows = rows_in_table(result.runs, stored.design)

@@ -19,6 +19,7 @@ from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.node import watchdog
+from quorbit.node.capacity import peak_memory_bytes
 from quorbit.node.process import topics
 from quorbit.node.process.dispatcher import Dispatcher
 from quorbit.node.process.frame_types import LastWill, Refused, RunStatus
@@ -212,11 +213,9 @@ class Node:
     def _save(self, replica: HostedReplica) -> None:
         """Write a replica's counters and trace to its store. Those of the whole process go with the first replica."""
         if replica is self._first:
-            import resource  # Unix only; reports import this module on every system
-
-            usage, counters = resource.getrusage(resource.RUSAGE_SELF), replica.counters
-            counters.cpu_s = usage.ru_utime + usage.ru_stime
-            counters.peak_rss_mb = usage.ru_maxrss * 1024 / 1e6
+            counters = replica.counters
+            counters.cpu_s = time.process_time()
+            counters.peak_rss_mb = (peak_memory_bytes() or 0) / 1e6
             offset_ns = self._clock_offset_ns
             counters.outages = [(begin_ns - offset_ns, end_ns - offset_ns) for begin_ns, end_ns in self._link.outages]
             counters.verifications = 0 if self._shared is None else self._shared.notary.verifications

@@ -5,7 +5,6 @@ The two digests differ if a run depends on the iteration order of a set, or on e
 
 from __future__ import annotations
 
-import os
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -18,6 +17,7 @@ from quorbit.fuzz.draw import Tables, is_within_fault_bound
 from quorbit.fuzz.hash_worker import HashWorker
 from quorbit.fuzz.shrink import shrink
 from quorbit.fuzz.trial import Trial
+from quorbit.node.capacity import usable_cores
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import ScenarioError, make_scenario
 
@@ -70,7 +70,7 @@ def run_engine_campaign(
     """
     campaign = Campaign("the engine", seed)
     deadline_s = None if seconds is None else time.monotonic() + seconds
-    pairs = [WorkerPair() for _ in range(max(1, (os.cpu_count() or 1) // len(HASH_SEEDS)))]
+    pairs = [WorkerPair() for _ in range(max(1, usable_cores() // len(HASH_SEEDS)))]
     try:
         for number, tables, trial in _run_in_order(
             pairs, protocols, seed, iter(count() if runs is None else range(runs))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Final
+
+from quorbit.node.capacity import usable_cores
 
 SMALL_COMMITTEE: Final = 16
 """The largest committee in which each replica gets a process of its own by default."""
@@ -22,10 +23,6 @@ class Grouping:
     """The replicas of each process, in ascending order."""
     simulated: frozenset[int] = frozenset()
     """The replicas whose crashes are simulated inside their process, because they share it with others."""
-
-
-def usable_cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def group_replicas(

@@ -16,9 +16,10 @@ from typing import Final
 import numpy as np
 
 from quorbit.consensus.types import ReplicaId
-from quorbit.launch.grouping import Grouping, usable_cores
+from quorbit.launch.grouping import Grouping
 from quorbit.network.arrays import FloatArray, IntArray
 from quorbit.network.spreading.gossip import GossipRules
+from quorbit.node.capacity import usable_cores
 from quorbit.node.signing import SigningKey, is_signed
 from quorbit.node.trace_observers import Observer
 from quorbit.node.watchdog import patience_s, watched

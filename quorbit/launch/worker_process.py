@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import multiprocessing
-import os
 import signal
 import sys
 from collections.abc import Iterator
@@ -14,6 +13,7 @@ from multiprocessing.util import Finalize
 from threading import Thread
 from typing import Final
 
+from quorbit.node.capacity import usable_cores
 from quorbit.node.contract import end_process
 from quorbit.node.external.process import stop_programs
 from quorbit.node.signal_handlers import handling
@@ -24,7 +24,7 @@ _MOST_ON_WINDOWS: Final = 61
 
 def pool_size(wanted: int | None) -> int:
     """Return the number of worker processes: `wanted`, or by default one per CPU core. Windows has an upper limit."""
-    count = wanted or os.cpu_count() or 1
+    count = wanted or usable_cores()
     return min(count, _MOST_ON_WINDOWS) if sys.platform == "win32" else count
 
 

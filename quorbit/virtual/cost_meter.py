@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import math
-import mmap
 import os
 import sys
 import time
 from bisect import bisect_left
 from collections.abc import Callable, Mapping
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorbit.network.routes.route_cache import ROUTE_CACHE
-from quorbit.world.free_memory import free_bytes
+from quorbit.node.capacity import free_bytes, mapped_and_resident_bytes
 from quorbit.world.resource_estimate import LIMITS_VARIABLE
 
 MEMORY_SHARE: Final = 0.8
@@ -161,20 +159,7 @@ def _growth(one: _Sample, other: _Sample) -> float:
 
 
 def read_memory() -> Memory:
-    try:
-        mapped, resident = (int(pages) * mmap.PAGESIZE for pages in Path("/proc/self/statm").read_bytes().split()[:2])
-    except OSError:  # not Linux
-        mapped, resident = 0, int(peak_memory_bytes() or 0)
+    mapped, resident = mapped_and_resident_bytes()
     if "pyarrow" not in sys.modules:
         mapped += _LIBRARY_BYTES
     return Memory(resident, free_bytes(mapped_bytes=mapped), sys.getallocatedblocks(), ROUTE_CACHE.size_bytes)
-
-
-def peak_memory_bytes() -> float | None:
-    """Return the peak resident memory of this process, or None if it is unavailable, as on Windows."""
-    try:
-        import resource
-    except ImportError:
-        return None
-    unit = 1 if sys.platform == "darwin" else 1024
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit

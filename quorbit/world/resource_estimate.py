@@ -27,6 +27,7 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
+from quorbit.node.capacity import free_bytes
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.epochs import EPOCHS
@@ -36,7 +37,6 @@ from quorbit.scenario.name_lookup import Places, as_committee_table
 from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.scenario.toml_line_numbers import KeyPath
-from quorbit.world.free_memory import free_bytes
 
 LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"
 """Name of the environment variable that lifts the limits, if it is "off"."""

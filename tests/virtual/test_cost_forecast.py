@@ -21,7 +21,6 @@ from quorbit.virtual import cost_meter
 from quorbit.virtual.cost_advice import short_runs
 from quorbit.virtual.cost_meter import CostMeter, Deferred, Memory
 from quorbit.virtual.cost_profile import ROUTES, CostProfile
-from quorbit.world.free_memory import free_bytes
 
 GB = 1e9
 LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 5}}
@@ -235,21 +234,6 @@ def test_sigterm_stores_a_partial_result(monkeypatch, tmp_path):
     monkeypatch.setattr("quorbit.commands.run._show_progress", lambda *_: signal.raise_signal(signal.SIGTERM))
     assert main(["run", "smoke", "--set", "duration_s=600", "--out", str(tmp_path)]) == 130
     assert 0 < json.loads((tmp_path / "result.json").read_text())["engine"]["virtual_s"] < 600
-
-
-@pytest.mark.parametrize(
-    ("line", "limit", "used"),
-    [
-        ("0::/job/step", "job/memory.max", "job/memory.current"),
-        ("4:memory:/job/step", "memory/job/memory.limit_in_bytes", "memory/job/memory.usage_in_bytes"),
-    ],
-)
-def test_the_limit_of_a_batch_job_counts(line, limit, used, tmp_path):
-    files = {"proc/self/cgroup": f"3:cpu:/other\n{line}", f"sys/fs/cgroup/{limit}": 900, f"sys/fs/cgroup/{used}": 200}
-    for name, text in files.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(f"{text}\n")
-    assert free_bytes(tmp_path) == 700
 
 
 def test_a_study_says_its_cost_before_its_first_run_ends():
