@@ -244,6 +244,27 @@ def test_a_run_that_never_begins_says_what_it_waited_for(tmp_path: Path) -> None
     assert result.lasted_s < 30
 
 
+@pytest.mark.validate
+@pytest.mark.tolerant
+@pytest.mark.parametrize(
+    ("at_member_1", "tables", "never_started"),
+    [
+        ("exit 1", {"times_from": "ready"}, 'the run never began: a did not print "up" at member 1'),
+        ("exit 1", {}, 'true was never started: a did not print "up" at member 1'),
+        ("(sleep 1; echo up) & exit 0", {"times_from": "ready"}, None),
+        ("[ -e tried ] || (touch tried; false) || exit 1", {"fault": [crash(1, 1.5, 2)]}, None),
+    ],
+    ids=["dies", "dies before the next", "leaves a daemon", "is restarted"],
+)
+def test_a_dead_program_is_awaited_only_while_it_may_get_ready(at_member_1, tables, never_started, tmp_path):
+    script = f"if [ {{number}} = 1 ]; then {at_member_1}; fi; echo up; exec sleep 1000"
+    programs = [{"name": "a", "command": ["sh", "-c", script], "ready": "up"}]
+    programs += [] if "times_from" in tables else [{"command": ["true"]}]
+    result, _ = emulated(in_orbit(2, 600 if never_started else 4, *programs, **tables), tmp_path)
+    assert result.never_started == never_started
+    assert result.lasted_s < 60
+
+
 def test_the_result_is_stored_before_logs_are_searched(tmp_path, monkeypatch):
     need_isolation()
     scenario = tmp_path / "short.toml"
