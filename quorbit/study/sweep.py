@@ -15,7 +15,7 @@ import msgspec
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.name_lookup import DRAWN, LABORATORY
-from quorbit.scenario.unused.keys import excuse_among
+from quorbit.scenario.unused.keys import excuse_among, without_nodes
 from quorbit.study.repetition import OVER, repetition, with_epochs
 from quorbit.study.row import Job, Row, read_row
 from quorbit.study.run_key import run_key, user_code
@@ -64,7 +64,7 @@ class Sweep:
             drawn = repetition(scenario, number, start_of(scenario), self.over, seed)
             if self.finish is not None:
                 drawn = self.finish[name](drawn)
-            found[name] = drawn
+            found[name] = without_nodes(drawn)
         return [
             Job(run_key(each), name, number, each, code=user_code(each)) for name, each in excuse_among(found).items()
         ]

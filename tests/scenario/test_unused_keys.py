@@ -5,6 +5,7 @@ import tomllib
 import pytest
 
 from quorbit import ScenarioError, load_scenario, make_scenario, run_study
+from quorbit.cli import main
 from quorbit.example_menu import FOLDER, Example, example_names
 from quorbit.scenario.unused.keys import unused_key_warnings, unused_keys
 from quorbit.study.plan import plan_study
@@ -127,3 +128,19 @@ def test_a_study_warns_only_of_a_key_that_acts_in_no_variant(tmp_path):
 def test_the_spellings_of_cometbft_get_advice_that_works(keys, words):
     with pytest.raises(ScenarioError, match=words):
         make_scenario({"chain": "cosmos_hub", **keys})
+
+
+@pytest.mark.validate
+def test_keys_for_nodes_are_named_where_no_node_runs(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    once = ("--repeat", "1", "--workers", "1")
+    for command, *words in (
+        ("run", "mqtt.clock=stepped"),
+        ("sweep", "mqtt.clock=stepped", "--vary", "consensus.protocol=pbft,hotstuff", *once),
+        ("sweep", "--vary", "mqtt.clock=stepped,wall", *once),
+    ):
+        assert main([command, "smoke", "--set", "duration_s=1", *words]) == 0
+        printed = " ".join("".join(capsys.readouterr()).split())
+        assert "mqtt.clock has no effect in virtual time" in printed
+        assert "quorbit run … --bus mqtt" in printed
+        assert "identical runs" not in printed

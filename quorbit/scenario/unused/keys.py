@@ -71,6 +71,13 @@ def excuse(scenario: Scenario, paths: Collection[KeyPath]) -> Scenario:
     return copy
 
 
+def without_nodes(scenario: Scenario) -> Scenario:
+    """Return a copy of the scenario that warns of the keys for node processes."""
+    copy = scenario.model_copy()
+    copy._without_nodes = True
+    return copy
+
+
 def excuse_among(variants: Mapping[str, Scenario]) -> dict[str, Scenario]:
     """Return a study's variants so that none warns of a key that acts in another."""
     unused = {path for scenario in variants.values() for path in unused_keys(scenario)}
