@@ -67,7 +67,7 @@ lint: .venv/ready
 lowest: .venv/ready
 	$(BIN)/python -m pip install --quiet --upgrade --target .venv/uv uv
 	.venv/uv/bin/uv venv --quiet --clear --python $(BIN)/python .venv/lowest
-	.venv/uv/bin/uv pip install --quiet --python .venv/lowest/bin/python --resolution lowest-direct --editable ".[mqtt]"
+	.venv/uv/bin/uv pip install --quiet --python .venv/lowest/bin/python --resolution lowest-direct --editable .
 	.venv/lowest/bin/python tests/all_examples.py
 
 # The pages as a site that needs nothing from elsewhere: build/site/index.html. A link that leads nowhere stops it.
@@ -97,7 +97,7 @@ RECENT := import sys; sys.exit(sys.version_info < (3, 11))
 	$(BIN)/python -m pip install --quiet --upgrade "pip>=25.1"
 	@# Otherwise setuptools warns of folders called quorbit in every folder that one works in.
 	PYTHONWARNINGS="ignore:Editable installation" \
-		$(BIN)/python -m pip install --quiet --no-compile --editable ".[serve]" --group dev
+		$(BIN)/python -m pip install --quiet --no-compile --editable . --group dev
 	@# pip would compile on one core, and the libraries' own tests too. What fails here is compiled when it is imported.
 	@$(BIN)/python -m compileall -qq -j 0 -x '/site-packages/.*/tests/' .venv/lib || true
 	touch $@

@@ -22,10 +22,13 @@ def _run(tree: Tree, *words: str) -> tuple[str, float]:
 
 
 def presets(tree: Tree) -> dict[str, float]:
+    # The cross-check, which 1.2.0 lacks, would add the same time to both runs, and so flatter the ratio.
+    usage, _ = tree.python("-m", "quorbit", "run", "--help")
+    plain = ["--no-cross-check"] if "cross-check" in usage else []
     ratios = {}
     for name in PRESETS:
-        digest, stepped_s = _run(tree, name, "--bus", "mqtt", "--clock", "stepped")
-        expected, virtual_s = _run(tree, name)
+        digest, stepped_s = _run(tree, name, *plain, "--bus", "mqtt", "--clock", "stepped")
+        expected, virtual_s = _run(tree, name, *plain)
         assert digest == expected, f"{name} differs on stepped nodes"
         ratios[f"stepped-{name}"] = stepped_s / virtual_s
     return ratios

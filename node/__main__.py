@@ -7,12 +7,12 @@ import asyncio
 import os
 import signal
 import sys
-from collections.abc import Coroutine, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
-from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
+from quorbit.network.mqtt.connection import BrokerError, new_event_loop
 from quorbit.node.contract import ProtocolError, format_protocol_error
 from quorbit.node.process.hosted_replica import NodeError, ReplicaAssignment
 from quorbit.node.process.lifecycle import Node, NodeAssignment
@@ -44,7 +44,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             from quorbit.node.stepped.node import SteppedNode
 
             SteppedNode(assignment).run()
-        return _run(_run_node(assignment))
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
+            return runner.run(_run_node(assignment))
     except* (NodeError, BrokerError) as errors:
         print(f"quorbit node: {_first(errors)}", file=sys.stderr)
     except* ProtocolError as errors:
@@ -147,19 +148,10 @@ def _key(file: Path) -> SigningKey:
 async def _run_node(assignment: NodeAssignment) -> int:
     node = Node(assignment)
     loop = asyncio.get_running_loop()
-    loop.set_exception_handler(ignore_closed_sockets)
     for signum in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signum, node.shut_down)
     await node.run()
     return DONE
-
-
-def _run(main: Coroutine[None, None, int]) -> int:
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.run(main)
-    return uvloop.run(main)
 
 
 def _first(errors: BaseExceptionGroup[E]) -> E:

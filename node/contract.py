@@ -40,7 +40,7 @@ def intercept_exits() -> Iterator[None]:
     Otherwise a protocol could end the run silently, even with exit code 0. Forked child processes keep the real
     `os._exit`.
     """
-    own = os.getpid()
+    own, before = os.getpid(), os._exit
 
     def leave(status: int) -> NoReturn:
         if os.getpid() != own:
@@ -51,7 +51,7 @@ def intercept_exits() -> Iterator[None]:
     try:
         yield
     finally:
-        os._exit = end_process
+        os._exit = before
 
 
 class ProtocolError(Exception):

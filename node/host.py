@@ -169,9 +169,13 @@ class Host:
             self._preprocess = processor.check
         self.processor = processor
 
-    def relocate(self, spawn: Callable[[], StateMachine], store: Store, on_crash: Callable[[], None]) -> None:
-        """Replace the replica and its store with stand-ins for those of another process, before the run begins."""
+    def relocate(
+        self, spawn: Callable[[], StateMachine], store: Store, on_crash: Callable[[], None]
+    ) -> tuple[Callable[[], StateMachine], Store]:
+        """Replace the replica and its store with stand-ins, before the run begins. Return what they replace."""
+        replaced = self._spawn, self._store
         self._spawn, self._store, self._on_crash = spawn, store, on_crash
+        return replaced
 
     def power_on(self, at_ns: int = 0) -> None:
         # A replica that begins the run crashed is not started at time 0: its scheduled restart starts it.

@@ -57,7 +57,7 @@ for name in set(names) - {"quorbit.emulate.namespace_process"}:  # a script that
     try:
         importlib.import_module(name)
     except ModuleNotFoundError as error:
-        if error.name not in ("distributed", "amqtt"):  # extras
+        if error.name != "distributed":  # an extra
             raise
 print(len(names))
 """

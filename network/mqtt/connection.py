@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import logging
 import math
+import secrets
 import socket
 import time
 from collections import deque
@@ -35,8 +36,17 @@ _SMALL_BYTES = 1 << 12
 """The size above which messages are confirmed after a lost connection, whose cause may be a lower limit."""
 _LARGE_ATTEMPTS = 3
 _RESET_CHECK_S = 0.5
-_REFUSED = {4, 5, 134, 135}
-"""CONNACK codes of MQTT 3.1.1 and 5 for bad credentials and for a client that is not authorised."""
+PERMISSIONS = "let the user read and write quorbit/#"
+RAISE_LIMIT = (
+    "raise its limit (Mosquitto's max_packet_size and message_size_limit, NATS's max_payload) to 11000000, "
+    "or leave out --broker"
+)
+_REFUSED = {
+    **dict.fromkeys((2, 133), f"let it accept any client id, and a keepalive of {_KEEPALIVE_S} s (max_keepalive)"),
+    **dict.fromkeys((4, 5, 134, 135), "check the user and the password"),
+}
+"""The remedy for each CONNACK code that will not pass, as MQTT 3.1.1 (section 3.2.2.3) and MQTT 5 number it."""
+_SUBSCRIPTION_REFUSED = 0x80
 _SILENT = logging.getLogger("quorbit.mqtt")
 _SILENT.addHandler(logging.NullHandler())
 _SILENT.propagate = False
@@ -47,9 +57,25 @@ class BrokerError(Exception):
 
 
 def ignore_closed_sockets(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """An event loop's exception handler. aiomqtt may watch a socket just after the broker has closed it."""
-    if "add_writer" not in context["message"]:
+    """An event loop's exception handler.
+
+    aiomqtt may watch a socket just after the broker has closed it, and leaves the error of that loss in a future.
+    """
+    if "add_writer" not in context["message"] and not isinstance(context.get("exception"), aiomqtt.MqttError):
         loop.default_exception_handler(context)
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """Return a loop for MQTT clients: that of uvloop if it is installed, which is faster and more punctual."""
+    loop: asyncio.AbstractEventLoop
+    try:
+        import uvloop
+    except ImportError:
+        loop = asyncio.new_event_loop()
+    else:
+        loop = uvloop.new_event_loop()
+    loop.set_exception_handler(ignore_closed_sockets)
+    return loop
 
 
 async def _read_after_reset(client: aiomqtt.Client) -> None:
@@ -119,7 +145,9 @@ class MqttLink:
         """Set while there is no connection, and never together with `connected`."""
         self.on_connect: Callable[[], None] = lambda: None
         """Called after each connection or reconnection, once all subscriptions are active."""
-        self._address = address
+        self.largest = "", 0
+        """The topic and the size of the largest message so far, unless all were small."""
+        self.address = address
         self._receive = receive
         self._will = will
         self._timeout_s = patience_s
@@ -154,6 +182,8 @@ class MqttLink:
     def publish(self, topic: str, payload: bytes, *, retain: bool = False) -> None:
         """Queue a message for publishing. Messages are sent in order, and wait while there is no connection."""
         self._queue.append(_Outgoing(topic, payload, retain))
+        if len(payload) > max(_SMALL_BYTES, self.largest[1]):
+            self.largest = topic, len(payload)
         self._idle.clear()
         self._work.set()
 
@@ -192,10 +222,11 @@ class MqttLink:
                 pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
     def _new_client(self, incoming: _Handover) -> aiomqtt.Client:
-        address = self._address
+        address = self.address
         return aiomqtt.Client(
             address.host,
             address.port,
+            identifier=f"quorbit{secrets.token_hex(8)}",  # without one, paho hides a refusal of id or keepalive
             username=address.user,
             password=address.password,
             tls_context=address.tls_context(),
@@ -212,17 +243,21 @@ class MqttLink:
         reason = getattr(error, "rc", None)
         code = getattr(reason, "value", reason)
         if isinstance(error, MqttConnectError) and code in _REFUSED:
-            raise BrokerError(f"the broker at {self._address.url} refused the connection: {error}") from error
+            refusal = f"the broker at {self.address.url} refused the connection: {error}"
+            raise BrokerError(f"{refusal}; {_REFUSED[code]}") from error
         if "CERTIFICATE_VERIFY_FAILED" in self.trouble:
-            raise BrokerError(f"the broker at {self._address.url} has an untrusted certificate: {error}") from error
+            raise BrokerError(f"the broker at {self.address.url} has an untrusted certificate: {error}") from error
         if time.monotonic() - failed_since > self._timeout_s:
             raise BrokerError(
-                f"the broker at {self._address.url} has not answered for {self._timeout_s:g} s: {error}"
+                f"the broker at {self.address.url} has not answered for {self._timeout_s:g} s: {error}"
             ) from error
 
     async def _subscribe(self, client: aiomqtt.Client, topics: list[str] | tuple[str, ...]) -> None:
         if topics:
-            await client.subscribe([(topic, 0) for topic in topics], timeout=_SUBSCRIBE_TIMEOUT_S)
+            codes = await client.subscribe([(topic, 0) for topic in topics], timeout=_SUBSCRIBE_TIMEOUT_S)
+            for topic, code in zip(topics, codes, strict=False):
+                if getattr(code, "value", code) == _SUBSCRIPTION_REFUSED:
+                    raise BrokerError(f"the broker at {self.address.url} refuses the topic {topic}: {PERMISSIONS}")
 
     async def _serve(self, client: aiomqtt.Client, incoming: _Handover) -> None:
         """Read and write until the connection is lost, then raise the error of the first task that failed."""
@@ -268,9 +303,8 @@ class MqttLink:
         size_bytes = len(message.payload)
         if self._large_attempts == _LARGE_ATTEMPTS:
             raise BrokerError(
-                f"the broker at {self._address.url} closed the connection {_LARGE_ATTEMPTS} times at a message of "
-                f"{size_bytes:,} bytes: raise its limit (Mosquitto's max_packet_size, NATS's max_payload) to 11000000, "
-                "or leave out --broker"
+                f"the broker at {self.address.url} closed the connection {_LARGE_ATTEMPTS} times at a message of "
+                f"{size_bytes:,} bytes: {RAISE_LIMIT}"
             )
         self._large_attempts += 1
         await client.publish(message.topic, message.payload, retain=message.retain, timeout=math.inf)

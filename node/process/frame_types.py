@@ -112,11 +112,13 @@ class Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """One chunk of a node's compressed report, sent to the launcher when the run is over."""
+    """One chunk of a node's compressed report, or of a message in a stepped run."""
 
     index: int
     count: int
     data: bytes
+    message: int = 0
+    """In a stepped run, the number of the message, from 1."""
 
 
 class RunStatus(msgspec.Struct, frozen=True, array_like=True, tag=6):

@@ -17,6 +17,7 @@ from pathlib import Path
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
+from quorbit.network.mqtt.probe import watch_size_limit
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.node import watchdog
 from quorbit.node.capacity import peak_memory_bytes
@@ -110,10 +111,11 @@ class Node:
         """
         async with asyncio.TaskGroup() as group:
             link = group.create_task(self._link.run())
+            size_limit = group.create_task(watch_size_limit(self._link))
             work = group.create_task(self._take_part())
             shutdown = group.create_task(self._shutdown.wait())
             await asyncio.wait((work, shutdown), return_when=asyncio.FIRST_COMPLETED)
-            for task in (work, shutdown, link):
+            for task in (work, shutdown, size_limit, link):
                 task.cancel()
         for replica in self._replicas:
             self._save(replica)

@@ -46,6 +46,16 @@ def incoming_at_node(run: str, replicas: Collection[int], n: int) -> list[str]:
     return [*broadcasts, *(f"{root(run)}/from/+/{replica}" for replica in sorted(replicas))]
 
 
+def probe_at_launcher(run: str) -> str:
+    """Return a topic like those of the configurations, on which the launcher can test the broker unheard."""
+    return f"{root(run)}/config/probe"
+
+
+def probe_at_node(run: str) -> str:
+    """Return a topic like those of the nodes' frames, on which their account can be tested unheard."""
+    return f"{root(run)}/from/probe/launcher"
+
+
 def receiver_of(topic: str) -> str:
     """Return the receiver that a node's MQTT `topic` names: a replica's number as text, "all" or "launcher"."""
     return topic.rpartition("/")[2]

@@ -2,27 +2,40 @@
 
 from __future__ import annotations
 
-import gc
+import math
 import os
-import sys
 import time
-from collections import Counter
+from collections import Counter, deque
 from functools import partial
-from typing import NoReturn
+from typing import Final, NoReturn
 
 import msgspec
 
-from quorbit.network.mqtt.blocking import BlockingLink
+from quorbit.network.mqtt.mailbox import Mailbox
+from quorbit.node.capacity import peak_memory_bytes
 from quorbit.node.contract import ProtocolError, format_protocol_error
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import LAUNCHER, Refused, RetainedRequest, open_node_config
-from quorbit.node.process.lifecycle import NodeAssignment
-from quorbit.node.stepped.orders import Failed, Order, Reply, SteppedConfig, Usage, encode
+from quorbit.node.process.lifecycle import NodeAssignment, shorten_collection_pauses
+from quorbit.node.stepped.orders import (
+    Failed,
+    Handled,
+    Order,
+    Question,
+    Reply,
+    Report,
+    Start,
+    SteppedConfig,
+    Usage,
+    encode,
+)
 from quorbit.node.stepped.replicas import SteppedReplicas
-from quorbit.node.stepped.session import Session
+from quorbit.node.stepped.session import REPEAT_S, Session
 from quorbit.node.watchdog import give_up, watched
 
-_decode_order = msgspec.msgpack.Decoder(Order).decode
+_REPORT_INTERVAL_S: Final = 0.1
+"""A node reports after this much work, so that the engine can use the first replies of a long batch."""
+_decode_orders = msgspec.msgpack.Decoder(list[Order]).decode
 
 
 class SteppedNode:
@@ -31,54 +44,70 @@ class SteppedNode:
     def __init__(self, assignment: NodeAssignment) -> None:
         run, first = assignment.run, assignment.replicas[0]
         self._run, self._number, self._folder = run, first.replica, first.store.parent
-        self._link = BlockingLink(assignment.broker, [topics.node_config(run, first.replica)])
-        publish = partial(self._link.publish, topics.outgoing(run, first.replica, LAUNCHER))
+        # If the engine dies or gives up, its cleanup process ends this one.
+        self._mailbox = Mailbox(assignment.broker, [topics.node_config(run, first.replica)], self._accept, math.inf)
+        publish = partial(self._mailbox.link.publish, topics.outgoing(run, first.replica, LAUNCHER))
         self._session = Session(run, first.replica, LAUNCHER, time.monotonic_ns(), first.key, publish)
         self._engine_key: bytes | None = None
         self._refused = Counter[str]()
+        self._replies: list[Reply] = []
 
     def run(self) -> NoReturn:
-        self._link.connect()
         self._session.greet(RetainedRequest({}))
         config = msgspec.msgpack.decode(self._receive(), type=SteppedConfig)
-        replicas = SteppedReplicas(config, self._folder, self._exchange)
-        gc.disable()  # as in virtual time: events create no reference cycles
+        self._session.piece_bytes = config.piece_bytes
+        replicas = SteppedReplicas(config, self._folder, self._ask)
+        shorten_collection_pauses(served=False)
         try:
             with watched(replicas.current, config.patience_s, give_up):
                 self._serve(replicas)
         except ProtocolError as error:
-            self._exchange(Failed(format_protocol_error(error, os.environ)))
+            self._replies.append(Failed(format_protocol_error(error, os.environ)))
+            self._report()
             raise
 
     def _serve(self, replicas: SteppedReplicas) -> NoReturn:
-        order = _decode_order(self._receive())
+        orders: deque[Order] = deque()
         while True:
-            if order.writes:
-                replicas.write(order.writes)
-            reply = self._usage() if order.step is None else replicas.handle(order.step, order.clock_ns)
-            order = _decode_order(self._exchange(reply))
+            orders += _decode_orders(self._report())
+            report_at_s = time.monotonic() + _REPORT_INTERVAL_S
+            while orders and not (self._replies and (time.monotonic() > report_at_s or _is_restart(orders[0]))):
+                order = orders.popleft()
+                if order.writes:
+                    replicas.write(order.writes)
+                reply = Handled([], {}) if order.step is None else replicas.handle(order.step, order.clock_ns)
+                self._replies.append(reply)
 
-    def _usage(self) -> Usage:
-        import resource  # Windows lacks it, but can import this module
+    def _ask(self, question: Question) -> bytes:
+        self._replies.append(question)
+        return self._report()
 
-        peak_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
-        return Usage(time.process_time(), peak_bytes / 1e6, dict(self._refused))
-
-    def _exchange(self, reply: Reply) -> bytes:
-        self._session.send(encode(reply))
+    def _report(self) -> bytes:
+        """Send the replies so far, and return the engine's next message."""
+        usage = Usage(time.process_time(), (peak_memory_bytes() or 0) / 1e6, dict(self._refused))
+        self._session.send(encode(Report(self._replies, usage)))
+        self._replies.clear()
         return self._receive()
 
     def _receive(self) -> bytes:
-        """Wait for the engine's next message. If the engine dies, its cleanup process ends this one."""
-        while not self._session.inbox:
-            if (received := self._link.receive()) is None:
-                continue
-            _, payload = received
-            try:
-                if self._engine_key is None:
-                    self._engine_key = open_node_config(payload, self._run, self._number).launcher_key
-                else:
-                    self._session.accept(payload, self._engine_key)
-            except Refused as refused:
-                self._refused[refused.reason.name.lower()] += 1
-        return self._session.inbox.popleft()
+        session = self._session
+        while not session.inbox:
+            self._mailbox.wait(lambda: session.inbox or session.asked_again, REPEAT_S)
+            # Only the greeting is repeated unasked, because the engine does not know of this process before.
+            if session.asked_again or self._engine_key is None:
+                session.repeat()
+        return session.inbox.popleft()
+
+    def _accept(self, _: str, payload: bytes) -> None:
+        try:
+            if self._engine_key is None:
+                self._engine_key = open_node_config(payload, self._run, self._number).launcher_key
+            else:
+                self._session.accept(payload, self._engine_key)
+        except Refused as refused:
+            self._refused[refused.reason.name.lower()] += 1
+
+
+def _is_restart(order: Order) -> bool:
+    """A restart may take several handler timeouts, which the engine allows only while it waits for that order."""
+    return isinstance(order.step, Start) and order.step.now_ns > 0

@@ -1,6 +1,7 @@
 """What the engine and a stepped node tell each other.
 
-The engine sends a `SteppedConfig`, and then one `Order` at a time. The node may ask `Question`s before it replies.
+The engine sends a `SteppedConfig`, and then lists of `Order`s. The node returns one `Report` for each message. If
+that ends with a `Question`, the engine's next message is the answer.
 """
 
 from __future__ import annotations
@@ -12,8 +13,11 @@ import msgspec
 from quorbit.consensus.effects import Effect, Multicast
 from quorbit.consensus.messages import AnyPayload, Block
 from quorbit.consensus.types import ReplicaId
+from quorbit.node.contract import format_seconds
 from quorbit.node.forecast_table import ForecastTable
+from quorbit.node.keys import fingerprint
 from quorbit.node.run_config import RunConfig
+from quorbit.node.stepped.session import PIECE_BYTES
 
 encode: Final = msgspec.msgpack.Encoder().encode
 
@@ -41,6 +45,7 @@ class SteppedConfig(msgspec.Struct, frozen=True):
     forecast: ForecastTable | None
     has_route_rates: bool
     patience_s: float
+    piece_bytes: int = PIECE_BYTES
 
 
 class _Tagged(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -76,7 +81,24 @@ class Order(msgspec.Struct, frozen=True, array_like=True):
     clock_ns: int
     """The network's time, which is before the step's while the modelled CPU is busy."""
     step: Step | None
-    """None asks for the node's `Usage`."""
+    """None if the node only has to store, because its process is about to end."""
+
+
+def describe(encoded: bytes) -> str:
+    """Name an order in a sentence about a difference."""
+    order = msgspec.msgpack.decode(encoded, type=Order)
+    match step := order.step:
+        case Start():
+            what = f"the start of replica {step.replica}"
+        case Receive():
+            what = f"message {fingerprint(step.message)[:4].hex()} from replica {step.sender} to {step.replica}"
+        case Fire():
+            what = f"the timer {step.timer!r} of replica {step.replica}"
+        case None:
+            what = "a crash"
+    at_ns = order.clock_ns if step is None else step.now_ns
+    writes = f" (after {order.writes} Persist on its node)" if order.writes else ""
+    return f"{what} at {format_seconds(at_ns)} s{writes}"
 
 
 class Question(_Tagged, frozen=True):
@@ -96,11 +118,17 @@ class Failed(_Tagged, frozen=True):
     error: str
 
 
-class Usage(_Tagged, frozen=True):
+Reply = Question | Handled | Failed
+
+
+class Usage(msgspec.Struct, frozen=True, array_like=True):
     cpu_s: float
     peak_rss_mb: float
     refused: dict[str, int]
     """Dropped frames, by reason."""
 
 
-Reply = Question | Handled | Failed | Usage
+class Report(msgspec.Struct, frozen=True, array_like=True):
+    replies: list[Reply]
+    usage: Usage
+    """It comes with every report, so that a run has it however it ends."""

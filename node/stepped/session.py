@@ -1,6 +1,7 @@
 """The signed, numbered frames between the engine and one start of a node's process.
 
-The frames of both directions carry the node's incarnation, so none can be replayed to a later process.
+The frames of both directions carry the node's incarnation, so none can be replayed to a later process. The two ends
+take turns, so each message confirms the previous one.
 """
 
 from __future__ import annotations
@@ -13,8 +14,10 @@ from quorbit.node.process.frame_types import Body, Piece, Refusal, Refused, auth
 from quorbit.node.process.signed_frames import FrameSigner
 from quorbit.node.signing import SigningKey
 
-PIECE_BYTES: Final = 500_000
-"""Longer messages are split, so that the default limits of Mosquitto and NATS suffice."""
+PIECE_BYTES: Final = 60_000
+"""Longer messages are split, so that a broker with a limit of 64 KiB takes them."""
+REPEAT_S: Final = 2.0
+"""Time after which an unanswered message is sent again, because a lost connection loses frames."""
 
 
 class Session:
@@ -25,31 +28,57 @@ class Session:
     ) -> None:
         self.inbox: deque[bytes] = deque()
         """The peer's complete messages."""
+        self.piece_bytes = PIECE_BYTES
+        self.asked_again = False
+        """True if the peer has repeated a message since this end last sent one."""
         self._run, self._me, self._peer, self._incarnation = run, me, peer, incarnation
         self._signer = FrameSigner(run, me, incarnation, key)
         self._publish = publish
         self._serial = 1
+        self._sent = self._received = 0
         self._pieces: list[bytes] = []
+        self._unanswered: list[Body] = []
 
     def greet(self, greeting: Body) -> None:
-        self._publish(self._signer.sign(self._peer, greeting))
+        self._send(greeting)
 
     def send(self, message: bytes) -> None:
-        offsets = range(0, len(message), PIECE_BYTES)
+        self._sent += 1
+        offsets = range(0, len(message), self.piece_bytes)
         for index, offset in enumerate(offsets):
-            piece = Piece(index, len(offsets), message[offset : offset + PIECE_BYTES])
-            self._publish(self._signer.sign(self._peer, piece))
+            self._send(Piece(index, len(offsets), message[offset : offset + self.piece_bytes], self._sent))
+
+    def repeat(self) -> None:
+        """Send again what the peer has not answered, in new frames, which it can tell from replayed ones."""
+        bodies, self._unanswered = self._unanswered, []
+        self.asked_again = False
+        for body in bodies:
+            self._send(body)
 
     def accept(self, payload: bytes, peer_key: bytes) -> None:
-        """Take a frame from the broker. Raises `Refused` unless it is the peer's next one."""
+        """Take a frame from the broker. Raises `Refused` unless it is a new one of the peer."""
         frame = parse_frame(payload)
         authenticate(frame, payload, self._run, {self._peer: peer_key})
-        if frame.incarnation != self._incarnation or frame.serial != self._serial + 1:
+        if frame.incarnation != self._incarnation or frame.serial <= self._serial:
             raise Refused(Refusal.REPLAYED)
-        if frame.to != self._me or not isinstance(frame.body, Piece):
+        if frame.to != self._me:
             raise Refused(Refusal.MISADDRESSED)
-        self._serial += 1
-        self._pieces.append(frame.body.data)
-        if len(self._pieces) == frame.body.count:
-            self.inbox.append(b"".join(self._pieces))
-            self._pieces.clear()
+        self._serial = frame.serial
+        if isinstance(frame.body, Piece):  # and not a repeated greeting
+            self._add(frame.body)
+
+    def _send(self, body: Body) -> None:
+        self._unanswered.append(body)
+        self.asked_again = False
+        self._publish(self._signer.sign(self._peer, body))
+
+    def _add(self, piece: Piece) -> None:
+        if piece.message <= self._received:
+            self.asked_again |= piece.index == 0
+        elif piece.index == len(self._pieces):
+            self._pieces.append(piece.data)
+            if len(self._pieces) == piece.count:
+                self.inbox.append(b"".join(self._pieces))
+                self._received += 1
+                self._pieces.clear()
+                self._unanswered.clear()

@@ -96,7 +96,7 @@ def _brokers() -> Diagnosis:
     except ValueError as error:
         return Diagnosis(about, False, str(error))
     there = ", ".join(broker.name for broker in BROKERS if broker.available())
-    return Diagnosis(about, True, best.warning or f"brokers: {there}")
+    return Diagnosis(about, True, "; ".join(filter(None, (f"brokers: {there}", best.warning))))
 
 
 def _emulation() -> Diagnosis:

@@ -52,7 +52,7 @@ class RunForecast:
         from quorbit.virtual.cost_advice import short_runs
 
         if self._stepped:
-            yield "stepped nodes take every event singly through the broker, so virtual time can be far faster"
+            yield "stepped nodes take every event through the broker, so virtual time can be far faster"
             return
         yield advise_standing_still(self._world, progress)
         scenario = self._world.scenario

@@ -17,6 +17,7 @@ from quorbit.launch.brokers import (
 )
 from quorbit.launch.cleanup import CleanupProcess
 from quorbit.network.mqtt.broker_address import BrokerAddress, check_broker
+from quorbit.network.mqtt.probe import check_permission
 from quorbit.node.process import topics
 from quorbit.node.signing import SigningKey
 
@@ -78,6 +79,16 @@ def open_broker(
         return BrokerAddress(host, port, user=account.user, password=account.password)
 
     return Access(chosen.name, address_of(launcher), tuple(map(address_of, nodes)))
+
+
+async def check_permissions(access: Access, run: str, patience_s: float, *, for_nodes: bool = True) -> None:
+    """Raise `BrokerError` if the broker stays away for `patience_s`, or drops the messages of a run.
+
+    `for_nodes` is False if the user starts all nodes, perhaps with other accounts.
+    """
+    await check_permission(access.launcher, topics.probe_at_launcher(run), patience_s)
+    if for_nodes and access.launcher in access.nodes:
+        await check_permission(access.launcher, topics.probe_at_node(run), patience_s)
 
 
 def node_arguments(folder: Path, run: str, keys: Mapping[int, SigningKey], address: BrokerAddress) -> list[str]:

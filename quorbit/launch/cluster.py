@@ -274,8 +274,9 @@ class RemoteProcess:
             self._worker.submit(self._worker.call(WorkerSession.send_signal, self._spec.number, int(number)))
 
     async def read_log(self, *, complete: bool = False) -> str:
-        log: str = await self._call(WorkerSession.read_log, self._spec.number, complete)
-        return log
+        with suppress(WorkerLostError):
+            return str(await self._call(WorkerSession.read_log, self._spec.number, complete))
+        return ""
 
     async def read_report(self, replica: int) -> NodeReport | None:
         with suppress(WorkerLostError):

@@ -19,13 +19,13 @@ from typing import TYPE_CHECKING
 from quorbit.atomic_files import scratch_folder
 from quorbit.bounds.run_setup import setup_of
 from quorbit.launch import LaunchError
-from quorbit.launch.access import broker_named, by_hand_sentences, node_arguments, open_broker
-from quorbit.launch.brokers import LOOPBACK, Broker
+from quorbit.launch.access import broker_named, by_hand_sentences, check_permissions, node_arguments, open_broker
+from quorbit.launch.brokers import LOOPBACK, Amqtt, Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.grouping import Grouping, group_replicas
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
 from quorbit.launch.node_configs import node_configs
-from quorbit.launch.node_process import LocalProcess, NodeSpec
+from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
 from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.serving import ServedRun, Serving
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
@@ -33,6 +33,7 @@ from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
+from quorbit.network.mqtt.probe import watch_size_limit
 from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import Heartbeat, run_name
@@ -163,6 +164,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     options = options or Options()
     check_for_nodes(scenario, served=options.serving is not None)
     broker = options.broker or broker_named(scenario.mqtt.broker, os.environ)
+    options = replace(options, broker=broker)
     setup = setup_of(world, load_protocol(scenario.consensus.protocol))
     grouping = group_for(setup, options)
     if setup.scenario.mqtt.time_scale == "auto":
@@ -176,9 +178,11 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
         except* (ProtocolError, BrokerError, NodeFailedError, LaunchError) as errors:
             by_protocol = errors.subgroup(ProtocolError)
             message = run.explain(by_protocol or errors)
+            asyncio.run(run.show_output(message))
             with suppress(LaunchError, BreachError):  # the first error is the one to report
                 run.keep_blocks(message)
             raise (LaunchError if by_protocol is None else ProtocolError)(message) from None
+        asyncio.run(run.show_output())
         if gathered is None:
             raise KeyboardInterrupt
         if not gathered.partial and run.served is None:
@@ -212,7 +216,7 @@ def _estimate(setup: Setup, grouping: Grouping, options: Options) -> float:
     machine = Machine.measure()
     if options.cluster is not None:
         machine = replace(machine, cores=options.cluster.cores)
-    return estimate_time_scale(setup, grouping, machine)
+    return estimate_time_scale(setup, grouping, machine, over_amqtt=isinstance(options.broker, Amqtt))
 
 
 def _with_time_scale(setup: Setup, scale: float) -> Setup:
@@ -250,8 +254,8 @@ class _Run:
         self._down = setup.down
         self._stopped_unix_ns = math.inf
         """The time at which the run was stopped early, if it was."""
-        if not isinstance(broker, BrokerAddress) and broker.warning:
-            options.tell(f"warning: {broker.warning}")
+        self._is_external = isinstance(broker, BrokerAddress)
+        self._broker_warning = "" if isinstance(broker, BrokerAddress) else broker.warning
         key, keys = SigningKey.generate(), [SigningKey.generate() for _ in range(self._n)]
         run = run_name(key.public)
         self._members = tuple(each.public for each in keys)
@@ -271,7 +275,7 @@ class _Run:
         self._supervisors: dict[int, NodeSupervisor] = {}
         """The supervisor of each replica's node, unless the user starts that node."""
         for group, address in zip(self._grouping.groups, self._access.nodes, strict=True):
-            spec = NodeSpec(run, {i: keys[i] for i in group}, address, not isinstance(broker, BrokerAddress))
+            spec = NodeSpec(run, {i: keys[i] for i in group}, address, not self._is_external)
             if spec.number in options.by_hand:
                 self._by_hand[spec.number] = node_arguments(cleanup.folder, run, spec.keys, address)
                 continue
@@ -287,7 +291,14 @@ class _Run:
         If the message names an ABCI application, the end of that application's log is appended.
         """
         message = _first_error_message(errors)
+        if self._broker_warning and self._channel.start_unix_ns and errors.subgroup(LaunchError):
+            message += f"\n{self._broker_warning}"  # reports have not arrived
         return message if self.served is None else message + self.served.application_log(message)
+
+    async def show_output(self, reported: str = "") -> None:
+        """Show what the nodes have printed, apart from the error message `reported`."""
+        for node in self._nodes:
+            show_output(node.number, await node.process.read_log(complete=True), self._options.tell, reported)
 
     def keep_blocks(self, error: str) -> None:
         """Pass the blocks in the nodes' stores to `Options.keep`, after `error` has ended a served chain."""
@@ -327,6 +338,9 @@ class _Run:
                 for task in background:
                     task.cancel()
                 return None
+            if self._is_external:
+                await check_permissions(self._access, channel.run, CONNECT_TIMEOUT_S, for_nodes=bool(self._nodes))
+                background.append(group.create_task(watch_size_limit(channel.link)))
             if cluster is not None:
                 await cluster.prepare(self._access.launcher)
             for sentence in by_hand_sentences(self._by_hand):

@@ -7,7 +7,7 @@ import contextlib
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -60,6 +60,14 @@ class NodeProcess(Protocol):
         """Read the report of `replica` from its store, after the process has ended. Returns None without a store."""
 
 
+def show_output(node: int, log: str, tell: Callable[[str], None], reported: str = "") -> None:
+    """Show what a node has printed, without the lines that the error message `reported` has."""
+    known = set(reported.splitlines())
+    for line in log.splitlines():
+        if line not in known:
+            tell(f"node {node}: {line}")
+
+
 class LocalProcess:
     """A node process that runs on this machine. Its keys, databases and log are kept in a temporary folder."""
 
@@ -81,6 +89,7 @@ class LocalProcess:
         self.environment = {name: value for name, value in os.environ.items() if name not in hidden}
         # Otherwise NumPy starts a thread per core, and each spins for a while. A node needs none of them.
         self.environment.setdefault("OPENBLAS_NUM_THREADS", "1")
+        self.environment["PYTHONUNBUFFERED"] = "1"  # or a kill would lose what the protocol has printed
         self._process: asyncio.subprocess.Process | None = None
 
     @property
@@ -125,7 +134,10 @@ class LocalProcess:
                 os.kill(self._process.pid, number)
 
     async def read_log(self, *, complete: bool = False) -> str:
-        return self.log.read_text(encoding="utf-8", errors="replace") if complete else tail(self.log)
+        return self.whole_log() if complete else tail(self.log)
+
+    def whole_log(self) -> str:
+        return self.log.read_text(encoding="utf-8", errors="replace") if self.log.exists() else ""
 
     async def read_report(self, replica: int) -> NodeReport | None:
         if not self.stores[replica].exists():

@@ -15,6 +15,7 @@ from quorbit.checks.observers import Watch, watch_run
 from quorbit.consensus.epochs.messages import wire_messages
 from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
+from quorbit.launch.brokers import Amqtt
 from quorbit.launch.client_traffic import client_traffic
 from quorbit.launch.collect import ReportAssembler, cut_trace, replay, undelivered, with_stops
 from quorbit.launch.grouping import Grouping
@@ -359,7 +360,7 @@ def too_late(p99_ms: float, budget_ms: float, broker: str, scale: float) -> str:
     `p99_ms` is the 99th percentile of how late the messages were, and `budget_ms` is the highest acceptable value.
     `scale` is the slowdown factor to recommend.
     """
-    other = " a native broker (mosquitto or nats)," if broker == "amqtt" else ""
+    other = f"; {Amqtt.warning}" if broker == Amqtt.name else ""
     found = (
         f"messages were up to {p99_ms:g} ms late (p99)"
         if math.isfinite(p99_ms)
@@ -367,6 +368,6 @@ def too_late(p99_ms: float, budget_ms: float, broker: str, scale: float) -> str:
     )
     return (
         f"{found}; the limit on lateness is {budget_ms:g} ms (mqtt.lateness_budget_ms): "
-        f"use fewer replicas,{other} a machine with more cores, or a larger mqtt.time_scale "
-        f"(--set mqtt.time_scale={scale:g} should do)"
+        f"use fewer replicas, a machine with more cores, or a larger mqtt.time_scale "
+        f"(--set mqtt.time_scale={scale:g} should do){other}"
     )

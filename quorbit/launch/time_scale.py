@@ -30,6 +30,9 @@ from quorbit.world.run_settings import Setup
 SEND, RECEIVE, DELIVER = 10.0, 5.0, 1.0
 """CPU time to send a frame, to receive one and to deliver a message, as multiples of one Ed25519 verification. They
 are rough values from HotStuff and PBFT with 50 replicas over Mosquitto, without the protocol's own time."""
+AMQTT_RECEIVE, AMQTT_SEND = 7.0, 4.0
+"""The same for amqtt, to take a frame and to pass on each copy; measured with 1 and 8 subscribers. Mosquitto needs a
+thirtieth of that, which is left out."""
 WAKE_NS: Final = 1_500_000
 """Wall time by which an idle process may oversleep a timer."""
 SAMPLE_DELIVERIES: Final = 2_500
@@ -71,6 +74,8 @@ class _Workload(Observer):
     def __init__(self, grouping: Grouping, gossip: GossipRules | None) -> None:
         self.steps: list[tuple[int, int, float, bool]] = []
         """For each step: its time, its process, its cost in verifications, and whether it delivers a message."""
+        self.amqtt_steps: list[tuple[int, int, float, bool]] = []
+        """The same for that broker, as one more process. A wait there counts as one for a delivery."""
         self.deliveries = 0
         self._process_of = {replica: number for number, group in enumerate(grouping.groups) for replica in group}
         self._verified: list[set[bytes]] = [set() for _ in grouping.groups]
@@ -110,6 +115,7 @@ class _Workload(Observer):
         receivers = list(range(len(self._verified))) if to is None else [self._process_of[to]]
         self.steps.append((now_ns, self._process_of[sender], SEND, False))
         self.steps += ((now_ns, process, RECEIVE, False) for process in receivers)
+        self.amqtt_steps.append((now_ns, len(self._verified), AMQTT_RECEIVE + AMQTT_SEND * len(receivers), True))
         return receivers
 
 
@@ -122,7 +128,7 @@ def _round_scales() -> Iterator[float]:
     return (float(step * 10**power) for power in range(round(math.log10(_LARGEST_SCALE))) for step in _STEPS)
 
 
-def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> float:
+def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine, *, over_amqtt: bool = False) -> float:
     """Estimate the factor by which a run on real nodes must be slowed down for `machine` to deliver messages on time.
 
     The factor is at least 1, and is rounded up to a convenient value such as 2.5.
@@ -136,6 +142,8 @@ def estimate_time_scale(setup: Setup, grouping: Grouping, machine: Machine) -> f
         cpu_ns = max(cpu_ns, round(wall_ns / machine.slowdown))
     if not work.deliveries:
         return 1.0
+    if over_amqtt:
+        work.steps += work.amqtt_steps
     steps = np.array(sorted(work.steps, key=lambda step: step[0]), dtype=np.float64)
     at_ns, core, delivers = steps[:, 0], steps[:, 1] % machine.cores, steps[:, 3] > 0
     # The virtual run has measured the protocol's own time, which may be anything.

@@ -157,7 +157,8 @@ class WorkerSession:
 
     async def read_log(self, number: int, complete: bool) -> str:
         """Return the last lines that the node process `number` has printed, or all lines if `complete` is set."""
-        return await self._processes[number].read_log(complete=complete)
+        process = self._processes.get(number)
+        return "" if process is None else await process.read_log(complete=complete)
 
     async def read_traces(self, after: Mapping[int, int]) -> dict[int, TraceChunk] | None:
         """Return each replica's new event records, or None if some replica's database is not readable yet.

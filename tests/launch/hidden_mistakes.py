@@ -10,8 +10,17 @@ from typing import ClassVar
 
 import msgspec
 
-from quorbit.protocol import Broadcast, Message, Persist
+from quorbit.protocol import Broadcast, Message, Persist, SetTimer
 from quorbit.starter.my_protocol import MyProtocol
+
+SCENARIO = """
+duration_s = 8
+consensus = { protocol = "pbft", delta_ms = 200 }
+committee = [{ on = "laboratory", count = 4 }]
+network = { model = "fixed", delay_ms = 100 }
+workload = { transactions_per_s = 100 }
+"""
+ON_NODE = "--replica" in sys.argv
 
 
 class SharedLock(MyProtocol):
@@ -79,7 +88,7 @@ class Accident(MyProtocol):
     """Causes the accident that the variable ACCIDENT names at the third block, and notes its process group."""
 
     def on_proposal(self, sender, proposal):
-        if proposal.block.height == 3 and self.me == 2 and "--stepped" in sys.argv:
+        if proposal.block.height == 3 and self.me == 2 and ON_NODE:
             Path("group").write_text(str(os.getpgrp()))
             match os.environ["ACCIDENT"].split():
                 case ["raise"]:
@@ -89,6 +98,82 @@ class Accident(MyProtocol):
                 case [victim, name]:
                     os.kill(_pid_of(victim), signal.Signals[name])
         super().on_proposal(sender, proposal)
+
+
+def for_the_first_time(name):
+    is_first = ON_NODE and not Path(name).exists()
+    if is_first:
+        Path(name).touch()
+    return is_first
+
+
+class SkipsOnce(MyProtocol):
+    def propose(self):
+        if not (self.view == 3 and for_the_first_time("skipped")):
+            super().propose()
+
+
+class IdleTimer(MyProtocol):
+    def has_extra_timer(self):
+        return ON_NODE
+
+    def on_start(self, recovered):
+        if self.me == 0 and self.has_extra_timer():
+            self.emit(SetTimer("extra", 10**9))
+        super().on_start(recovered)
+
+    def on_timer(self, timer):
+        if timer != "extra":
+            super().on_timer(timer)
+
+
+class TimerOnce(IdleTimer):
+    def has_extra_timer(self):
+        return for_the_first_time("set")
+
+
+class DiesOnce(MyProtocol):
+    def on_start(self, recovered):
+        if for_the_first_time("died"):
+            os.kill(os.getpid(), signal.SIGKILL)
+        super().on_start(recovered)
+
+
+class DiesOfPrediction(MyProtocol):
+    """Nodes propose nothing, and die of a proposal."""
+
+    def propose(self):
+        if not ON_NODE:
+            super().propose()
+
+    def on_proposal(self, sender, proposal):
+        if ON_NODE:
+            Path("died").touch()
+            os.kill(os.getpid(), signal.SIGKILL)
+        super().on_proposal(sender, proposal)
+
+
+class Prints(MyProtocol):
+    def on_start(self, recovered):
+        print(f"replica {self.me} starts {'on a node' if ON_NODE else 'in the engine'}")
+        super().on_start(recovered)
+
+
+class Big(Message, frozen=True, array_like=True, tag=True):
+    data: bytes
+
+
+class Bulky(MyProtocol):
+    messages = (*MyProtocol.messages, Big)
+
+    def propose(self):
+        if self.view == 4:
+            self.emit(Broadcast(Big(bytes(300_000))))
+        super().propose()
+
+    def on_message(self, sender, message):
+        if not isinstance(message, Big):
+            super().on_message(sender, message)
 
 
 def living(group):

@@ -239,7 +239,7 @@ def test_the_best_broker_installed_is_chosen(monkeypatch: pytest.MonkeyPatch) ->
             monkeypatch.setattr(type(one), "available", lambda self, there=there: self.name in there.split())
         assert choose_broker().name == chosen
         assert choose_broker("amqtt").name == "amqtt"
-    assert "loses messages" in choose_broker().warning
+    assert "install Mosquitto" in choose_broker().warning
     with pytest.raises(ValueError, match=r"^broker nats is not installed \(it comes with .*\); installed here: amqtt$"):
         choose_broker("nats")
     with pytest.raises(ValueError, match=r"^broker 'emqx' is not known: must be one of mosquitto, nats, amqtt$"):

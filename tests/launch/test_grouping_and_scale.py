@@ -72,6 +72,12 @@ def test_the_estimated_scale_grows_with_cost_and_load_and_falls_with_cores_and_a
     assert estimate_time_scale(laboratory(1e6), grouping, slow) == 1
 
 
+def test_more_cores_do_not_make_up_for_amqtt():
+    machine, grouping = Machine(verify_ns=1e7, cores=64), group_replicas(7)
+    native = estimate_time_scale(laboratory(), grouping, machine)
+    assert estimate_time_scale(laboratory(), grouping, machine, over_amqtt=True) > 2 * native
+
+
 def test_scales_are_rounded_up():
     assert [round_up(each) for each in (0.001, 1, 1.01, 2.5, 8.1, 33, math.inf)] == [1, 1, 1.25, 2.5, 10, 40, 10_000]
 

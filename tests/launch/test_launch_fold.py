@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorbit.launch import LaunchError
+from quorbit.launch.brokers import Amqtt
 from quorbit.launch.clock_offset import ClockOffset
 from quorbit.launch.collect import ReportAssembler
 from quorbit.launch.grouping import group_replicas
@@ -367,13 +368,13 @@ def test_the_same_hand_ins_make_the_same_digest_and_others_another(honest: Run) 
             0.5,
             "amqtt",
             "messages were up to 12 ms late (p99); the limit on lateness is 0.5 ms (mqtt.lateness_budget_ms): "
-            "use fewer replicas, a native broker (mosquitto or nats), a machine with more cores, or a larger "
-            "mqtt.time_scale",
+            "use fewer replicas, a machine with more cores, or a larger mqtt.time_scale",
         ),
     ],
 )
 def test_why_a_run_says_nothing_is_one_sentence(p99_ms: float, budget_ms: float, broker: str, sentence: str) -> None:
-    assert too_late(p99_ms, budget_ms, broker, 2.5) == f"{sentence} (--set mqtt.time_scale=2.5 should do)"
+    advice = f"; {Amqtt.warning}" if broker == "amqtt" else ""
+    assert too_late(p99_ms, budget_ms, broker, 2.5) == f"{sentence} (--set mqtt.time_scale=2.5 should do){advice}"
 
 
 @pytest.mark.parametrize(

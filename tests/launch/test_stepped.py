@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import signal
 from pathlib import Path
 
 import pytest
@@ -13,8 +14,9 @@ from quorbit.launch import LaunchError
 from quorbit.launch.brokers import BROKERS
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.comparison import NAME
+from quorbit.launch.stepped.prediction import VirtualRun
 from quorbit.launch.stepped.processes import NodePool
-from quorbit.launch.stepped.run import simulate_stepped
+from quorbit.launch.stepped.run import UNFINISHED, simulate_stepped
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.node.process.frame_types import LAUNCHER, Refusal, Refused, RetainedRequest
 from quorbit.node.signing import SigningKey
@@ -22,15 +24,8 @@ from quorbit.node.stepped.session import PIECE_BYTES, Session
 from quorbit.virtual.assemble import assemble
 from quorbit.world.build import build_world
 from tests.external.programs import small_scenario
-from tests.launch.hidden_mistakes import living
+from tests.launch.hidden_mistakes import SCENARIO, living
 
-SCENARIO = """
-duration_s = 8
-consensus = { protocol = "pbft", delta_ms = 200 }
-committee = [{ on = "laboratory", count = 4 }]
-network = { model = "fixed", delay_ms = 100 }
-workload = { transactions_per_s = 100 }
-"""
 ON_NODES = ("run", "four.toml", "--bus", "mqtt", "--processes", "1", "--out", "out")
 STEPPED = (*ON_NODES, "--clock", "stepped")
 RESTART = 'fault=[{kind="crash",target="replica/1",window_s=[2,6]}]'
@@ -42,9 +37,9 @@ def _in_folder(tmp_path, monkeypatch):
     Path("four.toml").write_text(SCENARIO)
 
 
-def run_variant(name, *settings):
+def run_variant(name, *settings, options=STEPPED):
     folder = f"consensus.protocol_folder={json.dumps(str(Path(__file__).parent))}"
-    return main([*STEPPED, "--set", f"consensus.protocol=hidden_mistakes:{name}", folder, *settings])
+    return main([*options, "--set", f"consensus.protocol=hidden_mistakes:{name}", folder, *settings])
 
 
 @pytest.mark.validate
@@ -96,9 +91,8 @@ def test_a_signed_set_is_named(capsys):
     [
         ("node SIGKILL", 1, "node 0 was killed by signal 9"),
         ("node SIGSTOP", 1, "node 0 has not answered for 12 s"),
-        ("broker SIGKILL", 1, "the broker .* closed the connection"),
-        ("broker SIGSTOP", 1, "the broker .* has not answered for 12 s"),
-        ("engine SIGINT", 130, "artefacts in out"),
+        ("broker SIGSTOP", 1, "the broker .* has not answered"),
+        ("engine SIGINT", 130, "comparison with virtual time is unfinished"),
         ("raise", 2, r"replica 2, on_message\(.* raised KeyError: 'lost' \(.*hidden_mistakes.py:\d+"),
         ("sleep", 2, r"replica 2, on_message\(.* has not returned within 2 s"),
     ],
@@ -113,8 +107,86 @@ def test_an_accident_ends_the_run_and_leaves_nothing_running(accident, code, mes
     if code != 2:
         result = Result.read("out")
         assert result.partial
-        assert len(result.blocks) >= 3
+        # Only a death is traced to its order. Otherwise the nodes may have been ahead of the engine.
+        assert len(result.blocks) >= 3 or accident != "node SIGKILL"
+        assert result.engine.peak_rss_mb > 0
         assert [check.applies for check in result.safety.checks if check.name == NAME] == [False]
+
+
+@pytest.mark.validate
+@pytest.mark.skipif(shutil.which("ps") is None, reason="needs ps")
+def test_a_run_outlasts_a_restart_of_its_broker(monkeypatch):
+    monkeypatch.setenv("ACCIDENT", "broker SIGKILL")
+    assert run_variant("Accident") == 0
+    assert Path("group").exists()
+    assert Result.read("out").engine.frames_refused == {}
+
+
+@pytest.mark.validate
+def test_predicted_orders_travel_in_batches(monkeypatch):
+    send, messages = Session.send, []
+    monkeypatch.setattr(Session, "send", lambda *arguments: messages.append(send(*arguments)))
+    assert main(list(STEPPED)) == 0
+    assert 0 < 5 * len(messages) < Result.read("out").engine.node_events
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("name", "difference"),
+    [
+        ("SkipsOnce", r"first attempt on nodes.* replica \d proposes .* in virtual time, but not on its node"),
+        ("TimerOnce", r"first attempt on nodes.* the nodes get the timer 'extra' of replica 0 at 1 s"),
+        ("DiesOnce", r"first attempt on nodes.* node 0 was killed by signal 9"),
+    ],
+)
+def test_a_difference_of_the_first_attempt_alone_fails_the_check(name, difference, capsys):
+    assert run_variant(name, "duration_s=4") == 1
+    out, err = capsys.readouterr()
+    assert re.search(difference, " ".join(out.split()))
+    assert "beginning again" in err
+    assert Result.read("out").digest == simulate(load_scenario("out/scenario.toml")).digest
+
+
+@pytest.mark.validate
+def test_a_timer_that_only_nodes_have_and_that_does_nothing_passes(capsys):
+    assert run_variant("IdleTimer", "duration_s=2") == 0
+    assert "beginning again" in capsys.readouterr().err
+
+
+@pytest.mark.validate
+@pytest.mark.falls_behind
+def test_a_node_that_dies_of_an_order_which_the_engine_never_gives_is_not_blamed(capsys):
+    assert run_variant("DiesOfPrediction", "duration_s=2") == 1
+    assert "in virtual time, but not on its node" in " ".join(capsys.readouterr().out.split())
+    assert Path("died").exists()
+    result = Result.read("out")
+    assert (result.partial, result.engine.failure) == (False, None)
+
+
+@pytest.mark.validate
+def test_ctrl_c_during_the_comparison_is_no_pass(monkeypatch, capsys):
+    """The nodes finish while the run in virtual time has not, because they no longer wait for its predictions."""
+    advance = VirtualRun.advance
+
+    def press_ctrl_c(virtual):
+        if "beginning again" in capsys.readouterr().err:
+            signal.raise_signal(signal.SIGINT)
+        return advance(virtual)
+
+    monkeypatch.setattr("quorbit.launch.stepped.dispatch._LEAD_EVENTS", 1)
+    monkeypatch.setattr(VirtualRun, "advance", press_ctrl_c)
+    assert run_variant("IdleTimer", "duration_s=30") == 130
+    result = Result.read("out")
+    assert result.engine.virtual_s == 30
+    assert UNFINISHED in result.warnings
+    assert "unfinished" in capsys.readouterr().err
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("clock", ["stepped", "model"])
+def test_what_a_protocol_prints_on_a_node_is_shown(clock, capsys):
+    run_variant("Prints", "duration_s=1", options=(*ON_NODES, "--clock", clock))
+    assert capsys.readouterr().err.count("node 0: replica 2 starts on a node\n") == 1
 
 
 @pytest.mark.validate
@@ -157,7 +229,7 @@ def test_what_needs_real_time_refuses_the_stepped_clock(capsys):
         check_for_nodes(load_scenario("ledger", ["mqtt.clock=stepped"]), served=True)
 
 
-def test_a_session_joins_pieces_and_refuses_all_but_its_peers_next_frame():
+def test_a_session_joins_pieces_and_refuses_all_but_its_peers_new_frames():
     key, message = SigningKey.generate(), bytes(PIECE_BYTES) + b"end"
 
     def frames(signer=key, incarnation=7, to=0):
@@ -180,6 +252,23 @@ def test_a_session_joins_pieces_and_refuses_all_but_its_peers_next_frame():
             node.accept(frame, key.public)
     node.accept(second, key.public)
     assert list(node.inbox) == [message]
+
+
+def test_a_repeated_message_fills_the_gaps_and_arrives_once():
+    key, message, frames = SigningKey.generate(), bytes(range(30)), []
+    engine = Session("run", LAUNCHER, 0, 7, key, frames.append)
+    engine.piece_bytes = 10
+    engine.greet(RetainedRequest({}))
+    engine.send(message)
+    node = Session("run", 0, LAUNCHER, 7, SigningKey.generate(), print)
+    for frame in (frames[1], frames[3]):  # the second piece is lost
+        node.accept(frame, key.public)
+    for asked_again in (False, True):
+        frames.clear()
+        engine.repeat()
+        for frame in frames:
+            node.accept(frame, key.public)
+        assert (list(node.inbox), node.asked_again) == ([message], asked_again)
 
 
 @pytest.mark.validate

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass, field, replace
 
 import pytest
@@ -222,6 +222,28 @@ async def test_what_is_said_while_the_broker_is_away_is_sent_when_it_is_back(ser
                 link.publish(topic, payload)
         assert await heard.count(100) == letters
     assert len(link.outages) == 1
+
+
+@pytest.mark.parametrize(
+    ("connack", "advice"), [(2, "max_keepalive"), (4, "password"), (0, "read and write quorbit/#")]
+)
+async def test_each_refusal_has_its_own_advice(connack, advice):
+    """A client that is let in has its subscription refused."""
+
+    async def refuse(reader, writer):
+        with closing(writer):
+            await reader.read(1000)
+            writer.write(bytes([0x20, 2, 0, connack]))
+            if (packet := await reader.read(1000))[:1] == b"\x82":
+                writer.write(b"\x90\3" + packet[2:4] + b"\x80")
+                await reader.read(1000)
+
+    asyncio.get_running_loop().set_exception_handler(ignore_closed_sockets)
+    async with await asyncio.start_server(refuse, LOOPBACK, 0) as server:
+        link = MqttLink(BrokerAddress(LOOPBACK, server.sockets[0].getsockname()[1]), print, patience_s=10)
+        await link.subscribe("topic")
+        with pytest.raises(BrokerError, match=advice):
+            await link.run()
 
 
 @pytest.mark.parametrize("password", ["guessed", None])

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+import os
+from collections.abc import Callable, Iterator
+from itertools import takewhile, zip_longest
 from typing import IO, Final, NamedTuple
 
 import msgspec
@@ -10,10 +13,13 @@ import msgspec
 from quorbit.checks.invariants import Verdict, not_applicable
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
+from quorbit.launch.stepped.prediction import VirtualRun
 from quorbit.network.arrays import IntArray
-from quorbit.node.contract import format_seconds
+from quorbit.network.clock import TimeStandsStillError
+from quorbit.node.contract import ProtocolError, format_seconds
 from quorbit.node.trace_observers import Observer
 from quorbit.node.wire import Envelope
+from quorbit.virtual.assemble import Machine
 
 NAME: Final = "same as virtual time"
 _AFTER_RESTART: Final = (
@@ -23,6 +29,7 @@ _ANY_TIME: Final = (
     "comparing with `is`, changing a message after sending it, variables that replicas share, iterating over a set, "
     "or random numbers and times that are not the seat's"
 )
+_ONLY_ONCE: Final = "in the first attempt on nodes, which is not the stored one: "
 
 
 class Action(NamedTuple):
@@ -31,6 +38,9 @@ class Action(NamedTuple):
     now_ns: int
     replica: int
     text: str
+
+
+_decode_action = msgspec.json.Decoder(Action).decode
 
 
 class ActionObserver(Observer):
@@ -75,38 +85,94 @@ def _name(block: Block) -> str:
     return f"block {block.id[:4].hex()} of height {block.height}"
 
 
-class Comparison(Observer):
-    """Records the actions on nodes in `file`, and then compares those of virtual time, whose restarts it observes."""
+def _digest(machine: Machine) -> str:
+    return machine.watch.digest.hexdigest()
+
+
+class ActionLog:
+    """The actions of a run, in a file, because a long run has millions."""
 
     def __init__(self, file: IO[bytes]) -> None:
-        self.difference: str | None = None
         self._file = file
-        self._equal = 0
-        self._restarts: list[tuple[int, int]] = []
 
-    def record(self, action: Action) -> None:
+    def add(self, action: Action) -> None:
         self._file.write(msgspec.json.encode(action) + b"\n")
 
-    def rewind(self) -> None:
-        self._file.seek(0)
+    def read(self, until_ns: float, add_more: Callable[[], bool] = lambda: False) -> Iterator[Action]:
+        """Yield the actions of the events before `until_ns`. The log ends once `add_more()` is False."""
+        return takewhile(lambda action: action.turn[0] < until_ns, self._read(add_more))
+
+    def _read(self, add_more: Callable[[], bool]) -> Iterator[Action]:
+        offset, lines = 0, [b""]
+        while lines or add_more():
+            self._file.seek(offset)
+            lines = self._file.readlines(1 << 20)
+            offset = self._file.tell()
+            self._file.seek(0, os.SEEK_END)
+            yield from map(_decode_action, lines)
+
+
+class Comparison(Observer):
+    """Compares the actions on nodes with those of virtual time, which are in `log`, and whose restarts it observes."""
+
+    def __init__(self, log: ActionLog) -> None:
+        self.difference: str | None = None
+        self._log = log
+        self._equal = 0
+        self._restarts: list[tuple[int, int]] = []
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self._restarts.append((now_ns, replica))
 
-    def compare(self, virtual: Action | None) -> None:
-        """Compare the next action in virtual time, or with None its end, with the next one on nodes."""
-        if self.difference is not None:
-            return
-        line = self._file.readline()
-        on_nodes = msgspec.json.decode(line, type=Action) if line else None
-        if on_nodes is not None and virtual is not None and on_nodes[1:] == virtual[1:]:
-            self._equal += 1
-        elif on_nodes is not None or virtual is not None:
-            self.difference = self._describe(on_nodes, virtual)
+    def compare(
+        self, log: ActionLog, engine: Machine, virtual: VirtualRun, *, complete: bool, stopping: Callable[[], bool]
+    ) -> bool:
+        """Find the first difference of one attempt on nodes. Return False if a part of the run was not compared.
+
+        An earlier attempt's difference stays, unless this one has its own.
+        """
+        until_ns = math.inf if complete else engine.clock.now_ns
+
+        def advance() -> bool:
+            if virtual.machine.clock.now_ns >= until_ns:
+                return False
+            if virtual.error is not None:
+                raise virtual.error
+            if not virtual.running:
+                return False
+            if stopping():
+                raise InterruptedError
+            virtual.advance()
+            return True
+
+        equal, difference = 0, None
+        try:
+            for on_nodes, expected in zip_longest(log.read(until_ns), self._log.read(until_ns, advance)):
+                if on_nodes is None or expected is None or on_nodes[1:] != expected[1:]:
+                    difference = self._describe(on_nodes, expected)
+                    break
+                equal += 1
+        except (ProtocolError, TimeStandsStillError) as error:
+            difference = f"the run fails only in virtual time: {error}"
+        except InterruptedError:
+            complete = False
+        if complete and difference is None and _digest(virtual.machine) != _digest(engine):
+            difference = "the replicas act alike, but the digests differ; is the application deterministic?"
+        if difference is not None or self.difference is None:
+            self._equal, self.difference = equal, difference
+        else:
+            self.difference = _ONLY_ONCE + self.difference
+        return complete
+
+    def add_earlier(self, difference: str) -> None:
+        """Fail the check for what ended the first attempt, and did not happen in the second."""
+        if self.difference is None:
+            self._equal, self.difference = 0, _ONLY_ONCE + difference
 
     def verdict(self, *, complete: bool) -> Verdict:
         if self.difference is not None:
-            return Verdict(NAME, "model", False, f"the runs differ after {self._equal:,} events", (self.difference,))
+            detail = f"the runs differ after {self._equal:,} events" if self._equal else "the runs differ"
+            return Verdict(NAME, "model", False, detail, (self.difference,))
         if not complete:
             return not_applicable(NAME, "model", "the run was stopped before the comparison ended")
         if not self._equal:

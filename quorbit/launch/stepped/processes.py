@@ -3,32 +3,44 @@
 from __future__ import annotations
 
 import subprocess
-import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from quorbit.launch.access import open_broker
+import msgspec
+
+from quorbit.launch.access import check_permissions, open_broker
 from quorbit.launch.brokers import Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.launcher import READY_TIMEOUT_S, READY_TIMEOUT_S_PER_NODE
-from quorbit.launch.node_process import LocalProcess, NodeSpec
+from quorbit.launch.launcher_channel import RECONNECT_TIMEOUT_S
+from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
 from quorbit.launch.supervisor import MISTAKE, NodeFailedError
-from quorbit.network.mqtt.blocking import TICK_S, BlockingLink
 from quorbit.network.mqtt.broker_address import BrokerAddress
-from quorbit.network.mqtt.connection import BrokerError
+from quorbit.network.mqtt.connection import RAISE_LIMIT, BrokerError
+from quorbit.network.mqtt.mailbox import TICK_S, Mailbox
+from quorbit.network.mqtt.probe import passes
 from quorbit.node.contract import ProtocolError
 from quorbit.node.handler_timeout import TIMEOUT_VARIABLE, unqueued_time_s
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import LAUNCHER, NodeConfigFrame, Refusal, Refused, parse_frame, run_name
 from quorbit.node.process.signed_frames import check_sender
 from quorbit.node.signing import SigningKey
-from quorbit.node.stepped.session import Session
+from quorbit.node.stepped.orders import Reply, Report, SteppedConfig, Usage, encode
+from quorbit.node.stepped.session import PIECE_BYTES, REPEAT_S, Session
 
 _STOPPING_S: Final = 2.0
 """Time that a node gets for its reply after Ctrl-C."""
+_FRAME_BYTES: Final = 300
+"""Room for the signature and the headers of a piece."""
+_SMALLEST_PIECE_BYTES: Final = 500
+_decode_report = msgspec.msgpack.Decoder(Report).decode
+
+
+class NodeDiedError(NodeFailedError):
+    """A node's process has ended, and the scenario did not kill it."""
 
 
 @dataclass
@@ -44,9 +56,33 @@ class NodeHandle:
     incarnation: int = 0
     writes: int = 0
     """The value of `Order.writes` in the node's next order."""
+    usages: dict[int, Usage] = field(default_factory=dict)
+    """The latest usage of each incarnation."""
 
     def start(self) -> None:
         self.child = self.program.start()
+
+    def send(self, message: bytes) -> None:
+        assert self.session is not None, "a message answers a report"
+        self.session.send(message)
+
+    def take_replies(self) -> list[Reply] | None:
+        """Return the replies of the node's next report, or None if that has not arrived."""
+        if self.session is None or not self.session.inbox:
+            return None
+        report = _decode_report(self.session.inbox.popleft())
+        self.usages[self.incarnation] = report.usage
+        return report.replies
+
+    def check_alive(self) -> None:
+        if self.child is None or (code := self.child.poll()) is None:
+            return
+        if code < 0:
+            raise NodeDiedError(f"node {self.replicas[0]} was killed by signal {-code}, not by the scenario")
+        last_line = tail(self.program.log).rpartition("\n")[2]
+        if code == MISTAKE:
+            raise ProtocolError(last_line)
+        raise NodeDiedError(f"node {self.replicas[0]} failed (exit code {code}): {last_line}")
 
     def unqueued_time_s(self) -> float:
         assert self.child is not None, "start() comes first"
@@ -60,7 +96,7 @@ class NodeHandle:
 
 
 class NodePool:
-    """Exchanges messages with the nodes.
+    """Carries messages to the nodes and back.
 
     Its methods raise `BrokerError` or `NodeFailedError` if the broker or a node dies or hangs, and `InterruptedError`
     if a node is slow while `stopping()` is True.
@@ -69,7 +105,7 @@ class NodePool:
     def __init__(
         self,
         groups: Sequence[Sequence[int]],
-        config: bytes,
+        config: SteppedConfig,
         broker: Broker | BrokerAddress,
         listen: str,
         cleanup: CleanupProcess,
@@ -80,7 +116,7 @@ class NodePool:
         self._run = run = run_name(self._key.public)
         self._config = config
         self._stopping = stopping
-        access = open_broker(broker, run, [group[:1] for group in groups], cleanup, listen)
+        self._access = access = open_broker(broker, run, [group[:1] for group in groups], cleanup, listen)
         self.broker_name = access.name
         self.refused = Counter[str]()
         self.nodes: list[NodeHandle] = []
@@ -93,10 +129,11 @@ class NodePool:
             program.environment["PYTHONHASHSEED"] = str(group[0] + 1)
             self.nodes.append(NodeHandle(group, key.public, program))
         self._by_topic = {topics.outgoing(run, node.replicas[0], LAUNCHER): node for node in self.nodes}
-        self._link = BlockingLink(access.launcher, list(self._by_topic))
+        self._mailbox = Mailbox(access.launcher, list(self._by_topic), self._accept, RECONNECT_TIMEOUT_S)
 
     def start(self) -> None:
-        self._link.connect()
+        self._mailbox.run(check_permissions(self._access, self._run, RECONNECT_TIMEOUT_S))
+        self._config = msgspec.structs.replace(self._config, piece_bytes=self._find_piece_bytes())
         for node in self.nodes:
             node.start()
         for node in self.nodes:
@@ -105,52 +142,59 @@ class NodePool:
     def close(self) -> None:
         for node in self.nodes:
             node.kill()
-        self._link.close()
+        self._mailbox.close()
 
-    def exchange(self, node: NodeHandle, message: bytes, timeout_s: float) -> bytes:
-        session = node.session or self._await_greeting(node)
-        session.send(message)
-        self._wait(node, lambda: session.inbox, timeout_s)
-        return session.inbox.popleft()
+    def show_output(self, tell: Callable[[str], None], reported: str = "") -> None:
+        for node in self.nodes:
+            show_output(node.replicas[0], node.program.whole_log(), tell, reported)
 
-    def _await_greeting(self, node: NodeHandle) -> Session:
+    def poll(self) -> None:
+        self._mailbox.poll()
+
+    def wait(self, node: NodeHandle, done: Callable[[], object], timeout_s: float) -> None:
+        """Wait until `done()`, which needs a message of `node`."""
+        self._await_greeting(node)
+        self._wait(node, done, timeout_s)
+
+    def _find_piece_bytes(self) -> int:
+        piece_bytes = PIECE_BYTES
+        while not self._passes(piece_bytes + _FRAME_BYTES):
+            if piece_bytes < _SMALLEST_PIECE_BYTES:
+                size = f"{piece_bytes + _FRAME_BYTES} bytes"
+                raise BrokerError(f"the broker {self.broker_name} drops messages of {size}: {RAISE_LIMIT}")
+            piece_bytes //= 2
+        return piece_bytes
+
+    def _passes(self, size_bytes: int) -> bool:
+        return self._mailbox.run(passes(self._access.launcher, topics.probe_at_launcher(self._run), size_bytes))
+
+    def _await_greeting(self, node: NodeHandle) -> None:
         # Ten times what real-time nodes get, because a busy machine is no reason to give up here.
         self._wait(node, lambda: node.session, 10 * (READY_TIMEOUT_S + READY_TIMEOUT_S_PER_NODE * len(self.nodes)))
-        assert node.session is not None
-        return node.session
 
     def _wait(self, node: NodeHandle, done: Callable[[], object], timeout_s: float) -> None:
-        waited_s, tick_began_s = 0.0, time.monotonic()
+        ticks = 0
         deadline_s = None  # set at the first tick, so that a prompt answer costs no look at the node's clock
-        while not done():
-            if (received := self._link.receive()) is not None:
-                self._accept(*received)
-            if done() or time.monotonic() - tick_began_s < TICK_S:
-                continue
-            waited_s, tick_began_s = waited_s + TICK_S, time.monotonic()
-            self._check_alive()
-            if waited_s > _STOPPING_S and self._stopping():
+        while not self._mailbox.wait(done):
+            node.check_alive()
+            ticks += 1
+            if ticks * TICK_S > _STOPPING_S and self._stopping():
                 raise InterruptedError
+            if not self._mailbox.link.connected.is_set():
+                deadline_s = None  # an outage is not the node's fault, and the link has a timeout of its own
+                continue
+            if node.session is not None and ticks % round(REPEAT_S / TICK_S) == 0:
+                node.session.repeat()
             if deadline_s is None:
                 deadline_s = node.unqueued_time_s() + timeout_s
-            if waited_s > timeout_s and node.unqueued_time_s() > deadline_s:
-                silence = f"has not answered for {timeout_s:g} s"
-                if not self._link.broker_answers():
-                    raise BrokerError(f"the broker {self.broker_name} {silence}")
-                raise NodeFailedError(
-                    f"node {node.replicas[0]} {silence}; if it is only slow, raise {TIMEOUT_VARIABLE}"
-                )
+            if ticks * TICK_S > timeout_s and node.unqueued_time_s() > deadline_s:
+                raise self._blame_silence(node, timeout_s)
 
-    def _check_alive(self) -> None:
-        for node in self.nodes:
-            if node.child is None or (code := node.child.poll()) is None:
-                continue
-            if code < 0:
-                raise NodeFailedError(f"node {node.replicas[0]} was killed by signal {-code}, not by the scenario")
-            last_line = tail(node.program.log).rpartition("\n")[2]
-            if code == MISTAKE:
-                raise ProtocolError(last_line)
-            raise NodeFailedError(f"node {node.replicas[0]} failed (exit code {code}): {last_line}")
+    def _blame_silence(self, node: NodeHandle, timeout_s: float) -> BrokerError | NodeFailedError:
+        if not self._passes(self._config.piece_bytes + _FRAME_BYTES):
+            return BrokerError(f"the broker {self.broker_name} no longer passes on our messages")
+        silence = f"has not answered for {timeout_s:g} s"
+        return NodeFailedError(f"node {node.replicas[0]} {silence}; if it is only slow, raise {TIMEOUT_VARIABLE}")
 
     def _accept(self, topic: str, payload: bytes) -> None:
         try:
@@ -169,8 +213,9 @@ class NodePool:
         if frame.incarnation <= node.incarnation:
             raise Refused(Refusal.REPLAYED)
         node.incarnation = frame.incarnation
-        publish = partial(self._link.publish, topics.node_config(self._run, number))
+        publish = partial(self._mailbox.link.publish, topics.node_config(self._run, number))
         session = Session(self._run, LAUNCHER, number, frame.incarnation, self._key, publish)
+        session.piece_bytes = self._config.piece_bytes
         session.greet(NodeConfigFrame(self._key.public, b""))  # the configuration may not fit into one frame
-        session.send(self._config)
+        session.send(encode(self._config))
         return session

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable, Sequence
-from functools import lru_cache, reduce
+from functools import lru_cache, partial, reduce
 from typing import Any, Final
 
 import msgspec
@@ -13,6 +13,8 @@ from quorbit.consensus.effects import Effect, Persist
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import NOTHING, Recovered
 from quorbit.consensus.types import ReplicaId
+from quorbit.launch.stepped.dispatch import Dispatcher, MispredictedError
+from quorbit.launch.stepped.prediction import NodeOrder
 from quorbit.launch.stepped.processes import NodeHandle, NodePool
 from quorbit.launch.supervisor import NodeFailedError
 from quorbit.network.mqtt.connection import BrokerError
@@ -30,7 +32,6 @@ from quorbit.node.stepped.orders import (
     Reply,
     Start,
     Step,
-    Usage,
     encode,
 )
 from quorbit.node.transactions.mempool import payload_judge
@@ -39,7 +40,6 @@ from quorbit.virtual.assemble import Machine
 
 SILENT_TIMEOUTS: Final = 6
 """A node counts as hung after this many handler timeouts. Its own watchdog reports a slow handler long before."""
-_decode_reply: Callable[[bytes], Reply] = msgspec.msgpack.Decoder(Reply).decode
 
 
 class _InNode(msgspec.Struct, frozen=True):
@@ -49,13 +49,13 @@ class _InNode(msgspec.Struct, frozen=True):
 class RemoteReplicas:
     """Moves all replicas of `machine` into the nodes of `pool`. The loss of a node or the broker stops the clock."""
 
-    def __init__(self, machine: Machine, pool: NodePool, patience_s: float) -> None:
+    def __init__(self, machine: Machine, pool: NodePool, dispatcher: Dispatcher, patience_s: float) -> None:
         self.events = self.kills = 0
-        self.usages: list[Usage] = []
         self.abandoned = False
         """True once an order has got no reply. None is sent after that."""
         self.failure: str | None = None
-        self._machine, self._pool = machine, pool
+        self.misprediction: MispredictedError | None = None
+        self._machine, self._pool, self._dispatcher = machine, pool, dispatcher
         self._timeout_s = SILENT_TIMEOUTS * patience_s
         setup = machine.setup
         self._decoders = [_effect_decoder(kind, setup.config.wire_messages(setup.protocol)) for kind in EFFECT_TYPES]
@@ -82,37 +82,38 @@ class RemoteReplicas:
 
     def crash(self, node: NodeHandle) -> None:
         """Kill the node of a replica that crashes, unless it has others."""
-        if len(node.replicas) == 1 and self.flush(node):
+        if len(node.replicas) == 1 and self._order(node, None) is not None:
             node.kill()
             self.kills += 1
 
-    def flush(self, node: NodeHandle) -> bool:
-        """Have a node store its last writes and report its usage. Return False if it is not running."""
-        if node.child is None or not isinstance(usage := self._order(node, None), Usage):
-            return False
-        self.usages.append(usage)
-        return True
+    def finish(self) -> None:
+        """Have the nodes store their last writes, which can still fail, once the run has reached its end."""
+        if not self._dispatcher.stop_predicting():
+            return  # every reply counts, and the comparison finds what virtual time has done beyond them
+        for node in self._pool.nodes:
+            if node.child is not None:
+                self._order(node, None)
 
     def _order(self, node: NodeHandle, step: Step | None, timeouts: int = 1) -> Reply | None:
         if self.abandoned:
             return None
-        order = Order(node.writes, self._machine.clock.now_ns, step)
+        order = NodeOrder(node.replicas[0], encode(Order(node.writes, self._machine.clock.now_ns, step)), step is None)
         node.writes = 0
-        timeout_s = timeouts * self._timeout_s
         try:
-            reply = _decode_reply(self._pool.exchange(node, encode(order), timeout_s))
-            while isinstance(reply, Question) and step is not None:
-                reply = _decode_reply(self._pool.exchange(node, self._answer(step.replica, reply), timeout_s))
-        except (BrokerError, NodeFailedError, InterruptedError) as error:
+            reply = self._dispatcher.reply_to(order, partial(self._answer, step), timeouts * self._timeout_s)
+        except (BrokerError, NodeFailedError, InterruptedError, MispredictedError) as error:
             self.abandoned = True
-            self.failure = None if isinstance(error, InterruptedError) else str(error)
+            self.failure = str(error) if isinstance(error, BrokerError | NodeFailedError) else None
+            self.misprediction = error if isinstance(error, MispredictedError) else None
             self._machine.clock.stop()
             return None
         if isinstance(reply, Failed):
             raise ProtocolError(reply.error)
         return reply
 
-    def _answer(self, me: ReplicaId, question: Question) -> bytes:
+    def _answer(self, step: Step | None, question: Question) -> bytes:
+        assert step is not None, "only handlers ask"
+        me = step.replica
         arguments = msgspec.msgpack.decode(question.arguments, type=QUESTIONS[question.name][0])
         function: Any = self._payloads[me] if question.name == "payloads" else self._functions.get(question.name)
         if function is None:

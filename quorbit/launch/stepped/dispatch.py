@@ -1,0 +1,155 @@
+"""Sends predicted orders to the nodes in batches, and hands out a reply once the engine gives the very same order."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+import msgspec
+
+from quorbit.launch.stepped.prediction import NodeOrder, VirtualRun
+from quorbit.launch.stepped.processes import NodeDiedError, NodeHandle, NodePool
+from quorbit.network.clock import VirtualClock
+from quorbit.node.contract import ProtocolError
+from quorbit.node.stepped.orders import Handled, Question, Reply, describe, encode
+
+_LEAD_EVENTS: Final = 20_000
+_LEAD_BYTES: Final = 32_000_000
+"""How far the run in virtual time may be ahead. This bounds the memory of the orders and of their replies."""
+_BATCH_BYTES: Final = 1_000_000
+
+
+class MispredictedError(Exception):
+    """The nodes may have handled orders that the engine never gave, so they are of no more use."""
+
+    def __init__(self, sentence: str, number: int | None = None, predicted: bytes | None = None) -> None:
+        """`predicted` is what virtual time has as the order with that `number`. A node's death has neither."""
+        super().__init__(sentence)
+        self.number, self.predicted = number, predicted
+
+
+@dataclass
+class _Pipeline:
+    """The orders and replies of one node that are under way."""
+
+    node: NodeHandle
+    unsent: deque[NodeOrder] = field(default_factory=deque)
+    replies: deque[Reply] = field(default_factory=deque)
+    unreplied: int = 0
+    """Number of orders that the node has been sent, and has not replied to."""
+    wants_orders: bool = False
+    ends: bool = False
+    """True if the last order of the present process has been sent."""
+
+    def update(self) -> None:
+        """Take the node's report, and then let it work on."""
+        if (replies := self.node.take_replies()) is not None:
+            self.replies += replies
+            self.unreplied -= sum(not isinstance(each, Question) for each in replies)
+            self.wants_orders = not replies or isinstance(replies[-1], Handled)
+        if self.wants_orders and (self.unreplied or (self.unsent and not self.ends)):
+            self._send_batch()
+
+    def _send_batch(self) -> None:
+        batch, size_bytes = [], 0
+        while self.unsent and size_bytes < _BATCH_BYTES and not self.ends:
+            _, order, self.ends = self.unsent.popleft()
+            batch.append(msgspec.Raw(order))
+            size_bytes += len(order)
+        self.unreplied += len(batch)
+        self.wants_orders = False
+        self.node.send(encode(batch))
+
+
+class Dispatcher:
+    """Gets the replies to the orders of the engine that has this `clock`.
+
+    `guide` predicts them. If it is the error of an earlier attempt, orders travel singly.
+    """
+
+    def __init__(self, pool: NodePool, clock: VirtualClock, guide: VirtualRun | MispredictedError) -> None:
+        self._pool, self._clock = pool, clock
+        self._virtual = guide if isinstance(guide, VirtualRun) else None
+        self._earlier = guide if isinstance(guide, MispredictedError) else None
+        self.differs_again = False
+        """True if the order at which the earlier attempt left the prediction has left it this time too."""
+        self._orders = 0
+        self._pipelines = {node.replicas[0]: _Pipeline(node) for node in pool.nodes}
+        self._predicted: deque[bytes] = deque()
+        self._predicted_bytes = 0
+
+    def reply_to(self, order: NodeOrder, answer: Callable[[Question], bytes], timeout_s: float) -> Reply:
+        """Raises `MispredictedError`, and the errors of `NodePool`. Only the engine can `answer` a question."""
+        pipeline = self._pipelines[order.node]
+        if self._virtual is None:
+            pipeline.unsent.append(order)
+        else:
+            self._confirm(order.order)
+        if self._earlier is not None and self._earlier.number == self._orders:
+            self.differs_again = order.order != self._earlier.predicted
+        self._orders += 1
+        while isinstance(reply := self._next_reply(pipeline, timeout_s), Question):
+            pipeline.node.send(answer(reply))
+        if order.is_last:
+            pipeline.ends = pipeline.wants_orders = False
+        return reply
+
+    def stop_predicting(self) -> bool:
+        """Return False if predicted orders remain, which the nodes may have handled."""
+        self._virtual = self._earlier = None
+        return not self._predicted
+
+    def poll(self) -> None:
+        """Keep the nodes busy while the engine has replies to work with."""
+        self._update()
+        self._pool.poll()
+        self._update()
+
+    def _confirm(self, order: bytes) -> None:
+        while not self._predicted and self._may_predict():
+            self._predict()
+        predicted = self._predicted.popleft() if self._predicted else None
+        if predicted != order:
+            expected = "no further event" if predicted is None else describe(predicted)
+            raise MispredictedError(
+                f"the nodes get {describe(order)}, but virtual time has {expected}", self._orders, predicted
+            )
+        self._predicted_bytes -= len(order)
+
+    def _may_predict(self) -> bool:
+        virtual = self._virtual
+        if virtual is None or not virtual.running:
+            return False
+        lead = max(len(self._predicted), virtual.machine.clock.delivered - self._clock.delivered)
+        return lead < _LEAD_EVENTS and self._predicted_bytes < _LEAD_BYTES
+
+    def _predict(self) -> None:
+        assert self._virtual is not None
+        for each in self._virtual.advance():
+            self._pipelines[each.node].unsent.append(each)
+            self._predicted.append(each.order)
+            self._predicted_bytes += len(each.order)
+
+    def _next_reply(self, pipeline: _Pipeline, timeout_s: float) -> Reply:
+        def has_reply() -> bool:
+            self._update()
+            return bool(pipeline.replies)
+
+        # The run in virtual time advances while the nodes work.
+        while not pipeline.replies and self._may_predict() and not self._clock.stopped:
+            self.poll()
+            self._predict()
+        try:
+            if not pipeline.replies:
+                self._pool.wait(pipeline.node, has_reply, timeout_s)
+        except (NodeDiedError, ProtocolError) as error:
+            if pipeline.unreplied > 1:
+                raise MispredictedError(str(error)) from None  # any of these orders may have ended the node
+            raise
+        return pipeline.replies.popleft()
+
+    def _update(self) -> None:
+        for pipeline in self._pipelines.values():
+            pipeline.update()

@@ -1,0 +1,106 @@
+"""The run in virtual time, which stays ahead of the nodes and predicts the orders that the engine will give them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+
+from quorbit.consensus.effects import Effect
+from quorbit.consensus.messages import Message
+from quorbit.consensus.replica import Recovered, StateMachine
+from quorbit.consensus.types import ReplicaId
+from quorbit.network.clock import TimeStandsStillError
+from quorbit.node.contract import ProtocolError
+from quorbit.node.host import Host
+from quorbit.node.stepped.orders import Fire, Order, Receive, Start, Step, encode
+from quorbit.node.watchdog import watched
+from quorbit.virtual.assemble import Machine
+from quorbit.virtual.event_loop import gc_disabled
+
+_SLICE_EVENTS: Final = 250
+
+
+class NodeOrder(NamedTuple):
+    node: int
+    """The node's number, which is that of its first replica."""
+    order: bytes
+    is_last: bool
+    """True if the node is killed after this order."""
+
+
+class VirtualRun:
+    """Runs `machine` in slices. The last arguments are those of `simulate`."""
+
+    def __init__(
+        self,
+        machine: Machine,
+        groups: Sequence[Sequence[int]],
+        patience_s: float,
+        last_resort: Callable[[str], None] | None,
+    ) -> None:
+        self.machine = machine
+        self.running = True
+        self.error: ProtocolError | TimeStandsStillError | None = None
+        self.writes = Counter[int]()
+        """The value of `Order.writes` in each node's next order."""
+        self._limits = patience_s, last_resort
+        self._new: list[NodeOrder] = []
+        for group in groups:
+            for me in group:
+                _Recorder(self, machine.hosts[me], group[0], alone=len(group) == 1)
+
+    def advance(self) -> list[NodeOrder]:
+        """Run a slice of events, and return the orders that they would have been on nodes."""
+        machine, self._new = self.machine, []
+        events = _SLICE_EVENTS if len(machine.hosts) > 1 else 1  # a replica alone may make many blocks at one event
+        try:
+            with gc_disabled(), watched(machine.hosts, *self._limits):
+                self.running = machine.clock.run(machine.setup.config.duration_ns, events)
+                for host in () if self.running else machine.hosts:
+                    host.close()
+        except (ProtocolError, TimeStandsStillError) as error:
+            self.running, self.error = False, error
+        return self._new
+
+    def note(self, node: int, step: Step | None) -> None:
+        order = Order(self.writes.pop(node, 0), self.machine.clock.now_ns, step)
+        self._new.append(NodeOrder(node, encode(order), is_last=step is None))
+
+
+class _Recorder:
+    """Stands between a host and its replica and store, as the stand-in for a node does."""
+
+    def __init__(self, run: VirtualRun, host: Host, node: int, *, alone: bool) -> None:
+        self._run, self._me, self._node, self._alone = run, host.me, node, alone
+        self._spawn, self._store = host.relocate(self.spawn, self, self.crash)
+        self._replica: StateMachine
+
+    def spawn(self) -> _Recorder:
+        self._replica = self._spawn()
+        return self
+
+    def crash(self) -> None:
+        if self._alone:
+            self._run.note(self._node, None)
+
+    def put(self, key: str | bytes, value: msgspec.Struct) -> None:
+        self._run.writes[self._node] += 1
+        self._store.put(key, value)
+
+    def recover(self) -> Recovered:
+        return self._store.recover()
+
+    def start(self, recovered: Recovered, now_ns: int) -> Sequence[Effect]:
+        self._run.note(self._node, Start(self._me, now_ns))
+        return self._replica.start(recovered, now_ns)
+
+    def receive(self, sender: ReplicaId, message: Message, now_ns: int) -> Sequence[Effect]:
+        self._run.note(self._node, Receive(self._me, now_ns, sender, encode(message)))
+        return self._replica.receive(sender, message, now_ns)
+
+    def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
+        self._run.note(self._node, Fire(self._me, now_ns, timer))
+        return self._replica.fire(timer, now_ns)
