@@ -59,13 +59,13 @@ def mapped_and_resident_bytes() -> tuple[int, int]:
 
 def peak_memory_bytes() -> float | None:
     """Return the peak resident memory of this process, or None if it is unavailable, as on Windows."""
-    # On Linux, `ru_maxrss` begins at the peak of the process that started this one.
-    if peak_kib := _read_number(Path("/proc/self/status"), after="VmHWM:"):
-        return peak_kib * 1024
     try:
         import resource
     except ImportError:
         return None
+    # On Linux, `ru_maxrss` begins at the peak of the process that started this one.
+    if peak_kib := _read_number(Path("/proc/self/status"), after="VmHWM:"):
+        return peak_kib * 1024
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 

@@ -6,8 +6,8 @@ MQTT 3.1.1 announces neither permissions nor a size limit, and lets a broker dro
 from __future__ import annotations
 
 import asyncio
+import secrets
 import time
-from contextlib import suppress
 from typing import Final, NoReturn
 
 from quorbit.network.mqtt.broker_address import BrokerAddress
@@ -24,19 +24,25 @@ async def passes(address: BrokerAddress, topic: str, size_bytes: int = 0, patien
 
     Raises `BrokerError` if the broker does not answer, or drops even the smallest message on `topic`.
     """
-    received: asyncio.Queue[bytes] = asyncio.Queue()
-    link = MqttLink(address, lambda _, payload: received.put_nowait(payload), patience_s=patience_s)
+    nonce = secrets.token_bytes(8)  # amqtt also delivers what others have subscribed to, or an earlier probe has sent
+    received_bytes: asyncio.Queue[int] = asyncio.Queue()
+
+    def receive(_: str, payload: bytes) -> None:
+        if payload.startswith(nonce):
+            received_bytes.put_nowait(len(payload))
+
+    link = MqttLink(address, receive, patience_s=patience_s)
     await link.subscribe(topic)
 
     async def send() -> bool:
         await link.connected.wait()
         began_s = time.monotonic()
-        link.publish(topic, bytes(size_bytes))
-        link.publish(topic, b"end")  # it cannot overtake, so the loss of the first needs no timeout
+        link.publish(topic, nonce.ljust(size_bytes))
+        link.publish(topic, nonce)  # it cannot overtake, so the loss of the first needs no timeout
         await link.flushed()
         try:
             async with asyncio.timeout(_ANSWER_S + 2 * (time.monotonic() - began_s)):
-                return len(await received.get()) == size_bytes
+                return await received_bytes.get() >= size_bytes
         except TimeoutError:
             await link.subscribe(topic)  # loses the connection if the broker is silent altogether
         raise BrokerError(f"the broker at {address.url} drops the messages on {topic}: {PERMISSIONS}")
@@ -64,16 +70,26 @@ async def check_permission(address: BrokerAddress, topic: str, patience_s: float
     raise BrokerError(f"the broker at {address.url} closes the connection at each message on {topic}: {PERMISSIONS}")
 
 
-async def watch_size_limit(link: MqttLink) -> NoReturn:
-    """Raise `BrokerError` once the broker drops messages as large as the largest that `link` has sent."""
-    passed_bytes = losses = 0
-    while losses < _ATTEMPTS:
-        await asyncio.sleep(_CHECK_INTERVAL_S)
-        topic, size_bytes = link.largest
-        if size_bytes > passed_bytes:
-            with suppress(BrokerError):  # an outage, or permissions that end at the link's own topics
-                if await passes(link.address, f"{topic}/probe", size_bytes):
-                    passed_bytes, losses = size_bytes, 0
-                else:
-                    losses += 1
-    raise BrokerError(f"the broker at {link.address.url} drops messages of {size_bytes:,} bytes: {RAISE_LIMIT}")
+class SizeCheck:
+    """Tests whether the broker passes on messages as large as the largest that `link` has sent."""
+
+    def __init__(self, link: MqttLink) -> None:
+        self._link = link
+        self._passed_bytes = 0
+
+    async def repeat(self) -> NoReturn:
+        while True:
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+            await self.once()
+
+    async def once(self) -> None:
+        """Raise `BrokerError` if the broker drops them."""
+        address, (topic, size_bytes) = self._link.address, self._link.largest
+        for _ in range(_ATTEMPTS):
+            try:
+                if size_bytes <= self._passed_bytes or await passes(address, f"{topic}/probe", size_bytes):
+                    self._passed_bytes = size_bytes
+                    return
+            except BrokerError:  # an outage, or permissions that end at the link's own topics
+                return
+        raise BrokerError(f"the broker at {address.url} drops messages of {size_bytes:,} bytes: {RAISE_LIMIT}")

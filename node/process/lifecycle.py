@@ -17,7 +17,7 @@ from pathlib import Path
 from quorbit.consensus.types import ReplicaId
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import MqttLink
-from quorbit.network.mqtt.probe import watch_size_limit
+from quorbit.network.mqtt.probe import SizeCheck
 from quorbit.network.mqtt.realtime import RealTimeClock
 from quorbit.node import watchdog
 from quorbit.node.capacity import peak_memory_bytes
@@ -111,11 +111,10 @@ class Node:
         """
         async with asyncio.TaskGroup() as group:
             link = group.create_task(self._link.run())
-            size_limit = group.create_task(watch_size_limit(self._link))
             work = group.create_task(self._take_part())
             shutdown = group.create_task(self._shutdown.wait())
             await asyncio.wait((work, shutdown), return_when=asyncio.FIRST_COMPLETED)
-            for task in (work, shutdown, size_limit, link):
+            for task in (work, shutdown, link):
                 task.cancel()
         for replica in self._replicas:
             self._save(replica)
@@ -125,7 +124,14 @@ class Node:
 
     async def _take_part(self) -> None:
         await self._receive_configs()
-        config = self._first.config.result()
+        config, size_check = self._first.config.result(), SizeCheck(self._link)
+        async with asyncio.TaskGroup() as group:
+            checking = group.create_task(size_check.repeat()) if config.external_broker else None
+            await self._run_and_report(config, size_check)
+            if checking is not None:
+                checking.cancel()
+
+    async def _run_and_report(self, config: NodeConfig, size_check: SizeCheck) -> None:
         self._shared = shared = self._make_runners(config)
         await self._link.subscribe(*self._status_topics)
         await self._link.subscribe(*topics.incoming_at_node(self._run, shared.local, config.run.hosts))
@@ -140,6 +146,8 @@ class Node:
             await self._until_started()
             await self._run_replicas(shared, config.time_scale)
             heartbeats.cancel()
+        if config.external_broker:
+            await size_check.once()  # or a loss near the end would count as lateness
         await self._send_reports()
 
     async def _receive_configs(self) -> None:

@@ -57,6 +57,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """True if the replica's host carries out `windows_down`, because the launcher will not kill a shared process."""
     wall_clock: bool = False
     """True if the time that the replica really takes counts."""
+    external_broker: bool = False
+    """True if the user runs the broker, so that its limit on a message's size is unknown."""
     lateness_budget_ns: int = NEVER_NS
     gossip: GossipConfig | None = None
     """None if a broadcast sends a copy directly to each replica."""

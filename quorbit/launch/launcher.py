@@ -33,7 +33,7 @@ from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import BrokerError, ignore_closed_sockets
-from quorbit.network.mqtt.probe import watch_size_limit
+from quorbit.network.mqtt.probe import SizeCheck
 from quorbit.node.applications.abci import CONNECT_TIMEOUT_S as APPLICATION_TIMEOUT_S
 from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import Heartbeat, run_name
@@ -262,7 +262,13 @@ class _Run:
         self._grouping = grouping
         self._access = open_broker(broker, run, self._grouping.groups, cleanup, options.listen)
         configs = partial(
-            node_configs, setup, self._members, self._time_scale, self._grouping.simulated, watched=options.watched
+            node_configs,
+            setup,
+            self._members,
+            self._time_scale,
+            self._grouping.simulated,
+            watched=options.watched,
+            external_broker=self._is_external,
         )
         serving = options.serving
         self.served = None if serving is None else ServedRun(setup, serving, self._members, cleanup, configs)
@@ -340,7 +346,7 @@ class _Run:
                 return None
             if self._is_external:
                 await check_permissions(self._access, channel.run, CONNECT_TIMEOUT_S, for_nodes=bool(self._nodes))
-                background.append(group.create_task(watch_size_limit(channel.link)))
+                background.append(group.create_task(SizeCheck(channel.link).repeat()))
             if cluster is not None:
                 await cluster.prepare(self._access.launcher)
             for sentence in by_hand_sentences(self._by_hand):

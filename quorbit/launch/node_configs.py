@@ -24,6 +24,7 @@ def node_configs(
     simulated: Collection[int],
     *,
     watched: bool = False,
+    external_broker: bool = False,
     period_ns: tuple[int, int] | None = None,
 ) -> Iterator[NodeConfig]:
     """Yield the configuration that the launcher sends to each replica, in replica order.
@@ -31,6 +32,7 @@ def node_configs(
     - `members`: the public keys of all replicas.
     - `simulated`: the replicas whose crashes are simulated, without killing their process.
     - `watched`: True if replicas should report their blocks every second, for a live view.
+    - `external_broker`: True if the user runs the broker.
     - `period_ns`: if given, only the network delays of this (begin, end) period are included.
     """
     network, rules, gossip = setup.world.network, setup.messaging, None
@@ -63,5 +65,9 @@ def node_configs(
             clients=clients,
         )
         yield msgspec.structs.replace(
-            config, wall_clock=mqtt.clock == "wall", lateness_budget_ns=budget_ns, forecast=forecast
+            config,
+            wall_clock=mqtt.clock == "wall",
+            lateness_budget_ns=budget_ns,
+            forecast=forecast,
+            external_broker=external_broker,
         )

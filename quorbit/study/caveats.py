@@ -18,7 +18,6 @@ from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
 from quorbit.scenario.labels import Label
-from quorbit.scenario.unused.needs import WITHOUT_NODES
 from quorbit.study.design import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning
 from quorbit.study.metric import Metric, Numbers
@@ -362,6 +361,8 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
     """Yield a caveat if varying a setting had no effect, meaning that different values gave identical runs."""
     latency = "consensus.transaction_latency_ms.p50"
     for index, factor in enumerate(design.factors):
+        if factor.key.startswith("mqtt."):
+            continue  # no such value has run, as the runs' warning says
         found: dict[tuple[int, ...], list[str]] = {}
         for group in design.groups(index):
             alike: dict[tuple[tuple[int, str, float | None], ...], list[str]] = {}
@@ -376,8 +377,6 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
             clause = f"{noun} has no effect: {same} give identical runs"
             if len(levels) < len(factor.levels):
                 clause = f"some values of the {noun} give identical runs: {same}"
-            if factor.key.startswith("mqtt."):
-                clause = f"{noun} has no effect {WITHOUT_NODES}"
             groups = [name for group in design.groups(index) if not set(group).isdisjoint(names) for name in group]
             yield Caveat("no_effect", names, clause, design.qualify(design.describe(groups), clause), marked=False)
 

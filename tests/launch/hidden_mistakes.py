@@ -104,6 +104,7 @@ def for_the_first_time(name):
     is_first = ON_NODE and not Path(name).exists()
     if is_first:
         Path(name).touch()
+        print("only this time")
     return is_first
 
 
@@ -114,22 +115,14 @@ class SkipsOnce(MyProtocol):
 
 
 class IdleTimer(MyProtocol):
-    def has_extra_timer(self):
-        return ON_NODE
-
     def on_start(self, recovered):
-        if self.me == 0 and self.has_extra_timer():
+        if self.me == 0 and ON_NODE:
             self.emit(SetTimer("extra", 10**9))
         super().on_start(recovered)
 
     def on_timer(self, timer):
         if timer != "extra":
             super().on_timer(timer)
-
-
-class TimerOnce(IdleTimer):
-    def has_extra_timer(self):
-        return for_the_first_time("set")
 
 
 class DiesOnce(MyProtocol):

@@ -62,3 +62,8 @@ def test_missing_permissions_are_named(topics, clock, run_with, capsys):
 def test_a_size_limit_that_stops_the_run_is_named(setting, clock, run_with, capsys):
     assert run_with(setting, clock, *BULKY, "duration_s=120") == 1
     assert setting.split()[0] in capsys.readouterr().err
+
+
+def test_a_loss_just_before_the_end_is_not_blamed_on_lateness(run_with, capsys):
+    assert run_with("message_size_limit 131072", "model", *BULKY, "duration_s=3.5") == 1
+    assert "message_size_limit" in capsys.readouterr().err

@@ -92,7 +92,7 @@ def test_a_signed_set_is_named(capsys):
         ("node SIGKILL", 1, "node 0 was killed by signal 9"),
         ("node SIGSTOP", 1, "node 0 has not answered for 12 s"),
         ("broker SIGSTOP", 1, "the broker .* has not answered"),
-        ("engine SIGINT", 130, "comparison with virtual time is unfinished"),
+        ("engine SIGINT", 130, UNFINISHED),
         ("raise", 2, r"replica 2, on_message\(.* raised KeyError: 'lost' \(.*hidden_mistakes.py:\d+"),
         ("sleep", 2, r"replica 2, on_message\(.* has not returned within 2 s"),
     ],
@@ -135,7 +135,6 @@ def test_predicted_orders_travel_in_batches(monkeypatch):
     ("name", "difference"),
     [
         ("SkipsOnce", r"first attempt on nodes.* replica \d proposes .* in virtual time, but not on its node"),
-        ("TimerOnce", r"first attempt on nodes.* the nodes get the timer 'extra' of replica 0 at 1 s"),
         ("DiesOnce", r"first attempt on nodes.* node 0 was killed by signal 9"),
     ],
 )
@@ -144,13 +143,14 @@ def test_a_difference_of_the_first_attempt_alone_fails_the_check(name, differenc
     out, err = capsys.readouterr()
     assert re.search(difference, " ".join(out.split()))
     assert "beginning again" in err
+    assert "first attempt, node 0: only this time" in err
     assert Result.read("out").digest == simulate(load_scenario("out/scenario.toml")).digest
 
 
 @pytest.mark.validate
-def test_a_timer_that_only_nodes_have_and_that_does_nothing_passes(capsys):
-    assert run_variant("IdleTimer", "duration_s=2") == 0
-    assert "beginning again" in capsys.readouterr().err
+def test_a_timer_that_only_nodes_have_is_named_although_it_does_nothing(capsys):
+    assert run_variant("IdleTimer", "duration_s=2") == 1
+    assert "the nodes get the timer 'extra' of replica 0 at 1 s" in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.validate
@@ -178,8 +178,7 @@ def test_ctrl_c_during_the_comparison_is_no_pass(monkeypatch, capsys):
     assert run_variant("IdleTimer", "duration_s=30") == 130
     result = Result.read("out")
     assert result.engine.virtual_s == 30
-    assert UNFINISHED in result.warnings
-    assert "unfinished" in capsys.readouterr().err
+    assert not result.ok
 
 
 @pytest.mark.validate

@@ -1,5 +1,6 @@
 """The MQTT link for callers without an event loop, with each installed broker."""
 
+import asyncio
 import math
 from contextlib import closing
 from dataclasses import replace
@@ -7,10 +8,11 @@ from dataclasses import replace
 import pytest
 
 from quorbit.launch.access import open_broker
-from quorbit.launch.brokers import BROKERS
+from quorbit.launch.brokers import BROKERS, Amqtt
 from quorbit.launch.cleanup import CleanupProcess
-from quorbit.network.mqtt.connection import BrokerError
+from quorbit.network.mqtt.connection import BrokerError, MqttLink
 from quorbit.network.mqtt.mailbox import Mailbox
+from quorbit.network.mqtt.probe import passes
 from quorbit.node.process import topics
 
 
@@ -36,3 +38,18 @@ def test_large_messages_arrive_in_order_and_a_wrong_password_is_named(broker, tm
         with closing(stranger), pytest.raises(BrokerError, match=r"refused the connection: .*check the user"):
             wait_until(stranger, lambda: False)
     assert received == sent
+
+
+@pytest.mark.validate
+async def test_a_probe_ignores_what_else_amqtt_delivers(tmp_path):
+    with CleanupProcess.start(tmp_path / "broker") as cleanup:
+        address = open_broker(Amqtt(), "run", [], cleanup).launcher
+        retained = asyncio.Event()
+        other = MqttLink(address, lambda *_: retained.set())
+        await other.subscribe(topics.node_config("run", 0))
+        other.publish(topics.node_config("run", 0), b"small", retain=True)
+        running = asyncio.create_task(other.run())
+        await retained.wait()
+        assert [await passes(address, topics.probe_at_launcher("run"), 9000) for _ in range(20)] == [True] * 20
+        running.cancel()
+        await asyncio.wait([running])

@@ -29,7 +29,6 @@ _ANY_TIME: Final = (
     "comparing with `is`, changing a message after sending it, variables that replicas share, iterating over a set, "
     "or random numbers and times that are not the seat's"
 )
-_ONLY_ONCE: Final = "in the first attempt on nodes, which is not the stored one: "
 
 
 class Action(NamedTuple):
@@ -117,6 +116,8 @@ class Comparison(Observer):
 
     def __init__(self, log: ActionLog) -> None:
         self.difference: str | None = None
+        self.is_of_first_attempt = False
+        """True unless the latest attempt's actions show the `difference`."""
         self._log = log
         self._equal = 0
         self._restarts: list[tuple[int, int]] = []
@@ -161,18 +162,19 @@ class Comparison(Observer):
         if difference is not None or self.difference is None:
             self._equal, self.difference = equal, difference
         else:
-            self.difference = _ONLY_ONCE + self.difference
+            self.is_of_first_attempt = True
         return complete
 
-    def add_earlier(self, difference: str) -> None:
-        """Fail the check for what ended the first attempt, and did not happen in the second."""
+    def add_misprediction(self, sentence: str) -> None:
+        """Fail the check for a difference that no action shows, such as another timer, or the death of a node."""
         if self.difference is None:
-            self._equal, self.difference = 0, _ONLY_ONCE + difference
+            self._equal, self.difference, self.is_of_first_attempt = 0, sentence, True
 
     def verdict(self, *, complete: bool) -> Verdict:
         if self.difference is not None:
             detail = f"the runs differ after {self._equal:,} events" if self._equal else "the runs differ"
-            return Verdict(NAME, "model", False, detail, (self.difference,))
+            when = "in the first attempt on nodes, " if self.is_of_first_attempt else ""
+            return Verdict(NAME, "model", False, detail, (when + self.difference,))
         if not complete:
             return not_applicable(NAME, "model", "the run was stopped before the comparison ended")
         if not self._equal:

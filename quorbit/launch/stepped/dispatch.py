@@ -24,11 +24,6 @@ _BATCH_BYTES: Final = 1_000_000
 class MispredictedError(Exception):
     """The nodes may have handled orders that the engine never gave, so they are of no more use."""
 
-    def __init__(self, sentence: str, number: int | None = None, predicted: bytes | None = None) -> None:
-        """`predicted` is what virtual time has as the order with that `number`. A node's death has neither."""
-        super().__init__(sentence)
-        self.number, self.predicted = number, predicted
-
 
 @dataclass
 class _Pipeline:
@@ -64,18 +59,10 @@ class _Pipeline:
 
 
 class Dispatcher:
-    """Gets the replies to the orders of the engine that has this `clock`.
+    """Gets the replies to the orders of the engine that has this `clock`. Without `virtual`, orders travel singly."""
 
-    `guide` predicts them. If it is the error of an earlier attempt, orders travel singly.
-    """
-
-    def __init__(self, pool: NodePool, clock: VirtualClock, guide: VirtualRun | MispredictedError) -> None:
-        self._pool, self._clock = pool, clock
-        self._virtual = guide if isinstance(guide, VirtualRun) else None
-        self._earlier = guide if isinstance(guide, MispredictedError) else None
-        self.differs_again = False
-        """True if the order at which the earlier attempt left the prediction has left it this time too."""
-        self._orders = 0
+    def __init__(self, pool: NodePool, clock: VirtualClock, virtual: VirtualRun | None) -> None:
+        self._pool, self._clock, self._virtual = pool, clock, virtual
         self._pipelines = {node.replicas[0]: _Pipeline(node) for node in pool.nodes}
         self._predicted: deque[bytes] = deque()
         self._predicted_bytes = 0
@@ -87,19 +74,16 @@ class Dispatcher:
             pipeline.unsent.append(order)
         else:
             self._confirm(order.order)
-        if self._earlier is not None and self._earlier.number == self._orders:
-            self.differs_again = order.order != self._earlier.predicted
-        self._orders += 1
         while isinstance(reply := self._next_reply(pipeline, timeout_s), Question):
             pipeline.node.send(answer(reply))
         if order.is_last:
             pipeline.ends = pipeline.wants_orders = False
         return reply
 
-    def stop_predicting(self) -> bool:
-        """Return False if predicted orders remain, which the nodes may have handled."""
-        self._virtual = self._earlier = None
-        return not self._predicted
+    def stop_predicting(self) -> None:
+        """Raise `MispredictedError` if virtual time has further orders."""
+        self._confirm(None)
+        self._virtual = None
 
     def poll(self) -> None:
         """Keep the nodes busy while the engine has replies to work with."""
@@ -107,16 +91,14 @@ class Dispatcher:
         self._pool.poll()
         self._update()
 
-    def _confirm(self, order: bytes) -> None:
+    def _confirm(self, order: bytes | None) -> None:
         while not self._predicted and self._may_predict():
             self._predict()
         predicted = self._predicted.popleft() if self._predicted else None
         if predicted != order:
-            expected = "no further event" if predicted is None else describe(predicted)
-            raise MispredictedError(
-                f"the nodes get {describe(order)}, but virtual time has {expected}", self._orders, predicted
-            )
-        self._predicted_bytes -= len(order)
+            found, expected = ("no further event" if each is None else describe(each) for each in (order, predicted))
+            raise MispredictedError(f"the nodes get {found}, but virtual time has {expected}")
+        self._predicted_bytes -= len(order or b"")
 
     def _may_predict(self) -> bool:
         virtual = self._virtual

@@ -12,8 +12,6 @@ from quorbit.consensus.effects import Effect
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Recovered, StateMachine
 from quorbit.consensus.types import ReplicaId
-from quorbit.network.clock import TimeStandsStillError
-from quorbit.node.contract import ProtocolError
 from quorbit.node.host import Host
 from quorbit.node.stepped.orders import Fire, Order, Receive, Start, Step, encode
 from quorbit.node.watchdog import watched
@@ -43,7 +41,8 @@ class VirtualRun:
     ) -> None:
         self.machine = machine
         self.running = True
-        self.error: ProtocolError | TimeStandsStillError | None = None
+        self.error: Exception | None = None
+        """What has ended the run. It waits, because the engine should meet it at the same event."""
         self.writes = Counter[int]()
         """The value of `Order.writes` in each node's next order."""
         self._limits = patience_s, last_resort
@@ -61,7 +60,7 @@ class VirtualRun:
                 self.running = machine.clock.run(machine.setup.config.duration_ns, events)
                 for host in () if self.running else machine.hosts:
                     host.close()
-        except (ProtocolError, TimeStandsStillError) as error:
+        except Exception as error:
             self.running, self.error = False, error
         return self._new
 

@@ -14,7 +14,7 @@ import msgspec
 from quorbit.launch.access import check_permissions, open_broker
 from quorbit.launch.brokers import Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
-from quorbit.launch.launcher import READY_TIMEOUT_S, READY_TIMEOUT_S_PER_NODE
+from quorbit.launch.launcher import CONNECT_TIMEOUT_S, READY_TIMEOUT_S, READY_TIMEOUT_S_PER_NODE
 from quorbit.launch.launcher_channel import RECONNECT_TIMEOUT_S
 from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
 from quorbit.launch.supervisor import MISTAKE, NodeFailedError
@@ -116,6 +116,7 @@ class NodePool:
         self._run = run = run_name(self._key.public)
         self._config = config
         self._stopping = stopping
+        self._checked_outages = 0
         self._access = access = open_broker(broker, run, [group[:1] for group in groups], cleanup, listen)
         self.broker_name = access.name
         self.refused = Counter[str]()
@@ -132,7 +133,8 @@ class NodePool:
         self._mailbox = Mailbox(access.launcher, list(self._by_topic), self._accept, RECONNECT_TIMEOUT_S)
 
     def start(self) -> None:
-        self._mailbox.run(check_permissions(self._access, self._run, RECONNECT_TIMEOUT_S))
+        is_external = self._access.launcher in self._access.nodes  # ours may be slow to start on a busy machine
+        self._check_permissions(CONNECT_TIMEOUT_S if is_external else RECONNECT_TIMEOUT_S)
         self._config = msgspec.structs.replace(self._config, piece_bytes=self._find_piece_bytes())
         for node in self.nodes:
             node.start()
@@ -155,6 +157,10 @@ class NodePool:
         """Wait until `done()`, which needs a message of `node`."""
         self._await_greeting(node)
         self._wait(node, done, timeout_s)
+
+    def _check_permissions(self, patience_s: float) -> None:
+        self._checked_outages = len(self._mailbox.link.outages)
+        self._mailbox.run(check_permissions(self._access, self._run, patience_s))
 
     def _find_piece_bytes(self) -> int:
         piece_bytes = PIECE_BYTES
@@ -184,11 +190,15 @@ class NodePool:
                 deadline_s = None  # an outage is not the node's fault, and the link has a timeout of its own
                 continue
             if node.session is not None and ticks % round(REPEAT_S / TICK_S) == 0:
+                if len(self._mailbox.link.outages) > self._checked_outages:  # it may be back with other settings
+                    self._check_permissions(RECONNECT_TIMEOUT_S)
                 node.session.repeat()
             if deadline_s is None:
                 deadline_s = node.unqueued_time_s() + timeout_s
             if ticks * TICK_S > timeout_s and node.unqueued_time_s() > deadline_s:
-                raise self._blame_silence(node, timeout_s)
+                error = self._blame_silence(node, timeout_s)
+                if not self._mailbox.wait(done, REPEAT_S):  # the broker may just have woken up
+                    raise error
 
     def _blame_silence(self, node: NodeHandle, timeout_s: float) -> BrokerError | NodeFailedError:
         if not self._passes(self._config.piece_bytes + _FRAME_BYTES):

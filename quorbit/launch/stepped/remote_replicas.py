@@ -54,7 +54,7 @@ class RemoteReplicas:
         self.abandoned = False
         """True once an order has got no reply. None is sent after that."""
         self.failure: str | None = None
-        self.misprediction: MispredictedError | None = None
+        self.misprediction: str | None = None
         self._machine, self._pool, self._dispatcher = machine, pool, dispatcher
         self._timeout_s = SILENT_TIMEOUTS * patience_s
         setup = machine.setup
@@ -88,8 +88,11 @@ class RemoteReplicas:
 
     def finish(self) -> None:
         """Have the nodes store their last writes, which can still fail, once the run has reached its end."""
-        if not self._dispatcher.stop_predicting():
-            return  # every reply counts, and the comparison finds what virtual time has done beyond them
+        try:
+            self._dispatcher.stop_predicting()
+        except MispredictedError as error:
+            self.misprediction = str(error)  # too late to do harm: every reply counts
+            return
         for node in self._pool.nodes:
             if node.child is not None:
                 self._order(node, None)
@@ -104,7 +107,7 @@ class RemoteReplicas:
         except (BrokerError, NodeFailedError, InterruptedError, MispredictedError) as error:
             self.abandoned = True
             self.failure = str(error) if isinstance(error, BrokerError | NodeFailedError) else None
-            self.misprediction = error if isinstance(error, MispredictedError) else None
+            self.misprediction = str(error) if isinstance(error, MispredictedError) else None
             self._machine.clock.stop()
             return None
         if isinstance(reply, Failed):

@@ -57,8 +57,9 @@ SHARED_ISL_RATE: Final = Needs(
     lambda _, used: any(shell.isl_rate_gbps is None for shell in used.scenario.shell),
     "while every shell has its own; set shell.isl_rate_gbps",
 )
-WITHOUT_NODES: Final = "in virtual time, which studies always use; for node processes, use quorbit run … --bus mqtt"
-NODES: Final = Needs(lambda _, used: not used.scenario._without_nodes, WITHOUT_NODES)
+NODES: Final = Needs(
+    lambda _, used: not used.scenario._without_nodes, "in virtual time; node processes need quorbit run … --bus mqtt"
+)
 REAL_TIME: Final = Needs(
     lambda mqtt, used: mqtt.clock != "stepped" or bool(used.scenario.program),
     "with the stepped clock, under which no message is late",
