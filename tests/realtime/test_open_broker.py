@@ -73,6 +73,6 @@ def test_a_foreign_retained_message_keeps_no_run_from_starting(open_port: int) -
     threading.Thread(target=lambda: asyncio.run(vandalise(ready)), daemon=True).start()
     assert ready.wait(60)
     result = run_on_nodes(LABORATORY, broker=BrokerAddress.parse(f"mqtt://{LOOPBACK}:{open_port}"))
-    assert len(replaced) == 2
+    assert {topic.rpartition("/")[2] for topic in replaced} == {"0", "1", "probe"}
     assert result.ok, result.safety.violations
     assert result.to_dict()["engine"]["frames_refused"]
