@@ -91,7 +91,7 @@ def test_a_signed_set_is_named(capsys):
     [
         ("node SIGKILL", 1, "node 0 was killed by signal 9"),
         ("node SIGSTOP", 1, "node 0 has not answered for 12 s"),
-        ("broker SIGSTOP", 1, "the broker .* has not answered"),
+        ("broker SIGSTOP", 1, "the broker .* has not answered for 5 s"),
         ("engine SIGINT", 130, UNFINISHED),
         ("raise", 2, r"replica 2, on_message\(.* raised KeyError: 'lost' \(.*hidden_mistakes.py:\d+"),
         ("sleep", 2, r"replica 2, on_message\(.* has not returned within 2 s"),
@@ -101,14 +101,16 @@ def test_a_signed_set_is_named(capsys):
 def test_an_accident_ends_the_run_and_leaves_nothing_running(accident, code, message, capsys, monkeypatch):
     monkeypatch.setenv("ACCIDENT", accident)
     monkeypatch.setenv("QUORBIT_PATIENCE_S", "2")
+    if "SIGSTOP" in accident or "SIGINT" in accident:  # these strike at once, so the nodes must not be far ahead
+        monkeypatch.setattr("quorbit.launch.stepped.dispatch._LEAD_EVENTS", 1)
+        monkeypatch.setattr("quorbit.launch.stepped.prediction._SLICE_EVENTS", 1)
     assert run_variant("Accident") == code
     assert re.search(message, capsys.readouterr().err)
     assert living(int(Path("group").read_text())) == []
     if code != 2:
         result = Result.read("out")
         assert result.partial
-        # Only a death is traced to its order. Otherwise the nodes may have been ahead of the engine.
-        assert len(result.blocks) >= 3 or accident != "node SIGKILL"
+        assert len(result.blocks) >= 3
         assert result.engine.peak_rss_mb > 0
         assert [check.applies for check in result.safety.checks if check.name == NAME] == [False]
 
