@@ -68,7 +68,10 @@ class Dispatcher:
         self._predicted_bytes = 0
 
     def reply_to(self, order: NodeOrder, answer: Callable[[Question], bytes], timeout_s: float) -> Reply:
-        """Raises `MispredictedError`, and the errors of `NodePool`. Only the engine can `answer` a question."""
+        """Wait for the node's reply, and `answer` its questions meanwhile.
+
+        Raises `MispredictedError`, and the errors of `NodePool`.
+        """
         pipeline = self._pipelines[order.node]
         if self._virtual is None:
             pipeline.unsent.append(order)
