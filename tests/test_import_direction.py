@@ -19,7 +19,7 @@ MAY_KNOW = {
     "quorbit": ("quorbit",),
 }
 """The four folders at the top level, and the packages of ours that their modules may import."""
-SIDE_BY_SIDE = ("checks", "bounds", "analysis")
+SIDE_BY_SIDE = ("checks", "diagnosis", "bounds", "analysis")
 """Packages of one height, which do not import each other."""
 DOWNWARDS = (
     "cli",

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from benchmarks import studies, study_stamps
-from quorbit.checks.caveats import RunCaveat
+from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.study.row import append_rows, run_jobs
 
 pytestmark = pytest.mark.validate

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
 
-from quorbit.checks.stop_causes import Cause, Stop
 from quorbit.consensus.replica import Checkpoints
+from quorbit.diagnosis.stop_causes import Cause, Stop
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.reversals import revenue
 from quorbit.measure.running_chain import measure_running_chain, warm_up_s_of

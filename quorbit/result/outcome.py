@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import numpy as np
 
-from quorbit.checks.stop_causes import Stop
+from quorbit.diagnosis.stop_causes import Stop
 from quorbit.measure.metrics import is_stale
 from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
 from quorbit.measure.stale_shares import BlockCounts, find_losers
@@ -16,7 +16,7 @@ from quorbit.scenario.quantities import in_short
 if TYPE_CHECKING:
     from pyarrow import Table
 
-    from quorbit.checks.splits import Split
+    from quorbit.diagnosis.splits import Split
     from quorbit.measure.head_results import MainChain
     from quorbit.network.arrays import BoolArray
 

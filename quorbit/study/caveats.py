@@ -13,7 +13,7 @@ from itertools import chain
 from statistics import mean, median
 from typing import Final
 
-from quorbit.checks.caveats import CLUSTERED, RunCaveat
+from quorbit.diagnosis.caveats import CLUSTERED, RunCaveat
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from quorbit.checks.caveats import RunCaveat
-from quorbit.checks.cross_check import NOTABLE_RATIO, CrossCheck, Rerun, ScaledTime
 from quorbit.consensus.float_sums import sum_in_order
+from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.diagnosis.cross_check import NOTABLE_RATIO, CrossCheck, Rerun, ScaledTime
 from quorbit.escaping import command_line
 from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.study.comparison import Comparison

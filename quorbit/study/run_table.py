@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 import pyarrow as pa
 
-from quorbit.checks.caveats import RunCaveat
+from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.scenario.overrides import parse_value
 from quorbit.study.design import VARIANT, Design
 from quorbit.study.metric import is_metric

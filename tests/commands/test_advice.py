@@ -45,15 +45,15 @@ ADVISING = {
 ELSEWHERE = {
     *(
         "scenario/merge/protocol_swap.py",
-        "checks/stall_warnings.py",
+        "diagnosis/stall_warnings.py",
         "study/worlds/network_variants.py",
         "world/bookings.py",
     ),  # below
-    *("checks/cross_check.py", "study/cross_checks.py"),  # test_cross_check.py follows their advice
+    *("diagnosis/cross_check.py", "study/cross_checks.py"),  # test_cross_check.py follows their advice
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     "study/worlds/orbit_study.py",  # test_orbit_study.py follows its advice
     "scenario/checks/committee.py",  # test_merge.py follows its advice
-    "checks/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
+    "diagnosis/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
     "study/caveats.py",  # it repeats that advice
     "scenario/load.py",  # test_layers.py follows its advice
     "report/chain_sentences.py",  # test_advice_and_blame.py follows its advice

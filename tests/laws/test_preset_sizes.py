@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from quorbit import simulate
-from quorbit.checks.scaled_peers import preset_scales
+from quorbit.diagnosis.scaled_peers import preset_scales
 from quorbit.example_menu import chain_names
 from quorbit.report.figures.block_times import block_times
 from tests.cases import SEED, sample

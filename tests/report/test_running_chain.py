@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit import load_scenario, run_study, simulate
-from quorbit.checks.stop_causes import lost_quorum_warning
 from quorbit.consensus.protocols.pbft import Pbft
+from quorbit.diagnosis.stop_causes import lost_quorum_warning
 from quorbit.example_menu import chain_names
 from quorbit.measure.running_chain import measure_running_chain
 from quorbit.measure.statistics import proportion

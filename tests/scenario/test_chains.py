@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.checks.caveats import unscaled_peers
+from quorbit.diagnosis.caveats import unscaled_peers
 from quorbit.example_menu import Example, chain_names, published_names
 from quorbit.scenario import ScenarioError
 from quorbit.study.published import Experiment

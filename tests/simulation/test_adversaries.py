@@ -10,10 +10,10 @@ import numpy as np
 import pytest
 
 from quorbit.checks.observers import setup_warnings
-from quorbit.checks.stop_causes import lost_quorum_warning
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.mining import PrivateAttack
 from quorbit.consensus.protocols.pbft import Pbft, ViewChange
+from quorbit.diagnosis.stop_causes import lost_quorum_warning
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Effect
 from quorbit.result.model import Result

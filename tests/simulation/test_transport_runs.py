@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
-from quorbit.checks.caveats import NO_TRANSPORT
+from quorbit.diagnosis.caveats import NO_TRANSPORT
 from quorbit.network.delay_map import MatrixDelays, Outage
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.channel_stack import ChannelConfig, channels

@@ -3,7 +3,7 @@
 import pytest
 
 from quorbit import load_study, run_study
-from quorbit.checks.caveats import NO_TRANSPORT, RunCaveat
+from quorbit.diagnosis.caveats import NO_TRANSPORT, RunCaveat
 from quorbit.study.analysis import analyse
 from quorbit.study.row import Row
 from quorbit.study.variants import design_of, variants_of

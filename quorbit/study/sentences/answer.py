@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from quorbit.checks.caveats import CLUSTERED
+from quorbit.diagnosis.caveats import CLUSTERED
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.study.caveats import REVERSED, advise_duration, format_times
 from quorbit.study.comparison import Comparison

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from quorbit.checks.stop_causes import Cause, partitions_at
+from quorbit.diagnosis.stop_causes import Cause, partitions_at
 from quorbit.measure.block_ledger import NOT_YET
 
 if TYPE_CHECKING:

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.checks.gossip_splits import find_gossip_split
-from quorbit.checks.scaled_peers import FEWEST_PEERS, find_unscaled_preset
 from quorbit.consensus.float_sums import sum_in_order
+from quorbit.diagnosis.gossip_splits import find_gossip_split
+from quorbit.diagnosis.scaled_peers import FEWEST_PEERS, find_unscaled_preset
 from quorbit.measure.block_ledger import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart

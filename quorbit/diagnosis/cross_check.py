@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Final
 
-from quorbit.checks.caveats import QUEUED_COPIES, RunCaveat
+from quorbit.diagnosis.caveats import QUEUED_COPIES, RunCaveat
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
 from quorbit.time_units import format_duration

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from quorbit.checks.caveats import RunCaveat
-from quorbit.checks.client_warnings import backlog_cause, client_warnings
-from quorbit.checks.resend_warning import resend_warning
 from quorbit.consensus.effects import Reason
 from quorbit.consensus.membership import epoch_of, timestamp_ns
 from quorbit.consensus.replica import Checkpoints
+from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.diagnosis.client_warnings import backlog_cause, client_warnings
+from quorbit.diagnosis.resend_warning import resend_warning
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.statistics import MS, reached_at
 from quorbit.measure.throughput import workload_warnings

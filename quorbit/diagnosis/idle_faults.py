@@ -1,0 +1,37 @@
+"""Warns of faults that began, but changed nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.world.fault_effects import FaultEffect
+from quorbit.world.run_settings import Setup
+
+
+def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect]) -> Iterator[str]:
+    """Yield a warning for each fault that began but had no effect on the run."""
+    rerouted = {each.targets for each in setup.scenario.fault if each.avoid_after_s is not None}
+    for fault in begun:
+        from quorbit.node.external.protocol import why_inapplicable
+
+        if fault.of_dish:
+            continue
+        if fault.struck_ns == ():
+            yield f"fault {fault.name} changed nothing: it affected no target"
+        elif not fault.count and FAULTS[fault.kind].harms == "relays":
+            # The outage that follows `avoid_after_s` may have changed the run.
+            what = "dropped no message" if fault.target in rerouted else "changed nothing"
+            which = "messages" if fault.rate in (None, 1) else f"a share of {fault.rate:g} of the messages"
+            yield f"fault {fault.name} {what}: it drops only {which} whose route passes through it"
+        elif not fault.count and fault.rate not in (None, 1):
+            undrawn = f"no message was drawn at its rate of {fault.rate:g}; raise the rate, or run for longer"
+            yield f"fault {fault.name} changed nothing: {undrawn}"
+        elif not fault.count and FAULTS[fault.kind].harms == "messages":
+            yield f"fault {fault.name} changed nothing: it met no message while it was active"
+        elif not fault.count and fault.behaviour and (why := why_inapplicable(fault.behaviour, setup.protocol)):
+            yield f"fault {fault.name} is not applicable and changed nothing: {why}"
+        elif not fault.count and FAULTS[fault.kind].stops_nodes and not fault.mistake:
+            yield f"fault {fault.name} changed nothing: its target was down because of another fault"
+        elif not fault.count and not fault.mistake:
+            yield f"fault {fault.name} changed nothing: there were no {fault.unit} while it was active"
