@@ -110,14 +110,10 @@ def adjacency(peers: Peers) -> BoolArray:
 
 
 def components(linked: BoolArray) -> IntArray:
-    """Label each host with the lowest host of its connected component."""
-    labels = np.full(len(linked), -1, np.int64)
-    for first in range(len(linked)):
-        reached = [first] if labels[first] < 0 else []
-        while reached:
-            labels[reached] = first
-            reached = _listed(linked[reached].any(axis=0) & (labels < 0))
-    return labels
+    """Label each host with the number of its connected component."""
+    from scipy.sparse.csgraph import connected_components  # slow to import, and most runs do not need it
+
+    return np.asarray(connected_components(linked, directed=False)[1], dtype=np.int64)
 
 
 def _listed(mask: BoolArray) -> list[int]:

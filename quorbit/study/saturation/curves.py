@@ -20,7 +20,7 @@ from quorbit.study.comparison import Comparison
 from quorbit.study.design import Design, Factor, Level, join_words
 from quorbit.study.findings import Capacity, Caveat, Findings, Measure
 from quorbit.study.row import Job, Row
-from quorbit.study.saturation.knee import THROUGHPUT, Knee, offered_rate, search_knee, with_load
+from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_load
 from quorbit.study.sentences.answer import MOST_SENTENCES
 from quorbit.study.sweep import Sweep
 
@@ -61,15 +61,6 @@ def check_saturable(scenarios: Sequence[Scenario], design: Design, x: str) -> No
         if workload.block_max_bytes < workload.transaction_bytes:
             text = f"must be at least transaction_bytes = {workload.transaction_bytes} for --saturate"
             raise scenario.error([Mistake(("workload", "block_max_bytes"), text, workload.block_max_bytes)])
-
-
-def describe_trials(jobs: Sequence[Job], rows: Sequence[Row]) -> list[str]:
-    """Say for each of the search's finished runs which load it tried and what it committed: "1,200 → 1,180"."""
-    loads = {job.key: offered_rate(job.scenario) for job in jobs if job.scenario.workload.block_bytes is None}
-    return [
-        f"{f'{loads[row.key]:,.0f}' if row.key in loads else 'full blocks'} → {row.numbers.get(THROUGHPUT, 0.0):,.0f}"
-        for row in rows
-    ]
 
 
 def cross_with_loads(sweep: Sweep, old: Design, knees: Mapping[str, Knee]) -> tuple[Sweep, Design]:
