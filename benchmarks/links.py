@@ -130,6 +130,6 @@ def _crossings_per_s(plan: OrbitDelays) -> float:
     taken_s = time.process_time() - began_s
     gc.enable()
     links = fabric.wiring.links
-    assert fabric.account.delivered == _MESSAGES
+    assert fabric.counters.delivered == _MESSAGES
     assert sum(link.waited_ns for link in links) > 0
     return sum(link.messages for link in links) / taken_s

@@ -67,9 +67,9 @@ class VirtualBus:
     """
 
     def __init__(
-        self, transport: Forwarding, receivers: Sequence[Receiver], dissemination: Dissemination | None = None
+        self, forwarding: Forwarding, receivers: Sequence[Receiver], dissemination: Dissemination | None = None
     ) -> None:
-        self._transport = transport
+        self._forwarding = forwarding
         self._receivers = list(receivers)
         self._dissemination = dissemination
         self.directions = Directions(len(self._receivers))
@@ -79,16 +79,16 @@ class VirtualBus:
         if not len(targets):
             return targets
         if self._dissemination is None:
-            return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
+            return self._forwarding.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
         return self._dissemination.spread(source, targets, size_bytes, parcel, now_ns)
 
     def multicast(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Send a copy of the message `parcel` to each of `targets`, which must not include `source`."""
-        return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
+        return self._forwarding.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
 
     def send(self, source: int, target: int, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Send `parcel`, and return its arrival time in an array. Raises ValueError if `target` is `source`."""
         if target == source:
             raise ValueError(f"member {source} sent a message to itself over the bus")
-        due_ns = self._transport.carry_one(source, target, size_bytes, parcel, self._receivers, now_ns)
+        due_ns = self._forwarding.carry_one(source, target, size_bytes, parcel, self._receivers, now_ns)
         return np.array((due_ns,), np.int64)

@@ -243,7 +243,7 @@ class Delays:
 
 
 @dataclass
-class FabricAccount:
+class FabricCounters:
     """Counters of the message copies sent over links: each is delivered, dropped with a reason, or in flight."""
 
     entered: int = 0

@@ -35,7 +35,7 @@ from quorbit.network.arrays import NOWHERE, UNREACHABLE, IntArray
 from quorbit.network.clock import Action, Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Drop
 from quorbit.network.delivery.in_flight import (
-    FabricAccount,
+    FabricCounters,
     Link,
     MessageInFlight,
     Packets,
@@ -74,7 +74,7 @@ class Fabric:
         # After `until_ns`, the links stop changing.
         self._lost = lost
         self.blackholes = blackholes
-        self.account = FabricAccount()
+        self.counters = FabricCounters()
         self.wiring = LinkTable(plan, buffer_bytes)
         self._meter = meter
         self._clock = clock
@@ -123,7 +123,7 @@ class Fabric:
         times_ns: list[int] = np.unique(enters_ns).tolist()
         for enter_ns in times_ns:
             if enter_ns < 0:
-                self.account.refuse(Drop(enter_ns).name.lower(), int((enters_ns == enter_ns).sum()))
+                self.counters.refuse(Drop(enter_ns).name.lower(), int((enters_ns == enter_ns).sum()))
         return [(enter_ns, targets[enters_ns == enter_ns]) for enter_ns in times_ns if enter_ns >= 0]
 
     def when(self, at_ns: int, action: Action[Cargo], parcel: Cargo) -> None:
@@ -138,7 +138,7 @@ class Fabric:
         self, source: int, target: int, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> None:
         """Route a message between two endpoints. On arrival, call `actions[target]` with `parcel` and the time."""
-        self.account.entered += 1
+        self.counters.entered += 1
         node = self.wiring.senders[source]
         flight = MessageInFlight(
             parcel, size_bytes, actions, now_ns, target=self.wiring.receivers[target], member=target
@@ -156,12 +156,12 @@ class Fabric:
         branches, alone = self.wiring.tree(node, targets)
         for target in alone:
             self.send(source, target, size_bytes, parcel, actions, now_ns)
-        self.account.entered += len(targets) - len(alone)
+        self.counters.entered += len(targets) - len(alone)
         self._branch(MessageInFlight(parcel, size_bytes, actions, now_ns, branches=branches), node, now_ns)
 
     def hop(self, link: Link, size_bytes: int, parcel: Cargo, action: Action[Cargo], now_ns: int) -> None:
         """Send an entire message over one link. On arrival, call `action` with `parcel` and the time."""
-        self.account.entered += 1
+        self.counters.entered += 1
         # The copy has no receiver. `NOWHERE` is -1, so `actions[member]` finds the only action.
         self._cross(
             MessageInFlight(parcel, size_bytes, (action,), now_ns, target=link.head, member=NOWHERE), link, now_ns
@@ -327,7 +327,7 @@ class Fabric:
             self._meter.came[flight.member] += flight.size
         if flight.message is not None and not flight.message.completed_by(flight.member):
             return
-        self.account.deliver(flight, flight.hops * self.processing_ns_per_hop, now_ns)
+        self.counters.deliver(flight, flight.hops * self.processing_ns_per_hop, now_ns)
         self._clock.delivered += 1
         flight.actions[flight.member](flight.parcel, now_ns)
 
@@ -339,7 +339,7 @@ class Fabric:
             members = [member for member in members if member not in message.lost]
             message.lost.update(members)
         name = reason.name.lower()
-        self.account.drops[name] += len(members)
+        self.counters.drops[name] += len(members)
         for _ in members:
             self._lost(flight.parcel, name, self._clock.now_ns)
 
@@ -380,7 +380,7 @@ class Fabric:
         if not self._reroutes or members == (NOWHERE,):
             self._drop(flight, Drop.LINK_LOST, members)
             return
-        self.account.rerouted += len(members)
+        self.counters.rerouted += len(members)
         for member in members:
             copy = flight.copy()
             copy.branches, copy.member, copy.target = None, member, self.wiring.receivers[member]

@@ -43,17 +43,17 @@ class CompactRules:
 
 
 class Compact(Forwarding):
-    """A transport wrapper that sends references for a block's transactions. Receivers request what they lack."""
+    """A wrapper of a forwarding that sends references for a block's transactions. Receivers request what they lack."""
 
     def __init__(
         self,
-        transport: Forwarding,
+        forwarding: Forwarding,
         sizes: Sizes,
         rules: Sequence[CompactRules | None],
         rng: random.Random,
         up: Callable[[int], bool] = lambda member: True,
     ) -> None:
-        """Wrap `transport` so that blocks are sent in compact form, with references in place of their transactions.
+        """Wrap `forwarding` so that blocks are sent in compact form, with references in place of their transactions.
 
         - `sizes`: a function that gives a message's compact size and the number of bytes omitted
         - `rules`: each replica's settings, or None for a replica that uses only full blocks
@@ -64,7 +64,7 @@ class Compact(Forwarding):
         # A replica that is down neither requests nor supplies missing transactions. Requests are not retried, because
         # protocols fetch missing blocks themselves.
         self._up = up
-        self._transport = transport
+        self._forwarding = forwarding
         self.sizes = sizes
         self.rules = rules
         self._message_rng = MessageRng(rng.getrandbits(64))
@@ -88,7 +88,7 @@ class Compact(Forwarding):
     ) -> list[int]:
         """Do what `carry` does for a few targets, and return a list."""
         if self.rules[source] is None or not self.sizes(parcel, size_bytes)[1]:
-            return self._transport.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
+            return self._forwarding.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
         return [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets]
 
     def carry_one(
@@ -97,10 +97,10 @@ class Compact(Forwarding):
         """Do what `carry` does for one target. A block is compact only if both ends support that."""
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
         if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
-            return self._transport.carry_one(source, target, size_bytes, parcel, actions, now_ns)
+            return self._forwarding.carry_one(source, target, size_bytes, parcel, actions, now_ns)
         self.spared_bytes += left_out_bytes
         compact = source, left_out_bytes, parcel, actions
-        due_ns = self._transport.carry_one(source, target, compact_bytes, compact, self._take_header, now_ns)
+        due_ns = self._forwarding.carry_one(source, target, compact_bytes, compact, self._take_header, now_ns)
         return UNDER_WAY if due_ns >= 0 else due_ns
 
     def _on_header(self, me: int, compact: CompactMessage[Cargo], now_ns: int) -> None:
@@ -111,7 +111,7 @@ class Compact(Forwarding):
             actions[me](parcel, now_ns)
         else:
             question = me, compact
-            self._transport.carry_one(me, source, rules.request_bytes, question, self._take_request, now_ns)
+            self._forwarding.carry_one(me, source, rules.request_bytes, question, self._take_request, now_ns)
 
     def _on_request(self, me: int, question: tuple[int, CompactMessage[Cargo]], now_ns: int) -> None:
         asker, (_, left_out_bytes, parcel, actions) = question
@@ -121,7 +121,7 @@ class Compact(Forwarding):
         assert rules is not None, "only who has rules lacks anything"
         uniform = self._message_rng.draw(asker, me, left_out_bytes, now_ns)
         size_bytes = round(left_out_bytes * rules.missing[int(uniform * len(rules.missing))])
-        self._transport.carry_one(me, asker, size_bytes, parcel, actions, now_ns)
+        self._forwarding.carry_one(me, asker, size_bytes, parcel, actions, now_ns)
 
     # Vectorised versions for batched mining
 

@@ -43,16 +43,16 @@ class Medium:
     """The network components that a `Dissemination` uses in one run: clock, forwarding, links and receivers."""
 
     clock: Clock
-    transport: Forwarding
+    forwarding: Forwarding
     """Delivers point-to-point messages between replicas."""
     receivers: Sequence[Receiver]
     """Each replica's callback for incoming messages."""
     compact: Forwarding | None = None
-    """Replaces `transport` for message bodies if compact blocks are enabled."""
+    """Replaces `forwarding` for message bodies if compact blocks are enabled."""
     links: tuple[Fabric, Channel] | None = None
     """The queued links, and the channel that decides which copies enter them; None outside the `links` model."""
     meter: Meter | None = None
-    """Counts the bytes of replicas' messages that bypass `transport`."""
+    """Counts the bytes of replicas' messages that bypass `forwarding`."""
     validation_ns: int = 0
     """Time from the arrival of a message's last byte until its receiver delivers and relays it."""
     up: Callable[[int], bool] = lambda member: True
@@ -62,8 +62,8 @@ class Medium:
 
     @property
     def bodies(self) -> Forwarding:
-        """The transport for the full content of broadcasts, compact if enabled. Announcements do not use it."""
-        return self.transport if self.compact is None else self.compact
+        """The forwarding for the full content of broadcasts, compact if enabled. Announcements do not use it."""
+        return self.forwarding if self.compact is None else self.compact
 
 
 class Dissemination(ABC):
@@ -90,7 +90,7 @@ class Dissemination(ABC):
 
     @abstractmethod
     def __init__(self, medium: Medium, *rules_and_rng: object) -> None:
-        """Set up the broadcast method on `medium`, which holds the run's clock, transport and receivers.
+        """Set up the broadcast method on `medium`, which holds the run's clock, forwarding and receivers.
 
         A method that has settings takes two more arguments: those settings and a random generator.
         """
@@ -124,12 +124,12 @@ class Unicast(Dissemination):
     compacts = True
 
     def __init__(self, medium: Medium) -> None:
-        self._transport = medium.bodies
+        self._forwarding = medium.bodies
         self._receivers = medium.receivers
 
     def spread(self, source: int, targets: IntArray, size_bytes: int, parcel: object, now_ns: int) -> IntArray:
         """Send a separate copy to each target and return the arrival times."""
-        return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
+        return self._forwarding.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
         """Return the bytes that the source sends: one copy per target."""
@@ -236,7 +236,7 @@ class Flood(Dissemination):
         wave.seen[node] = 1
         for member in self._fabric.wiring.out_of_reach(node):
             if wave.enters_ns.pop(member, Drop.LOSS) >= 0:
-                self._fabric.account.refuse(Drop.NO_ROUTE.name.lower(), 1)
+                self._fabric.counters.refuse(Drop.NO_ROUTE.name.lower(), 1)
         self._pass_on(wave, node, NOWHERE, wave.source, now_ns)
         within_ns = self._fabric.wiring.within_ns(wave.source)
         if within_ns != UNREACHABLE:

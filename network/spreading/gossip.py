@@ -149,7 +149,7 @@ SendTo = Callable[[int, Rumour, Sequence[int], int], None]
 
 
 @dataclass
-class GossipAccount:
+class GossipCounters:
     rumours: int = 0
     """Number of original broadcasts. The other counters are for the traffic that spreads them."""
     bodies: int = 0
@@ -169,9 +169,9 @@ class Gossip(Dissemination):
     delays = 3  # announced, requested, sent
 
     def __init__(self, medium: Medium, rules: GossipRules, rng: random.Random) -> None:
-        self.account = GossipAccount()
+        self.counters = GossipCounters()
         self._clock = medium.clock
-        self._transport = medium.transport
+        self._forwarding = medium.forwarding
         self._bodies = medium.bodies
         self._receivers = medium.receivers
         self._rules = rules
@@ -196,7 +196,7 @@ class Gossip(Dissemination):
         """Start gossiping a message, and return `UNDER_WAY` for every target."""
         rumour = self._new_rumour(source, parcel, size_bytes)
         rumour.have[source] = rumour.asked[source] = True
-        self.account.rumours += 1
+        self.counters.rumours += 1
         self._pass_on(source, (rumour, source), now_ns)
         return np.full(len(targets), UNDER_WAY, dtype=np.int64)
 
@@ -241,7 +241,7 @@ class Gossip(Dissemination):
         return chosen
 
     def _send_bodies(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
-        self.account.bodies += len(peers)
+        self.counters.bodies += len(peers)
         self._bodies.carry_few(me, peers, rumour.size_bytes, (rumour, me), self._take_body, now_ns)
 
     def _push_again(self, push: tuple[int, Rumour, int], now_ns: int) -> None:
@@ -263,11 +263,11 @@ class Gossip(Dissemination):
             self._send_announcements(me, rumour, peers, now_ns)
 
     def _send_announcements(self, me: int, rumour: Rumour, peers: Sequence[int], now_ns: int) -> None:
-        self.account.announcements += len(peers)
+        self.counters.announcements += len(peers)
         rules = self._rules
         # With retries an announcement matters until the message is there; without them only the first one ever does.
         deaf, first_ns = (rumour.have, None) if rules.retry_ns else (rumour.asked, rumour.told_ns)
-        self._transport.announce(
+        self._forwarding.announce(
             me, peers, rules.announcement_bytes, (rumour, me), self._take_announcement, now_ns, deaf, first_ns
         )
 
@@ -313,7 +313,7 @@ class Gossip(Dissemination):
     def _on_body(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         rumour, _ = copy
         if rumour.have[me]:
-            self.account.duplicates += 1
+            self.counters.duplicates += 1
             return
         if not self._up(me):
             # The replica is down. Its host counts this copy as missed, and a later copy may still reach it.
@@ -349,8 +349,8 @@ class Gossip(Dissemination):
             rumour.announced_by.setdefault(me, []).append(sender)
 
     def _ask(self, me: int, rumour: Rumour, whom: int, now_ns: int) -> None:
-        self.account.requests += 1
-        self._transport.carry_one(me, whom, self._rules.request_bytes, (rumour, me), self._take_request, now_ns)
+        self.counters.requests += 1
+        self._forwarding.carry_one(me, whom, self._rules.request_bytes, (rumour, me), self._take_request, now_ns)
         if self._rules.retry_ns:
             self._clock.at(now_ns + self._rules.retry_ns, self._ask_again, (me, rumour))
 
@@ -366,5 +366,5 @@ class Gossip(Dissemination):
     def _on_request(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         rumour, asker = copy
         if self._up(me):
-            self.account.bodies += 1
+            self.counters.bodies += 1
             self._bodies.carry_one(me, asker, rumour.size_bytes, (rumour, me), self._take_body, now_ns)

@@ -66,7 +66,7 @@ class Shreds(Dissemination):
     delays = 2  # to the root of a shred's tree, and from there
 
     def __init__(self, medium: Medium, rules: ShredRules, rng: random.Random) -> None:
-        self._transport = medium.transport
+        self._forwarding = medium.forwarding
         self._receivers = medium.receivers
         self._rules = rules
         self._rng = np.random.default_rng(rng.getrandbits(64))
@@ -77,12 +77,12 @@ class Shreds(Dissemination):
         """Relay each shred of a message along its own random tree. A small message goes whole to every target."""
         rules = self._rules
         if size_bytes < rules.whole_below_bytes:
-            return self._transport.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
+            return self._forwarding.carry(source, targets, size_bytes, parcel, self._receivers, now_ns)
         trees = targets[self._rng.random((rules.data + rules.parity, len(targets))).argsort(axis=1)]
         shred_bytes = self._shred_bytes(size_bytes)
         message = Shredded(parcel, shred_bytes, len(self._receivers), trees)
         for number, root in enumerate(trees[:, 0].tolist()):
-            self._transport.carry_one(source, root, shred_bytes, (message, number), self._take, now_ns)
+            self._forwarding.carry_one(source, root, shred_bytes, (message, number), self._take, now_ns)
         return np.full(len(targets), UNDER_WAY, dtype=np.int64)
 
     def egress_bytes(self, source: int, targets: IntArray, size_bytes: int) -> int:
@@ -104,7 +104,7 @@ class Shreds(Dissemination):
         first = int(message.places[number, me]) * self._rules.fanout + 1
         children = message.trees[number, first : first + self._rules.fanout]
         if len(children):
-            self._transport.carry(me, np.sort(children), message.size_bytes, (message, number), self._take, now_ns)
+            self._forwarding.carry(me, np.sort(children), message.size_bytes, (message, number), self._take, now_ns)
         message.count[me] += 1
         if message.count[me] == self._rules.data:
             self._receivers[me](message.parcel, now_ns)

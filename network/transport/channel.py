@@ -133,7 +133,7 @@ class TransportChannel(Channel):
         sent = WarmBroadcast(targets, size_bytes, now_ns, start_ns, one_way_ns, round_trip_ns, slower_ns)
         arrival_ns, idle_ns = self._warm.send(source, sent), one_way_ns + size_bytes * ns_per_byte
         delay_ns, counted = np.maximum(arrival_ns - now_ns, idle_ns), arrival_ns <= paths.end_ns
-        self._connections.account.count_large(delay_ns[counted], idle_ns[counted])
+        self._connections.counters.count_large(delay_ns[counted], idle_ns[counted])
         rounded_ns = np.where(counted, np.rint(delay_ns), np.ceil(np.minimum(delay_ns, AFTER_ANY_RUN_NS)))
         return rounded_ns.astype(np.int64) + now_ns
 
@@ -174,7 +174,7 @@ class TransportChannel(Channel):
         if row is not None:
             row.store(target, connection)
         if connection.retransmitted_bytes:
-            connections.account.take_retransmissions(connection)
+            connections.counters.take_retransmissions(connection)
         if arrival_ns == math.inf:
             return int(self._paths.why_down(source, target, now_ns))
         if crashes and self._is_reset(source, target, now_ns, arrival_ns, path):
@@ -189,7 +189,7 @@ class TransportChannel(Channel):
             delay_ns = idle_ns
         if arrival_ns > self._paths.end_ns:
             return now_ns + math.ceil(min(delay_ns, AFTER_ANY_RUN_NS))
-        self._connections.account.count(large, 1, delay_ns, idle_ns)
+        self._connections.counters.count(large, 1, delay_ns, idle_ns)
         return now_ns + round(delay_ns)
 
     def _is_reset(self, source: int, target: int, now_ns: int, arrival_ns: float, path: Path) -> bool:
@@ -227,7 +227,7 @@ class TransportChannel(Channel):
         due_ns: IntArray = np.rint(delay_ns).astype(np.int64) + now_ns
         counted = sparse & (arrival_ns <= paths.end_ns)
         sums_ns = float(delay_ns[counted].sum()), float(idle_ns[counted].sum())
-        self._connections.account.count(False, int(np.count_nonzero(counted)), *sums_ns)
+        self._connections.counters.count(False, int(np.count_nonzero(counted)), *sums_ns)
         for index in (~sparse).nonzero()[0].tolist():
             target = targets.item(index)
             path = paths.between(source, target, now_ns, ns_per_byte.item(index), ideal_ns.item(index) - now_ns)

@@ -33,7 +33,7 @@ class TransportConfig:
 
 
 @dataclass
-class TransportAccount:
+class TransportCounters:
     """Statistics of a run's connections: retransmitted bytes, and the number and delays of delivered messages."""
 
     retransmitted_bytes: float = 0.0
@@ -66,7 +66,7 @@ class TransportAccount:
         self.retransmitted_bytes += connection.retransmitted_bytes
         connection.retransmitted_bytes = 0.0
 
-    def add(self, other: TransportAccount) -> None:
+    def add(self, other: TransportCounters) -> None:
         self.retransmitted_bytes += other.retransmitted_bytes
         for large in (False, True):
             delay_ns = other.delay_ns[large]
@@ -79,7 +79,7 @@ class Connections:
     def __init__(self, config: TransportConfig, paths: Paths, rng: random.Random) -> None:
         self.paths = paths
         self.rules = config.rules
-        self.account = TransportAccount()
+        self.counters = TransportCounters()
         self.lane = 0
         """The lane (class of messages with its own connections) of the message that is being sent."""
         self.crashes_ns: dict[int, Sequence[int]] = {

@@ -21,7 +21,7 @@ from quorbit.node.process.replica_runner import Delivery, ReplicaRunner
 from quorbit.node.process.shared_parts import SharedParts
 from quorbit.node.process.signed_frames import check_address
 from quorbit.node.transactions.client_intake import Batch, Request
-from quorbit.node.transactions.mempool_handover import Handover, Offer, Pull
+from quorbit.node.transactions.mempool_handover import Offer, PendingTransactions, Pull
 from quorbit.node.wire import Envelope, decoder
 
 
@@ -159,14 +159,14 @@ class Dispatcher:
             raise Refused(Refusal.UNREADABLE)
         return Request(batch, sender) if parcel.requested else batch
 
-    def _open_handover(self, sender: int, parcel: HandoverParcel, to: int) -> Handover | Offer | Pull:
+    def _open_handover(self, sender: int, parcel: HandoverParcel, to: int) -> PendingTransactions | Offer | Pull:
         """Convert `parcel` into a handover message. Raises `Refused` if it is invalid or the run has none."""
         batches, offered = (tuple(Batch(*span) for span in spans or ()) for spans in (parcel.batches, parcel.offered))
         invalid = any(lane >= self._n or first > end for lane, first, end in (*batches, *offered))
         if invalid or to == ALL or self._shared.lanes is None or self._shared.config.membership is None:
             raise Refused(Refusal.UNREADABLE)
         if parcel.offered is None:
-            return Handover(batches)
+            return PendingTransactions(batches)
         if parcel.batches is None:
             return Offer(offered, sender, to, parcel.turn)
         return Pull(batches, Offer(offered, to, sender, parcel.turn), parcel.committed)

@@ -14,7 +14,7 @@ from quorbit.node.process.parcels import BatchParcel, GossipCopy, HandoverParcel
 from quorbit.node.process.reliable_stream import ReliableStream
 from quorbit.node.process.trace_log import CopiesRecord, TraceRecord
 from quorbit.node.transactions.client_intake import Batch, Request
-from quorbit.node.transactions.mempool_handover import Handover, Offer, Pull
+from quorbit.node.transactions.mempool_handover import Offer, PendingTransactions, Pull
 from quorbit.node.wire import Envelope, encode
 
 
@@ -124,7 +124,7 @@ class NodeBus(Forwarding):
             return BatchParcel(*parcel)
         if isinstance(parcel, Request):
             return BatchParcel(*parcel.batch, requested=True)
-        if isinstance(parcel, Handover):
+        if isinstance(parcel, PendingTransactions):
             return HandoverParcel(parcel.batches)
         if isinstance(parcel, Offer):
             return HandoverParcel(None, parcel.batches, parcel.turn)

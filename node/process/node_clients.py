@@ -25,7 +25,7 @@ from quorbit.node.process.trace_log import CommittedRecord, SharedRecord, TraceR
 from quorbit.node.trace_observers import Trace
 from quorbit.node.transactions.client_intake import Admission, Batch, Intake, Transaction
 from quorbit.node.transactions.client_mempools import Lane, Lanes, Ready, continues
-from quorbit.node.transactions.mempool_handover import CommitteeIntake, Handover, Pull
+from quorbit.node.transactions.mempool_handover import CommitteeIntake, PendingTransactions, Pull
 
 ARRIVAL: Final = Struct("<3q2i")
 """The encoding of a transaction's arrival: its due time, submission time, requested size, client and number."""
@@ -259,7 +259,10 @@ class NodeCommitteeIntake(NodeIntake, CommitteeIntake):
             if batch.lane == replica:  # the peer may have lost the entries in a restart
                 self._copies.publish_again(replica, batch.first)
         now_ns = super()._deliver(replica, parcel, due_ns)
-        if now_ns is not None and type(parcel) in (Batch, Handover):  # for the check of stranded transactions
+        if now_ns is not None and type(parcel) in (
+            Batch,
+            PendingTransactions,
+        ):  # for the check of stranded transactions
             self._write(SharedRecord(now_ns, (parcel,) if type(parcel) is Batch else parcel.batches))
         return now_ns
 
@@ -268,9 +271,9 @@ class NodeCommitteeIntake(NodeIntake, CommitteeIntake):
         return tuple(each for each in batches if each in lacking or self._copies.lacks_entries(replica, each))
 
     def _size_bytes(self, parcel: Any) -> int:
-        if type(parcel) is Handover:  # transactions whose entries were lost in a restart count as empty
+        if type(parcel) is PendingTransactions:  # transactions whose entries were lost in a restart count as empty
             spans = ((lane, first, end, len(self._lanes.lanes[lane])) for lane, first, end in parcel.batches)
-            parcel = Handover(
+            parcel = PendingTransactions(
                 tuple(Batch(lane, min(first, known), min(end, known)) for lane, first, end, known in spans)
             )
         return super()._size_bytes(parcel)

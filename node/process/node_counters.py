@@ -10,8 +10,8 @@ from operator import add
 
 import msgspec
 
-from quorbit.network.spreading.gossip import GossipAccount
-from quorbit.network.transport.connections import TransportAccount
+from quorbit.network.spreading.gossip import GossipCounters
+from quorbit.network.transport.connections import TransportCounters
 from quorbit.node.cpu import Work
 
 _DIGITS = 3
@@ -34,14 +34,14 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     """The sum of those excesses, in emulated time."""
     resent: int = 0
     """Messages sent again because a receiver had missed them."""
-    transport: TransportAccount = msgspec.field(default_factory=TransportAccount)
+    transport: TransportCounters = msgspec.field(default_factory=TransportCounters)
     """Statistics of the modelled TCP or QUIC connections from this node."""
     outages: list[tuple[int, int]] = msgspec.field(default_factory=list)
     """Periods without a broker: beginning and end, as Unix times in ns."""
     cpu_s: float = 0.0
     """CPU time of the process itself."""
     peak_rss_mb: float = 0.0
-    gossip: GossipAccount = msgspec.field(default_factory=GossipAccount)
+    gossip: GossipCounters = msgspec.field(default_factory=GossipCounters)
 
     def refuse(self, reason: str) -> None:
         self.refused[reason] = self.refused.get(reason, 0) + 1
@@ -92,7 +92,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
         result.slow_handlers_ns += counters.slow_handlers_ns
         result.resent += counters.resent
         result.transport.add(counters.transport)
-        result.gossip = GossipAccount(*map(add, astuple(result.gossip), astuple(counters.gossip)))
+        result.gossip = GossipCounters(*map(add, astuple(result.gossip), astuple(counters.gossip)))
         result.cpu_s += counters.cpu_s
         refused.update(counters.refused)
         affected.update(counters.affected)

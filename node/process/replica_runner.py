@@ -136,7 +136,7 @@ class ReplicaRunner:
         self._bus = NodeBus(n, stack.channel, self.stream, self.commit, self._trace_log.write, shared.unflushed.append)
         self._forwarding: Forwarding = self._bus
         if stack.connections is not None:
-            stack.connections.account = counters.transport
+            stack.connections.counters = counters.transport
             if stack.connections.rules.lanes == "by_type":
                 self._forwarding = ByLane(self._bus, stack.connections, lane_of)
         self._handlers: list[Receiver] = []
@@ -235,7 +235,7 @@ class ReplicaRunner:
             )
             rng = python_random(config.run.seed, f"gossip/{self.me}")
             gossip = NodeGossip(medium, config.gossip.rules, rng, shared.rumours, self._bus.notify_all)
-            gossip.account = self._counters.gossip
+            gossip.counters = self._counters.gossip
             self._bus.gossip_handlers = gossip.handlers
             self._handlers += (handlers[self.me] for handlers in gossip.handlers)
             self._peer_keeper = PeerKeeper({self.me: host}, shared.protocol, gossip, self._stack, clock)

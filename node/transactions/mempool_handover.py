@@ -32,7 +32,7 @@ HANDOVER: Final = "transaction_handover"
 """The kind of message that carries waiting transactions to the next committee."""
 
 
-class Handover(NamedTuple):
+class PendingTransactions(NamedTuple):
     """A message that passes uncommitted transactions from a voter of one epoch to a voter of the next."""
 
     # Each batch starts at the first uncommitted transaction of its lane: all earlier ones are committed.
@@ -64,7 +64,7 @@ class Pull(NamedTuple):
     committed: bool
 
 
-_PARCELS: Final = (Handover, Offer, Pull)
+_PARCELS: Final = (PendingTransactions, Offer, Pull)
 
 
 def offer_interval_ns(voters: int, retry_timeout_ns: int) -> int:
@@ -106,7 +106,7 @@ class CommitteeIntake(Intake):
                 continue
             batches = (*own, *others) if seat == seats[replica] else own
             if batches and host not in seats and self._hosts[replica].up:
-                self._send_parcel(replica, host, Handover(batches), now_ns)
+                self._send_parcel(replica, host, PendingTransactions(batches), now_ns)
         self._offer(replica, waiting, following, seats[replica], now_ns)
 
     def _offer(self, host: int, waiting: tuple[Batch, ...], voters: Sequence[int], place: int, now_ns: int) -> None:
@@ -145,7 +145,7 @@ class CommitteeIntake(Intake):
         if replica in self._membership.seats[self._membership.scheduled_epoch(now_ns)]:
             super()._announce(replica, now_ns)
 
-    def _send_parcel(self, source: int, target: int, parcel: Handover | Offer | Pull, now_ns: int) -> None:
+    def _send_parcel(self, source: int, target: int, parcel: PendingTransactions | Offer | Pull, now_ns: int) -> None:
         self._transmit(source, target, HANDOVER, self._size_bytes(parcel), parcel, now_ns)
 
     def _deliver(self, replica: int, parcel: Any, due_ns: int) -> int | None:
@@ -159,7 +159,7 @@ class CommitteeIntake(Intake):
         if isinstance(parcel, Offer):
             self._clock.at(now_ns + parcel.turn * self._retry_timeout_ns, self._pull_missing, parcel)
         elif isinstance(parcel, Pull) and parcel.batches:
-            self._send_parcel(replica, parcel.offer.receiver, Handover(parcel.batches), now_ns)
+            self._send_parcel(replica, parcel.offer.receiver, PendingTransactions(parcel.batches), now_ns)
         elif isinstance(parcel, Pull):
             if parcel.committed:
                 self._confirmations[replica, parcel.offer.batches].add(parcel.offer.receiver)
@@ -183,7 +183,7 @@ class CommitteeIntake(Intake):
     def _size_bytes(self, parcel: Any) -> int:
         if type(parcel) not in _PARCELS:
             return super()._size_bytes(parcel)
-        if not isinstance(parcel, Handover):
+        if not isinstance(parcel, PendingTransactions):
             return REQUEST_BYTES * max(1, len(parcel.batches))
         lanes = self._lanes.lanes
         return sum(BATCH_BYTES + lanes[lane].bytes_of(first, end) for lane, first, end in parcel.batches)

@@ -30,7 +30,7 @@ from quorbit.consensus.byzantine.censoring import Censor
 from quorbit.consensus.byzantine.withholding import SendLate, Silent, SilentLeader, WithholdBlock, WithholdCommit
 from quorbit.consensus.replica import AllToAll, Chained, Dag, LaneCuts, Lottery, PlaneByPlane, overrides
 from quorbit.consensus.types import Leaders, View
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import DW13, NEITHER, OR_INF, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, percentile
@@ -102,7 +102,7 @@ class BoundComparison(ReportPart, frozen=True, kw_only=True):
 class BlockBounds:
     """The lower bound and the measured finality of each final block. Every field has one entry per block.
 
-    - `rows`: the block's row in the `Ledger`.
+    - `rows`: the block's row in the `BlockLog`.
     - `bound_ns`: the least possible time from proposal to commit, at the median of the replicas that are honest and up.
       It is `FAR` (never) if messages have no route.
     - `measured_ns`: the measured time from proposal to that commit.
@@ -236,7 +236,7 @@ def _any_between(times_ns: Sequence[int], begin_ns: IntArray, end_ns: IntArray) 
     return np.searchsorted(ascending, begin_ns) < np.searchsorted(ascending, end_ns, side="right")
 
 
-def _overtakings_ns(setup: Setup, ledger: Ledger) -> list[int]:
+def _overtakings_ns(setup: Setup, ledger: BlockLog) -> list[int]:
     """Return the times at which a replica received a block sooner than the route from its proposer allows."""
     found: list[int] = []
     for block, proposed_ns, held_ns in zip(ledger.blocks, ledger.proposed_ns.tolist(), ledger.held_ns, strict=True):
@@ -246,7 +246,7 @@ def _overtakings_ns(setup: Setup, ledger: Ledger) -> list[int]:
     return found
 
 
-def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
+def _dag_rounds(setup: Setup, ledger: BlockLog) -> DagRounds | None:
     """Return the times and leaders of the rounds in a DAG protocol's run, or None for other protocols."""
     if not isinstance(setup.facts.shape, Dag) or isinstance(setup.facts.shape, LaneCuts):
         return None
@@ -262,7 +262,7 @@ def _dag_rounds(setup: Setup, ledger: Ledger) -> DagRounds | None:
 
 
 def _proposals(
-    setup: Setup, ledger: Ledger, rows: IntArray, final_ns: IntArray, epoch_ns: int | None, lead: Leaders
+    setup: Setup, ledger: BlockLog, rows: IntArray, final_ns: IntArray, epoch_ns: int | None, lead: Leaders
 ) -> Proposals:
     """Collect the data needed to compute lower bounds on finality for the blocks in the given `rows` of `ledger`.
 
@@ -281,7 +281,7 @@ def _proposals(
     return Proposals(start_ns, np.array(leaders, dtype=np.int64), up)
 
 
-def _leader_schedule(setup: Setup, ledger: Ledger, epoch: int) -> Leaders:
+def _leader_schedule(setup: Setup, ledger: BlockLog, epoch: int) -> Leaders:
     """Return a function that gives the leader of each view.
 
     If leaders are elected during the run, the function gives the replica that actually proposed in the view. For a view
@@ -296,7 +296,7 @@ def _leader_schedule(setup: Setup, ledger: Ledger, epoch: int) -> Leaders:
 
 def _incidents(
     setup: Setup,
-    ledger: Ledger,
+    ledger: BlockLog,
     rows: IntArray,
     proposals: Proposals,
     final_ns: IntArray,
@@ -331,7 +331,7 @@ def _incidents(
     return np.select(list(happened.values()), list(happened), default="").tolist()  # type: ignore[no-any-return]
 
 
-def _next_view_change_ns(ledger: Ledger, rows: IntArray) -> IntArray:
+def _next_view_change_ns(ledger: BlockLog, rows: IntArray) -> IntArray:
     """Return, for each block, the time of the first view change into a later view than the block's own.
 
     `rows` selects the blocks in `ledger`. The time is `FAR` (never) if there was no such view change.
@@ -413,7 +413,7 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     )
 
 
-def _check_against_samples(setup: Setup, ledger: Ledger, difference_ns: float, se_ns: float) -> Finding:
+def _check_against_samples(setup: Setup, ledger: BlockLog, difference_ns: float, se_ns: float) -> Finding:
     if why := _why_not_comparable(setup, ledger):
         return Finding(None, why)
     away = abs(difference_ns) / se_ns if se_ns else 0.0
@@ -422,7 +422,7 @@ def _check_against_samples(setup: Setup, ledger: Ledger, difference_ns: float, s
     return Finding(away <= TOLERATED_ERRORS, f"{away:.1f} combined standard errors from the Monte-Carlo mean")
 
 
-def _why_not_comparable(setup: Setup, ledger: Ledger) -> str:
+def _why_not_comparable(setup: Setup, ledger: BlockLog) -> str:
     """Return why the mean finality cannot be compared with the Monte-Carlo estimate of its bound, or ""."""
     if ledger.view_changes_ns:
         return "there were view changes"

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.consensus.protocols.longest_chain import LongestChain
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.network.delivery.faults import Duplicate

@@ -19,7 +19,7 @@ from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import MIN_ANSWER_BYTES, Block
 from quorbit.consensus.replica import Lottery
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.network_load import NetworkMetrics
 from quorbit.network.arrays import NEVER_NS, UNREACHABLE, IntArray
@@ -143,7 +143,7 @@ class _Judge:
     """Looks for what explains a backlog, other than the protocol."""
 
     setup: Setup
-    ledger: Ledger
+    ledger: BlockLog
     work: Sequence[Work]
     retry_ns: int
     queued_ns: int
@@ -228,7 +228,7 @@ def _backlogs(setup: Setup, watch: Watch, metrics: BlockMetrics, retry_ns: int) 
                     yield _Backlog(hosts[column], is_voter, missed, known_ns, own_ns[span], until_ns, lacking)
 
 
-def _next_honest_news_ns(setup: Setup, ledger: Ledger, times_ns: IntArray, end_ns: int) -> IntArray:
+def _next_honest_news_ns(setup: Setup, ledger: BlockLog, times_ns: IntArray, end_ns: int) -> IntArray:
     """Return for each time when an honest miner next makes the longest chain longer, or `end_ns` if none does.
 
     Only such a block is sure to tell a host what it lacks, because a Byzantine miner can withhold its own.

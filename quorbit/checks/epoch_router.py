@@ -19,7 +19,7 @@ from quorbit.consensus.membership import Membership, epoch_of
 from quorbit.consensus.messages import AnyPayload, Block, Evidence, Message
 from quorbit.consensus.replica import Dag
 from quorbit.consensus.types import ReplicaId, View
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.epochs_as_chain import EpochInChain
 from quorbit.measure.message_recorder import Recorder, SeatedEnvelope
@@ -77,7 +77,7 @@ class _EpochPool:
 class _Epoch:
     """The observers that record and check the events of one epoch, the term of office of one committee."""
 
-    ledger: Ledger
+    ledger: BlockLog
     """The times of the epoch's blocks, as the protocol numbers them."""
     measures: list[Observer]
     trace: Trace
@@ -110,7 +110,7 @@ class EpochRouter(Observer):
         self._open(0)
 
     @property
-    def ledgers(self) -> dict[int, Ledger]:
+    def ledgers(self) -> dict[int, BlockLog]:
         """Each epoch's record of block times, by epoch number. Epochs without events have none."""
         return {number: epoch.ledger for number, epoch in sorted(self._epochs.items())}
 
@@ -133,7 +133,7 @@ class EpochRouter(Observer):
         self.checks = self.checks or [InEachEpoch(check, numbered=self._stamps) for check in checks]
         for combined, check in zip(self.checks, checks, strict=True):
             combined.begin(number, check, voters)
-        ledger = Ledger(len(voters)) if self._stamps else self._ledger
+        ledger = BlockLog(len(voters)) if self._stamps else self._ledger
         measures: list[Observer] = [ledger]
         if self._stamps:
             measures.append(EpochInChain(self._ledger, self._membership, number, self._chain.anchors))

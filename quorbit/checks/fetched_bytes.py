@@ -24,7 +24,7 @@ ABSENCES: Final = ("crash", "outage", "partition")
 
 
 @dataclass(slots=True)
-class _Account:
+class _Counters:
     """Counts the transaction bytes that one replica has fetched and missed since its last restart."""
 
     fetched: int = 0
@@ -54,8 +54,8 @@ class FetchedBytes(Check):
         self._one_chain = not (isinstance(setup.facts.shape, Dag) or setup.facts.forks)
         self._heights: dict[ReplicaId, int] = {}
         self._down: set[ReplicaId] = set()
-        self._accounts: defaultdict[ReplicaId, _Account] = defaultdict(_Account)
-        self._all = _Account()
+        self._counters: defaultdict[ReplicaId, _Counters] = defaultdict(_Counters)
+        self._all = _Counters()
         self._blocks = 0
         self._blamed: set[ReplicaId] = set()
 
@@ -65,7 +65,7 @@ class FetchedBytes(Check):
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         self._down.add(replica)
-        self._accounts.pop(replica, None)
+        self._counters.pop(replica, None)
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self._down.discard(replica)
@@ -80,16 +80,16 @@ class FetchedBytes(Check):
         if due_ns[0] - now_ns > self._delta_ns:
             self._inapplicable_reason = "answers take longer than Δ"
         self.seen += 1
-        account = self._accounts[to]
-        new = [each for each in blocks if each.id not in account.blocks and each.height > self._heights.get(to, 0)]
-        account.blocks.update(each.id for each in new)
+        counters = self._counters[to]
+        new = [each for each in blocks if each.id not in counters.blocks and each.height > self._heights.get(to, 0)]
+        counters.blocks.update(each.id for each in new)
         self._blocks += len(new)
-        for each in (account, self._all):
+        for each in (counters, self._all):
             each.fetched += message.payload_bytes
             each.missed += sum(block.payload.size_bytes for block in new)
-        if account.fetched > FACTOR * account.missed + ALLOWANCE_BYTES and to not in self._blamed:
+        if counters.fetched > FACTOR * counters.missed + ALLOWANCE_BYTES and to not in self._blamed:
             self._blamed.add(to)
-            self.violate(f"replica {to} has {_describe_account(account)}", now_ns, [to], ())
+            self.violate(f"replica {to} has {_describe_counters(counters)}", now_ns, [to], ())
 
     def verdict(self) -> Verdict:
         reason = self._inapplicable_reason
@@ -99,12 +99,12 @@ class FetchedBytes(Check):
             return not_applicable(self.name, self.kind, reason)
         if not self.seen:
             return super().verdict()
-        detail = _describe_account(self._all)
+        detail = _describe_counters(self._all)
         return Verdict(self.name, self.kind, not self.broken, detail, tuple(self.violations), self.first)
 
 
-def _describe_account(account: _Account) -> str:
-    return f"fetched {account.fetched:,} bytes for {account.missed:,} that were missed"
+def _describe_counters(counters: _Counters) -> str:
+    return f"fetched {counters.fetched:,} bytes for {counters.missed:,} that were missed"
 
 
 def _why_not_applicable(setup: Setup) -> str:

@@ -28,7 +28,7 @@ from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import Dag, Lottery
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.application import ExecutionCounter
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.dag_as_chain import DagAsChain
 from quorbit.measure.digest import Digest
 from quorbit.measure.followers import FollowerRecord
@@ -55,7 +55,7 @@ LARGE_DELTA_RATIO: Final = 3.0
 class Watch:
     """All observers that are attached to one run, such as its safety checks and its record of block times."""
 
-    ledger: Ledger
+    ledger: BlockLog
     digest: Digest
     recorder: Recorder
     checks: list[Check]
@@ -90,7 +90,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     The checks verify signatures with `notary`.
     """
     facts, honest, n = setup.facts, setup.honest, setup.committee.n
-    ledger = Ledger(n)
+    ledger = BlockLog(n)
     if isinstance(mempool, BatchedLanes):
         ledger.transaction_bytes = mempool.transaction_bytes
     # If arrival times are not known when a message is sent, the recorder must record each arrival.
@@ -139,7 +139,7 @@ def _application_checks(setup: Setup) -> list[Check]:
 
 
 def _protocol_checks(
-    setup: Setup, ledger: Ledger, epoch: int, honest: frozenset[int], mempool: Pool, notary: Notary
+    setup: Setup, ledger: BlockLog, epoch: int, honest: frozenset[int], mempool: Pool, notary: Notary
 ) -> list[Check]:
     """Create the safety checks for the committee of `epoch`. `honest` has the numbers of its honest replicas."""
     facts, committee, proposers = setup.facts, setup.committee, proposer_rule(setup, epoch)

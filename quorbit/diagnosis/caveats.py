@@ -16,7 +16,7 @@ import numpy as np
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.gossip_splits import find_gossip_split
 from quorbit.diagnosis.scaled_peers import FEWEST_PEERS, find_unscaled_preset
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, IntArray

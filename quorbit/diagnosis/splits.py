@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 
 from quorbit.diagnosis.stop_causes import Cause, partitions_at
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 
 if TYPE_CHECKING:
-    from quorbit.measure.block_ledger import Ledger
+    from quorbit.measure.block_log import BlockLog
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.network.arrays import BoolArray
     from quorbit.world.run_settings import Setup
@@ -37,7 +37,7 @@ def find_split(setup: Setup, metrics: BlockMetrics) -> Split | None:
     return min(found, default=None)
 
 
-def _by_partitions(setup: Setup, ledger: Ledger, live: BoolArray, end_ns: int) -> Iterator[Split]:
+def _by_partitions(setup: Setup, ledger: BlockLog, live: BoolArray, end_ns: int) -> Iterator[Split]:
     """Yield a split for each partition in which both sides have mined. Neither can have the other's blocks."""
     for episode in partitions_at(setup, end_ns - 1):
         side = np.isin(np.arange(ledger.n), list(episode.target.replicas))
@@ -48,7 +48,7 @@ def _by_partitions(setup: Setup, ledger: Ledger, live: BoolArray, end_ns: int) -
             yield _split(begin_ns, live, side, "a partition separates", "end the partition with fault.window_s")
 
 
-def _by_missing_routes(setup: Setup, ledger: Ledger, live: BoolArray, end_ns: int) -> Iterator[Split]:
+def _by_missing_routes(setup: Setup, ledger: BlockLog, live: BoolArray, end_ns: int) -> Iterator[Split]:
     """Yield a split if hosts have committed different branches, and have had no route since both branches began.
 
     Routes come and go in orbit, so a fork that is not yet committed is no split.
@@ -80,7 +80,7 @@ def _by_missing_routes(setup: Setup, ledger: Ledger, live: BoolArray, end_ns: in
             return
 
 
-def _fork_ns(ledger: Ledger, *tips: int) -> int | None:
+def _fork_ns(ledger: BlockLog, *tips: int) -> int | None:
     """Return since when the branches of two rows have both existed, or None if one extends the other."""
     one, other = (set(_ancestors(ledger, row)) for row in tips)
     if one <= other or other <= one:
@@ -88,7 +88,7 @@ def _fork_ns(ledger: Ledger, *tips: int) -> int | None:
     return int(ledger.proposed_ns[[min(one - other), min(other - one)]].max())
 
 
-def _ancestors(ledger: Ledger, row: int) -> Iterator[int]:
+def _ancestors(ledger: BlockLog, row: int) -> Iterator[int]:
     with suppress(KeyError):  # a broken protocol may commit a block whose parent was never proposed
         while row >= 0:
             yield row

@@ -34,7 +34,7 @@ from quorbit.time_units import format_duration
 from quorbit.world.run_settings import epoch_length_ns, leader_timeout, view_ns_of
 
 if TYPE_CHECKING:
-    from quorbit.measure.block_ledger import Ledger
+    from quorbit.measure.block_log import BlockLog
     from quorbit.measure.metrics import BlockMetrics
     from quorbit.measure.network_load import NetworkMetrics
     from quorbit.measure.throughput import WorkloadMetrics
@@ -139,7 +139,7 @@ def _slow_transport_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str
         yield from blame_transport(setup, metrics.ledger)
 
 
-def blame_transport(setup: Setup, ledger: Ledger) -> Iterator[str]:
+def blame_transport(setup: Setup, ledger: BlockLog) -> Iterator[str]:
     """Yield a warning if a run in which views timed out has a transport that is too slow for its timeouts."""
     if setup.facts.timeout_deltas is not None and setup.config.conditions.transport is not None:
         yield from slow_transport(setup, ledger, _round_trip_ns(setup))
@@ -296,7 +296,7 @@ def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[st
         )
 
 
-def slow_transport(setup: Setup, ledger: Ledger, round_trip_ns: int) -> Iterator[str]:
+def slow_transport(setup: Setup, ledger: BlockLog, round_trip_ns: int) -> Iterator[str]:
     """Yield a warning if sending the run's largest block over a new connection takes longer than the timeouts allow.
 
     The connection has the round-trip time `round_trip_ns`. Call this only if views timed out or no block became final.

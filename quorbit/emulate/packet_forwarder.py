@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from quorbit.emulate.packet_account import PacketAccount
+from quorbit.emulate.packet_counters import PacketCounters
 from quorbit.network.arrays import IntArray
 from quorbit.network.clock import Action, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
@@ -81,10 +81,10 @@ class Packet(NamedTuple):
 class PacketForwarder:
     """The event loop that forwards packets between the emulated hosts. It can also watch other file descriptors."""
 
-    def __init__(self, clock: VirtualClock, transport: Forwarding, addresses: Sequence[bytes]) -> None:
-        self.account = PacketAccount(len(addresses))
+    def __init__(self, clock: VirtualClock, forwarding: Forwarding, addresses: Sequence[bytes]) -> None:
+        self.counters = PacketCounters(len(addresses))
         self._clock = clock
-        self._transport = transport
+        self._forwarding = forwarding
         self._members = {address: member for member, address in enumerate(addresses)}
         self._devices: list[int | None] = [None] * len(addresses)
         self._actions = [self._make_delivery(member) for member in range(len(addresses))]
@@ -107,14 +107,14 @@ class PacketForwarder:
         """Schedule the call `action(parcel, due_ns)` for the emulation time `due_ns`. `parcel` can be any value."""
         self._clock.at(due_ns, action, parcel)
 
-    def restart_time(self, clock: VirtualClock, transport: Forwarding) -> None:
-        """Reset the emulation to time 0, with a new `clock` and a new network model, `transport`.
+    def restart_time(self, clock: VirtualClock, forwarding: Forwarding) -> None:
+        """Reset the emulation to time 0, with a new `clock` and a new network model, `forwarding`.
 
         Packets still in flight are delivered at once, and the packet counters are reset.
         """
         while self._clock.next_ns is not None:
             self._clock.run(self._clock.next_ns, _SLICE)
-        self._clock, self._transport, self.account = clock, transport, PacketAccount(self.account.members)
+        self._clock, self._forwarding, self.counters = clock, forwarding, PacketCounters(self.counters.members)
         self.begin()
 
     def watch(self, file: int, read: Callable[[], object]) -> None:
@@ -191,9 +191,9 @@ class PacketForwarder:
             count, size_bytes = packets_in(content) if content[1] else (1, len(content) - _HEADER)
             now_ns = max(self._clock.now_ns, time.monotonic_ns() - self._began_ns - self._woken_ns)
             packet = Packet(content, source, count, size_bytes, now_ns, self._unseen_ns)
-            due_ns = self._transport.carry_one(source, target, size_bytes, packet, self._actions, now_ns)
+            due_ns = self._forwarding.carry_one(source, target, size_bytes, packet, self._actions, now_ns)
             if due_ns < 0 and due_ns != UNDER_WAY:
-                self.account.lost[Drop(due_ns).name.lower()] += count
+                self.counters.lost[Drop(due_ns).name.lower()] += count
 
     def _make_delivery(self, target: int) -> Callable[[Packet, int], None]:
         devices = self._devices
@@ -205,11 +205,11 @@ class PacketForwarder:
                     raise BlockingIOError
                 os.write(device, packet.content)
             except OSError:
-                self.account.lost["receiver_down"] += packet.packets
+                self.counters.lost["receiver_down"] += packet.packets
                 return
             now_ns = time.monotonic_ns() - self._began_ns
             late_ns, took_ns = now_ns - due_ns + packet.unseen_ns, now_ns - packet.sent_ns
-            self.account.arrive(packet.source, target, packet.packets, packet.size_bytes, took_ns, late_ns)
+            self.counters.arrive(packet.source, target, packet.packets, packet.size_bytes, took_ns, late_ns)
 
         return hand_over
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorbit.world.build import World
 
 
-def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
+def still_forwarding_of(world: World, clock: VirtualClock) -> Forwarding:
     """Build the network model for the programs' start-up: no faults, and the delays of time 0."""
     conditions = conditions_of(world).undisturbed()
     plan = build_delay_map(world.scenario, world.plan.endpoints, world.topology, ())
@@ -34,7 +34,7 @@ def still_transport_of(world: World, clock: VirtualClock) -> Forwarding:
 class PacketNetwork:
     """The network model and the faults that delay or drop the IP packets of an emulation."""
 
-    transport: Forwarding
+    forwarding: Forwarding
     faults: dict[int, NetworkFault]
     """The faults that affect packets, keyed by their index in the scenario."""
     fabric: Fabric | None

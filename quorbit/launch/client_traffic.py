@@ -105,7 +105,7 @@ def client_traffic(
     lanes.sort_times()
     traffic.counters.affected = {number: fault.affected for number, fault in stack.faults.items()}
     if stack.connections is not None:
-        traffic.counters.transport = stack.connections.account
+        traffic.counters.transport = stack.connections.counters
     return traffic
 
 

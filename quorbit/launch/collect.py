@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.network.bus import Directions
 from quorbit.node.process.frame_types import UNDECODABLE, Piece
 from quorbit.node.process.hosted_replica import NodeReport
@@ -234,8 +234,8 @@ def replay(
             record.replay(trace, replica)
 
 
-def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> Ledger:
-    """Build the `Ledger` of a run in progress, from the encoded block events that each replica has reported."""
+def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> BlockLog:
+    """Build the `BlockLog` of a run in progress, from the encoded block events that each replica has reported."""
     # Nodes report at different times, so records about a block are skipped until its proposal has been reported.
     traces = {ReplicaId(replica): list(map(decode, tuple(records))) for replica, records in enumerate(blocks)}
     proposed = {each.block.id for records in traces.values() for each in records if isinstance(each, ProposedRecord)}
@@ -247,7 +247,7 @@ def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], T
         ]
         for replica, records in traces.items()
     }
-    ledger = Ledger(len(blocks))
+    ledger = BlockLog(len(blocks))
     replay(known, Trace([ledger]))
     return ledger
 

@@ -149,11 +149,11 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     mempool: Pool = config.mempool(setup.facts) if clients is None else clients.lanes
     watch, usage = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
     accounts = [total(collection.accounts()) for collection in gathered.collections]
-    account = total(accounts if clients is None else [*accounts, clients.counters])
+    counters = total(accounts if clients is None else [*accounts, clients.counters])
     missed = undelivered(traces, _deliveries_known_until_ns(traces) if gathered.killed else reached_ns)
     down = missed.down + (0 if clients is None else clients.down)
     lateness = _lateness(traces)
-    outages = [(emulated_ns(a) / 1e9, emulated_ns(b) / 1e9) for a, b in [*gathered.outages, *account.outages]]
+    outages = [(emulated_ns(a) / 1e9, emulated_ns(b) / 1e9) for a, b in [*gathered.outages, *counters.outages]]
     result = build_result(
         setup,
         watch,
@@ -163,24 +163,24 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             reached_ns=reached_ns,
             partial=gathered.partial,
             wall_s=gathered.wall_s,
-            cpu_s=account.cpu_s,
-            peak_rss_mb=account.peak_rss_mb,
+            cpu_s=counters.cpu_s,
+            peak_rss_mb=counters.peak_rss_mb,
             deliveries=lateness.count + down + (0 if clients is None else clients.delivered),
-            verifications=account.verifications,
+            verifications=counters.verifications,
             work=[each.work for each in accounts],
             receiver_down=down,
             carried=replace(
                 usage,
-                transport=account.transport if config.conditions.transport else None,
-                gossip=account.gossip if Feature.GOSSIP in setup.features else None,
+                transport=counters.transport if config.conditions.transport else None,
+                gossip=counters.gossip if Feature.GOSSIP in setup.features else None,
             ),
-            effects=fault_effects(setup.world, account.affected, gathered.executed_ns, reached_ns),
-            more={"name": "nodes", **_engine_report(mqtt, gathered, account, outages, lateness, missed.missing)},
+            effects=fault_effects(setup.world, counters.affected, gathered.executed_ns, reached_ns),
+            more={"name": "nodes", **_engine_report(mqtt, gathered, counters, outages, lateness, missed.missing)},
             warnings=[
                 *gathered.warnings,
                 *_late_starts(traces, gathered.windows_down),
                 *simulated_crashes(gathered.grouping),
-                *_slow_handlers(mqtt, account, len(watch.ledger.blocks)),
+                *_slow_handlers(mqtt, counters, len(watch.ledger.blocks)),
                 *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
             ],
             records=list(_kept_records(traces)),
@@ -261,12 +261,12 @@ def simulated_crashes(grouping: Grouping) -> Iterator[str]:
         )
 
 
-def _slow_handlers(mqtt: Mqtt, account: NodeCounters, blocks: int) -> Iterator[str]:
+def _slow_handlers(mqtt: Mqtt, counters: NodeCounters, blocks: int) -> Iterator[str]:
     """Yield a warning if the model's clock hid slow handlers, and too often for hiccups of the machine."""
-    if mqtt.clock == "model" and account.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
-        excess = three_digits(account.slow_handlers_ns / account.slow_handlers / 1e6)
+    if mqtt.clock == "model" and counters.slow_handlers >= max(MIN_SLOW_HANDLERS, blocks / 2):
+        excess = three_digits(counters.slow_handlers_ns / counters.slow_handlers / 1e6)
         yield (
-            f"{account.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
+            f"{counters.slow_handlers:,} calls of the protocol's handlers took on average {excess} ms longer than "
             "[compute] allows, and the reported times leave that out: measure it with --clock wall"
         )
 
@@ -323,7 +323,7 @@ def _late_starts(
 def _engine_report(
     mqtt: Mqtt,
     gathered: Gathered,
-    account: NodeCounters,
+    counters: NodeCounters,
     outages: Sequence[tuple[float, float]],
     lateness: Lateness,
     missing: int,
@@ -338,7 +338,7 @@ def _engine_report(
     if p99_ms > budget_ms:
         scale = scale_after_late_run(mqtt.fixed_scale, p99_ms, budget_ms, gathered.estimate_scale())
         invalid = too_late(p99_ms, budget_ms, gathered.broker, scale)
-    refused = Counter(account.refused) + Counter(gathered.refused)
+    refused = Counter(counters.refused) + Counter(gathered.refused)
     return {
         "broker": gathered.broker,
         "clock": mqtt.clock,
@@ -347,7 +347,7 @@ def _engine_report(
         "invalid": invalid,
         "undelivered": missing,
         "frames_refused": dict(sorted(refused.items())),
-        "frames_resent": account.resent,
+        "frames_resent": counters.resent,
         "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
         "node_deaths": sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
         "workers": [worker.metrics() for worker in gathered.workers] or None,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import MS, around_median, reached_at
 from quorbit.network.arrays import FAR_NS, BoolArray, IntArray

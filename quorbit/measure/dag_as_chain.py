@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import BlockId, Height, ReplicaId
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.node.trace_observers import Observer, Trace
 
 
@@ -17,7 +17,7 @@ class DagAsChain(Trace):
     until some replica commits it.
     """
 
-    def __init__(self, ledger: Ledger, observers: Sequence[Observer]) -> None:
+    def __init__(self, ledger: BlockLog, observers: Sequence[Observer]) -> None:
         super().__init__([ledger, *observers])
         self._ledger = ledger
         self._last = [GENESIS] * ledger.n

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import numpy as np
 
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import ReportPart, Unit
 
 
@@ -20,7 +20,7 @@ class Downtime(ReportPart, frozen=True, kw_only=True):
     """Time during which too few replicas were up to form a quorum; null in protocols without quorums."""
 
 
-def downtime(ledger: Ledger, until_ns: int, quorum: int | None, stakes: Sequence[int] | None) -> Downtime:
+def downtime(ledger: BlockLog, until_ns: int, quorum: int | None, stakes: Sequence[int] | None) -> Downtime:
     """Compute the downtime metrics up to `until_ns`. `stakes` gives each replica's votes; None means one vote each."""
     lasted_ns, down = ledger.down_until(until_ns)
     lasted_ns, down = lasted_ns[lasted_ns > 0], down[lasted_ns > 0]

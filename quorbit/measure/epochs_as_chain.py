@@ -8,7 +8,7 @@ from typing import Final
 from quorbit.consensus.membership import Membership
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import BlockId, Height, ReplicaId, View
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.dag_as_chain import reparent
 from quorbit.network.arrays import IntArray
 from quorbit.node.trace_observers import Observer
@@ -27,7 +27,7 @@ class EpochInChain(Observer):
     # Blocks proposed beyond the epoch's end get height 0, so that they count as neither final nor stale.
 
     def __init__(
-        self, ledger: Ledger, membership: Membership, epoch: int, anchors: Sequence[tuple[int, Block]]
+        self, ledger: BlockLog, membership: Membership, epoch: int, anchors: Sequence[tuple[int, Block]]
     ) -> None:
         """Prepare to add the blocks of `epoch` to `ledger`, the record of the whole run.
 

@@ -9,7 +9,7 @@ import numpy as np
 from quorbit.consensus.membership import Membership, epoch_of
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.metrics import BlockMetrics, coverage_times_ns, summarise_reached_ms
 from quorbit.measure.result_structs import LESS, MORE, NEITHER, OF_BLOCKS, AtMost, ReportPart, Unit
 from quorbit.measure.statistics import Summary
@@ -46,7 +46,7 @@ class FollowerRecord(Observer):
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
         self._column = {host: ReplicaId(column) for column, host in enumerate(membership.followers)}
-        self.ledger = Ledger(len(self._column))
+        self.ledger = BlockLog(len(self._column))
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         self.ledger.proposed(now_ns, ReplicaId(0), block, message)

@@ -11,7 +11,7 @@ import numpy as np
 from quorbit.consensus.checkpoints import Attestation
 from quorbit.consensus.messages import GENESIS, Block, Message
 from quorbit.consensus.types import BlockId, ReplicaId
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.head_results import HeadMetrics, MainChain
 from quorbit.measure.statistics import MS, summary
 from quorbit.node.trace_observers import Observer

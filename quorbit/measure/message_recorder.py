@@ -15,7 +15,7 @@ import numpy.typing as npt
 
 from quorbit.consensus.messages import GENESIS, Message, number_in
 from quorbit.consensus.types import ReplicaId, View
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.bus import Directions
@@ -96,7 +96,7 @@ class Sent(NamedTuple):
 class Recorder(Observer):
     """An observer that records a sample of messages, and all view changes, crashes and restarts."""
 
-    def __init__(self, ledger: Ledger, *, mined: bool) -> None:
+    def __init__(self, ledger: BlockLog, *, mined: bool) -> None:
         """Create a recorder for the messages of the blocks in `ledger`.
 
         Recording for a block ends once all replicas have committed it. In a mining protocol (`mined`), it ends once all
@@ -292,7 +292,7 @@ class Recorder(Observer):
 class ListeningRecorder(Recorder):
     """A message recorder that notes each arrival as it happens, for networks that cannot predict arrival times."""
 
-    def __init__(self, ledger: Ledger, *, mined: bool) -> None:
+    def __init__(self, ledger: BlockLog, *, mined: bool) -> None:
         super().__init__(ledger, mined=mined)
         self._came_ns: dict[int, dict[int, int]] = {}
         """Arrival times, keyed by `id(envelope)` and then by replica."""

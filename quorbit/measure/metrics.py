@@ -1,4 +1,4 @@
-"""Finality, fork and propagation metrics of blocks, computed with numpy from the `Ledger` of a run.
+"""Finality, fork and propagation metrics of blocks, computed with numpy from the `BlockLog` of a run.
 
 A block's times are measured from its proposal, before it is signed. A block's *live replicas* are those that are honest
 and up at that moment. The proposer counts as receiving the block at time 0.
@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.consensus.messages import Block
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.downtime import Downtime
 from quorbit.measure.fairness import GINI, ChainQuality, PlaneShare, ShareRatios, chain_quality, fairness, plane_share
 from quorbit.measure.head_results import HeadMetrics, MainChain
@@ -227,7 +227,7 @@ class BlockMetrics:
 
     def __init__(
         self,
-        ledger: Ledger,
+        ledger: BlockLog,
         honest: BoolArray,
         weights: FloatArray,
         duration_ns: int,

@@ -11,15 +11,15 @@ import msgspec
 import numpy as np
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import GERVAIS16, NEITHER, AtMost, Beside, ReportPart, Source, Unit
 from quorbit.measure.statistics import MS, Summary, summary
 from quorbit.network.delivery.relay_buffers import Waiting
 from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.routes.mesh import LinkClass
-from quorbit.network.spreading.gossip import GossipAccount
+from quorbit.network.spreading.gossip import GossipCounters
 from quorbit.network.traffic_statistics import LinkUse, NetworkUsage
-from quorbit.network.transport.connections import TransportAccount
+from quorbit.network.transport.connections import TransportCounters
 from quorbit.scenario.name_lookup import ORBIT, place_of
 
 _BUSIEST = 10
@@ -42,15 +42,15 @@ class TransportCost(ReportPart, frozen=True, kw_only=True):
     lost segments."""
 
 
-def transport_cost(account: TransportAccount) -> TransportCost:
-    """Compute the delay and retransmissions that TCP or QUIC added to a run's messages, from the counters `account`."""
-    added_ns, large_added_ns = sum_in_order(account.added_ns), account.added_ns[True]
+def transport_cost(counters: TransportCounters) -> TransportCost:
+    """Compute the delay and retransmissions that TCP or QUIC added to a run's messages, from the counters `counters`."""
+    added_ns, large_added_ns = sum_in_order(counters.added_ns), counters.added_ns[True]
     return TransportCost(
-        added_ms=_ratio(added_ns / MS, sum(account.messages)),
-        share=_ratio(added_ns, sum_in_order(account.delay_ns)),
-        large_added_ms=_ratio(large_added_ns / MS, account.messages[True]),
-        large_share=_ratio(large_added_ns, account.delay_ns[True]),
-        retransmitted_bytes=round(account.retransmitted_bytes),
+        added_ms=_ratio(added_ns / MS, sum(counters.messages)),
+        share=_ratio(added_ns, sum_in_order(counters.delay_ns)),
+        large_added_ms=_ratio(large_added_ns / MS, counters.messages[True]),
+        large_share=_ratio(large_added_ns, counters.delay_ns[True]),
+        retransmitted_bytes=round(counters.retransmitted_bytes),
     )
 
 
@@ -265,7 +265,7 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
 
 def network_metrics(
     carried: NetworkUsage,
-    ledger: Ledger,
+    ledger: BlockLog,
     seconds: float,
     turns: Mapping[int, ReconfigurationCounts] | None,
     receiver_down: int = 0,
@@ -408,9 +408,9 @@ def _utilisation_key(entry: tuple[tuple[str, str], LinkUse]) -> tuple[float, int
     return use.utilisation or 0.0, use.bytes, link
 
 
-def _gossip_metrics(account: GossipAccount, members: int) -> GossipLoad:
-    needed = account.rumours * (members - 1)
-    return GossipLoad(**asdict(account), redundancy=round(account.bodies / needed, 6) if needed else None)
+def _gossip_metrics(counters: GossipCounters, members: int) -> GossipLoad:
+    needed = counters.rumours * (members - 1)
+    return GossipLoad(**asdict(counters), redundancy=round(counters.bodies / needed, 6) if needed else None)
 
 
 def _propagation_percentiles(uses: Sequence[LinkUse]) -> LinkPropagation:

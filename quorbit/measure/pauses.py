@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.statistics import MS, Summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 

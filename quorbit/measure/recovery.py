@@ -8,7 +8,7 @@ from typing import Annotated
 import numpy as np
 
 from quorbit.consensus.membership import epoch_of
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.metrics import BlockMetrics, is_stale
 from quorbit.measure.result_structs import MORE, Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS

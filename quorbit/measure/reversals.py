@@ -7,7 +7,7 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.result_structs import ReportPart
 from quorbit.measure.statistics import Rate, proportion
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
@@ -37,7 +37,7 @@ class MinerRevenue(ReportPart, frozen=True, kw_only=True):
     """The miner's share of the blocks on the final chain. It has a predicted value if a theory fits the scenario."""
 
 
-def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[ReversalRate]:
+def reversal_rates(ledger: BlockLog, final: IntArray, deepest: int) -> list[ReversalRate]:
     """Compute how often a block was reversed after it had k confirmations, for k = 1, 2, … `deepest`.
 
     `final` has the ledger rows of the final chain, by height. The range of k is adjusted to the depths seen in the run.
@@ -66,7 +66,7 @@ def reversal_rates(ledger: Ledger, final: IntArray, deepest: int) -> list[Revers
     return rates[::-1]
 
 
-def _confirmations(ledger: Ledger, final: IntArray) -> tuple[IntArray, IntArray]:
+def _confirmations(ledger: BlockLog, final: IntArray) -> tuple[IntArray, IntArray]:
     """Return two arrays with an entry per block: its highest number of confirmations, and its abandoned branch, if any.
 
     `final` has the indices in `ledger` of the blocks on the final chain.

@@ -29,7 +29,7 @@ from quorbit.world.build import build_world
 from quorbit.world.run_settings import cpu_of
 
 if TYPE_CHECKING:
-    from quorbit.measure.block_ledger import Ledger
+    from quorbit.measure.block_log import BlockLog
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
@@ -190,7 +190,7 @@ def _share_saved(result: Result, free: World) -> float:
     return float(np.clip(1 - (rerun_ns - least_ns).sum() / measured_ns, 0.0, 1.0)) if measured_ns > 0 else 0.0
 
 
-def _has_enough_blocks(ledger: Ledger) -> bool:
+def _has_enough_blocks(ledger: BlockLog) -> bool:
     return len(ledger.blocks) >= RERUN_BLOCKS
 
 

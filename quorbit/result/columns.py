@@ -12,7 +12,7 @@ import numpy as np
 
 from quorbit.bounds.compare import BlockBounds
 from quorbit.bounds.zero_load import FAR
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.message_recorder import Disturbance
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.network.arrays import IntArray

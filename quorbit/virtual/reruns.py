@@ -12,7 +12,7 @@ from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import result_of, run_events
 
 if TYPE_CHECKING:
-    from quorbit.measure.block_ledger import Ledger
+    from quorbit.measure.block_log import BlockLog
     from quorbit.result.build_result import EngineReport
     from quorbit.result.model import Result
     from quorbit.world.build import World
@@ -28,7 +28,7 @@ class FirstBlocks(NamedTuple):
     report: EngineReport
 
     @property
-    def ledger(self) -> Ledger:
+    def ledger(self) -> BlockLog:
         return self.machine.watch.ledger
 
     @property
@@ -41,7 +41,7 @@ class FirstBlocks(NamedTuple):
         return result_of(self.machine, replace(self.report, warm_up_s=warm_up_s))
 
 
-def rerun_blocks(world: World, enough: Callable[[Ledger], bool], most_events: float = inf) -> FirstBlocks:
+def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: float = inf) -> FirstBlocks:
     """Run a world's scenario until `enough(ledger)`, for `most_events`, or to its end.
 
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.

@@ -12,7 +12,7 @@ from quorbit.time_units import format_duration, three_digits
 from quorbit.world.resource_estimate import LIFT_LIMIT_HINT, LIMITS_VARIABLE
 
 if TYPE_CHECKING:
-    from quorbit.measure.block_ledger import Ledger
+    from quorbit.measure.block_log import BlockLog
     from quorbit.virtual.assemble import Machine
     from quorbit.world.run_settings import Setup
 
@@ -25,7 +25,7 @@ MAX_SHORT_TIMERS: Final = 10_000_000
 MIN_TIMERS_TO_EXTRAPOLATE: Final = 20_000
 
 
-def check_pace(setup: Setup, ledger: Ledger, environment: Mapping[str, str] = os.environ) -> None:
+def check_pace(setup: Setup, ledger: BlockLog, environment: Mapping[str, str] = os.environ) -> None:
     """Raise `ScenarioError` if a run with one replica would make more than `MAX_BLOCKS` blocks at its rate so far.
 
     The check is skipped if the scenario sets a block interval, or if an environment variable switches resource limits

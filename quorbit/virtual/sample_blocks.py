@@ -21,7 +21,7 @@ from quorbit.consensus.messages import GENESIS, Message
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters, Mined, mined
 from quorbit.consensus.replica import Recovered, Replica
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from quorbit.emulate.emulation import invalid_because
-from quorbit.emulate.packet_account import STEP_NS, PacketAccount
+from quorbit.emulate.packet_counters import STEP_NS, PacketCounters
 from quorbit.emulate.packet_forwarder import InOrder, packets_in
 from quorbit.network.arrays import IntArray
 from quorbit.network.delivery.channel import Channel, Drop
@@ -46,7 +46,7 @@ def test_no_packet_overtakes_another_of_its_pair() -> None:
 
 
 def test_lateness_is_over_packets_and_missed_ones_are_later_than_all_others() -> None:
-    account = PacketAccount(2)
+    account = PacketCounters(2)
     account.arrive(0, 1, 98, 9800, 5_000_000, 10 * STEP_NS)
     account.arrive(0, 1, 1, 100, 5_000_000, 1_000_000_000_000)
     assert [account.lateness_ns(share) for share in (0.5, 0.98, 1.0)] == [11 * STEP_NS, 11 * STEP_NS, 1_000_000_000_000]
@@ -57,7 +57,7 @@ def test_lateness_is_over_packets_and_missed_ones_are_later_than_all_others() ->
 
 
 def test_three_late_packets_say_nothing_about_a_machine() -> None:
-    account = PacketAccount(2)
+    account = PacketCounters(2)
     account.arrive(0, 1, 40, 4000, 5_000_000, 0)
     account.arrive(0, 1, 2, 200, 5_000_000, 500 * STEP_NS)
     account.miss(1)
@@ -70,7 +70,7 @@ def test_three_late_packets_say_nothing_about_a_machine() -> None:
 
 
 def test_windows_hold_what_arrived_in_them() -> None:
-    account = PacketAccount(2)
+    account = PacketCounters(2)
     for end_ns in (10, 20):
         account.arrive(0, 1, 3, 300, 1, 1)
         account.end_window(end_ns)

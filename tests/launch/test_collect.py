@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from quorbit.launch import collect
 from quorbit.launch.collect import ReportAssembler, Undelivered, ledger_so_far, replay, undelivered, with_stops
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.node.process.frame_types import Piece
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
@@ -275,7 +275,7 @@ def run(request: pytest.FixtureRequest) -> Run:
     return result, logs, traces
 
 
-def summary(ledger: Ledger) -> dict[str, Any]:
+def summary(ledger: BlockLog) -> dict[str, Any]:
     """All that a ledger knows, block by block."""
     columns = (ledger.proposed_ns, ledger.held_ns, ledger.committed_ns, ledger.base)
     return {
@@ -297,7 +297,7 @@ def summary(ledger: Ledger) -> dict[str, Any]:
 
 def test_replayed_a_run_makes_the_same_ledger(run: Run) -> None:
     _, logs, traces = run
-    ledger = Ledger(4)
+    ledger = BlockLog(4)
     replay(traces, Trace([ledger]))
     assert summary(ledger) == summary(logs.machine.watch.ledger)
     assert ledger.commits > 10
@@ -443,7 +443,7 @@ def test_a_message_was_due_at_a_node_that_was_up_or_down_or_dying(
 
 def test_who_proposes_at_once_when_it_is_back_was_up_when_it_proposed() -> None:
     trace = [StoppedRecord(0), RestartedRecord(5), ProposedRecord(5, proposal(1))]
-    ledger = Ledger(2)
+    ledger = BlockLog(2)
     replay({ReplicaId(0): trace, ReplicaId(1): []}, Trace([ledger]))
     assert ledger.base.tolist() == [[True, True]]
 

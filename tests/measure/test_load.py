@@ -6,17 +6,17 @@ from typing import Any
 
 import pytest
 
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.network_load import network_metrics
 from quorbit.network.delivery.in_flight import Delays
-from quorbit.network.spreading.gossip import GossipAccount
+from quorbit.network.spreading.gossip import GossipCounters
 from quorbit.network.traffic_statistics import CopyCounts, LinkUse, NetworkUsage
 
 
 def report_of(lasers: int | None = None, **carried: Any) -> dict[str, Any]:
     """Ten seconds in which four replicas sent 60 copies."""
     told = {"links": {}, "drops": {}, "copies": CopyCounts(60, 60, 0, 0), "sent_bytes": [0] * 4, **carried}
-    return network_metrics(NetworkUsage(**told), Ledger(4), 10.0, None, lasers=lasers).to_dict()
+    return network_metrics(NetworkUsage(**told), BlockLog(4), 10.0, None, lasers=lasers).to_dict()
 
 
 def test_peaks_are_beside_means() -> None:
@@ -29,7 +29,7 @@ def test_peaks_are_beside_means() -> None:
 @pytest.mark.parametrize(("rumours", "bodies", "redundancy"), [(5, 15, 1.0), (5, 40, 2.666667), (0, 0, None)])
 def test_redundancy_is_copies_for_each_who_needs_one(rumours: int, bodies: int, redundancy: float | None) -> None:
     """Five messages for three others each."""
-    report = report_of(gossip=GossipAccount(rumours=rumours, bodies=bodies, duplicates=2))
+    report = report_of(gossip=GossipCounters(rumours=rumours, bodies=bodies, duplicates=2))
     assert report["gossip"] == {
         "rumours": rumours,
         "bodies": bodies,

@@ -10,7 +10,7 @@ import pytest
 
 from quorbit.bounds.fork_rates import predicted_forks
 from quorbit.consensus.protocols.longest_chain import Mined
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import proportion
 from quorbit.node.transactions.mempool import Mempool
@@ -26,7 +26,7 @@ class Story:
 
     def __init__(self, n: int = 4) -> None:
         self.n = n
-        self.ledger = Ledger(n)
+        self.ledger = BlockLog(n)
 
     def proposed(self, at_ms: int, by: int, parent: Block = GENESIS, payload: Payload | None = None) -> Block:
         """`by` proposes a child of `parent`."""
@@ -213,7 +213,7 @@ def test_a_replica_that_is_cut_off_hides_no_number() -> None:
 
 def test_who_was_up_within_a_time() -> None:
     """Both ends included: who stops or starts at the very instant was up at it."""
-    ledger = Ledger(2)
+    ledger = BlockLog(2)
     ledger.stopped(10, ReplicaId(1))
     ledger.restarted(20, ReplicaId(1))
     spans = [(0, 5), (0, 10), (10, 15), (11, 19), (11, 20), (15, 30), (25, 30)]

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from quorbit.consensus.protocols.longest_chain import Mined
-from quorbit.measure.block_ledger import Ledger
+from quorbit.measure.block_log import BlockLog
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.throughput import WorkloadMetrics, workload_metrics, workload_warnings
 from quorbit.node.transactions.mempool import Mempool
@@ -20,7 +20,7 @@ def told(
     counts: list[int], *, gap_ms: int, every_ms: int = 100, end_ms: int = 2000, takes_ms: int = 50
 ) -> WorkloadMetrics:
     """A transaction every `gap_ms`; a block of `counts[k]` at (k + 1) `every_ms`, final `takes_ms` later at both."""
-    ledger, parent = Ledger(2), GENESIS
+    ledger, parent = BlockLog(2), GENESIS
     pool = Mempool(lambda count: [gap_ms * MS] * count, 100)
     for number, count in enumerate(counts, start=1):
         payload = Payload(parent.payload.end, count, 100 * count)
@@ -84,7 +84,7 @@ def test_what_a_run_can_tell(told_of: dict[str, Any], stable: bool | None) -> No
 
 
 def test_without_transactions_nothing_is_stable_or_not() -> None:
-    metrics = BlockMetrics(Ledger(2), np.ones(2, dtype=bool), np.ones(2), 0)
+    metrics = BlockMetrics(BlockLog(2), np.ones(2, dtype=bool), np.ones(2), 0)
     report = workload_metrics(metrics, Mempool(None, 100), 0, 0).to_dict()
     assert report == {
         **dict.fromkeys(report),

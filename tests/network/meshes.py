@@ -138,7 +138,7 @@ class Net:
 
     @property
     def missing(self) -> int:
-        return self.fabric.account.missing(self.fabric.under_way())
+        return self.fabric.counters.missing(self.fabric.under_way())
 
 
 def medium_of(net: Net, channel: Channel, **settings: Any) -> Medium:

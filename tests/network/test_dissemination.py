@@ -109,7 +109,7 @@ def test_multicast_of_many_packets_has_its_closed_form():
         3: 7 + 2 * first_ns + whole_ns + 6030,
         4: 7 + first_ns + whole_ns + 1520,
     }
-    delays = net.fabric.account.delays
+    delays = net.fabric.counters.delays
     assert delays.propagation_ns == 1000 + 3000 + 6000 + 1500
     assert delays.transmission_ns == 4 * whole_ns + (0 + 1 + 2 + 1) * first_ns
     assert (delays.queueing_ns, delays.processing_ns) == (0, 10 + 20 + 30 + 20)
@@ -142,7 +142,7 @@ def test_what_a_channel_loses_grows_no_branch_and_what_it_delays_enters_later():
     got, told = spread(net, multicast, 0, 9, channel=FaultyChannel(Entrance(), faults))
     assert got == {1: 10, 3: 30, 2: 520}
     assert told == [UNDER_WAY, UNDER_WAY, UNDER_WAY, Drop.FAULT_LOSS]
-    assert net.fabric.account.drops == {"fault_loss": 1}
+    assert net.fabric.counters.drops == {"fault_loss": 1}
     # Once for those two, and once more for the one that is late.
     assert [net.link(tail, tail + 1).messages for tail in range(4)] == [2, 2, 1, 0]
 
@@ -173,7 +173,7 @@ def test_a_flood_arrives_by_shortest_paths_and_crosses_nearly_all_links_twice(se
     expected = shortest_ns(edges, source)
     del expected[source]
     assert spread(net, flood, source, 0)[0] == expected
-    assert net.fabric.account.entered == net.fabric.account.delivered == len(edges) - (count - 1)
+    assert net.fabric.counters.entered == net.fabric.counters.delivered == len(edges) - (count - 1)
     assert sum(link.messages for link in net.fabric.wiring.links) == len(edges) - (count - 1)
 
 
@@ -190,7 +190,7 @@ def test_members_beside_each_other_and_nodes_without_members():
     net = Net(HandMade(4, line((10, 0.0), (10, 0.0), (10, 0.0)), senders=[0, 0, 3, 3], within_ns=4))
     got, _ = spread(net, flood, 0, 9)
     assert got == {1: 4, 2: 30, 3: 30}
-    assert net.fabric.account.entered == 3
+    assert net.fabric.counters.entered == 3
 
 
 def test_members_at_a_place_that_is_down_get_nothing():
@@ -241,4 +241,4 @@ def test_a_flood_goes_over_the_links_of_the_moment(vanished):
     after = both_ways((0, 1, 100, 0.0), (1, 3, 100, 0.0), (3, 2, 100, 0.0))
     net = Net(HandMade(4, before, (150, after)), vanished=vanished)
     assert spread(net, flood, 0, 9)[0] == {1: 100, 3: 200, 2: 300}
-    assert net.fabric.account.drops == {"link_lost": 1}
+    assert net.fabric.counters.drops == {"link_lost": 1}

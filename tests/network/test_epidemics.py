@@ -171,8 +171,8 @@ def test_r7_a_flood_sends_two_copies_over_each_link_less_one_for_each_member_rea
         gossip = party.gossip(peers, FLOOD)
         party.spread(gossip)
         party.run()
-        assert gossip.account.bodies == len(party.line.sent) == 2 * links - (n - 1)
-        assert gossip.account.duplicates == 2 * links - 2 * (n - 1)
+        assert gossip.counters.bodies == len(party.line.sent) == 2 * links - (n - 1)
+        assert gossip.counters.duplicates == 2 * links - 2 * (n - 1)
 
 
 @pytest.mark.parametrize("spare", [False, True])
@@ -184,7 +184,7 @@ def test_r7_telling_all_and_asking_the_first_takes_each_body_to_each_member_once
     gossip = party.gossip(peers, TELL)
     party.spread(gossip)
     party.run()
-    account = gossip.account
+    account = gossip.counters
     assert len(party.reached()) == n - 1
     assert (account.announcements, account.requests, account.bodies) == (2 * links, n - 1, n - 1)
     assert account.duplicates == 0
@@ -215,7 +215,7 @@ def test_a_gossip_that_leaves_out_one_peer_is_seen() -> None:
     gossip = party.gossip([some[:-1] for some in peers], TELL)
     party.spread(gossip)
     party.run()
-    assert gossip.account.announcements != 2 * links
+    assert gossip.counters.announcements != 2 * links
 
 
 @pytest.mark.validate

@@ -165,7 +165,7 @@ def test_each_part_of_delay_alone():
     net = Net(HandMade(4, line((1000, 2.0), (2000, 8.0), (3000, 1.0))), mtu_bytes=100, processing_ns_per_hop=7)
     net.send(0, 1, 2, 100)
     assert net.run(9_000) == [(800 + 2000 + 7, 2, None)]
-    delays = net.fabric.account.delays
+    delays = net.fabric.counters.delays
     assert (delays.propagation_ns, delays.transmission_ns, delays.queueing_ns, delays.processing_ns) == (
         2000,
         800,
@@ -194,7 +194,7 @@ def test_the_parts_of_delay_add_up(flows):
     for at_ns, path, size in messages:
         net.send(at_ns, path[0], path[-1], size)
     net.run()
-    delays = net.fabric.account.delays
+    delays = net.fabric.counters.delays
     hops = [list(pairwise(path)) for _, path, _ in messages]
     took_ns = sum(net.times_ns) - sum(at_ns for at_ns, _, _ in messages)
     assert delays.propagation_ns == sum(links[tail][0] for path in hops for tail, _ in path)
@@ -227,7 +227,7 @@ def test_where_there_is_no_way_copies_are_dropped():
     net.send(0, 0, 2, 10)
     net.spread(1, 0, [1, 2], 10)
     assert net.run() == [(16, 1, None)]
-    assert net.fabric.account.drops == {"no_route": 2}
+    assert net.fabric.counters.drops == {"no_route": 2}
     assert net.missing == 0
 
 
@@ -279,4 +279,4 @@ def test_who_waits_together_goes_together():
         net.send(0, 0, 1, 10, number)
     net.run()
     assert len(set(net.times_ns)) == 1
-    assert net.fabric.account.delays.propagation_ns == sum(net.times_ns) - 10 * sum(range(1, 51))
+    assert net.fabric.counters.delays.propagation_ns == sum(net.times_ns) - 10 * sum(range(1, 51))

@@ -34,7 +34,7 @@ def test_what_is_on_a_vanished_link_is_lost_whether_it_flies_or_waits():
         net.send(100 * number, 1, 2, 400, number)
     # One has arrived at 1400, one is on its way, one is being transmitted, one waits.
     assert net.run() == [(1400, 2, 0)]
-    assert net.fabric.account.drops == {"link_lost": 3}
+    assert net.fabric.counters.drops == {"link_lost": 3}
     assert net.missing == 0
 
 
@@ -42,7 +42,7 @@ def test_what_is_not_on_a_vanished_link_goes_another_way_by_itself():
     net = changing(1000, "lost")
     net.send(0, 0, 2, 400)
     assert net.run() == [(1400 + 1400 + 4400 + 4400, 2, None)]
-    assert net.fabric.account.rerouted == 0
+    assert net.fabric.counters.rerouted == 0
 
 
 @pytest.mark.parametrize("at_ns", [50, 150, 4_000, 9_900])
@@ -62,15 +62,15 @@ def test_a_message_is_on_a_link_until_its_last_packet_has_crossed_it(at_ns, vani
     copies = 2 if tree else 1
     if vanished == "lost":
         assert got == {}
-        assert net.fabric.account.drops == {"link_lost": copies}
+        assert net.fabric.counters.drops == {"link_lost": copies}
     else:
         # Over 3, again from node 0: whole, or what had not come to node 1 of packets that go on from there one by one.
         here = sum(1100 + 100 * number <= at_ns for number in range(100)) if second < 1.0 else 0
         alone_ns = at_ns + 100 * (100 - here) + 4_000 + 100 + 4_000
         assert got[2] == alone_ns if not tree else alone_ns <= got[2] <= alone_ns + 10_000
         assert len(got) == copies
-        assert net.fabric.account.rerouted >= copies
-    delays = net.fabric.account.delays
+        assert net.fabric.counters.rerouted >= copies
+    delays = net.fabric.counters.delays
     assert min(delays.transmission_ns, delays.queueing_ns, delays.propagation_ns) >= 0
     assert net.missing == 0
 
@@ -92,7 +92,7 @@ def test_a_link_that_comes_back_has_an_empty_queue_and_remembers_what_it_carried
     assert net.run() == [(3500, 2, "new")]
     assert net.link(1, 2) is link
     assert (link.messages, link.longest_wait_ns) == (3, 500)
-    assert net.fabric.account.drops == {"link_lost": 2}
+    assert net.fabric.counters.drops == {"link_lost": 2}
 
 
 def test_a_link_has_been_busy_for_as_long_as_it_has_transmitted():
@@ -119,7 +119,7 @@ def test_without_another_way_what_is_rerouted_has_none():
     net = Net(HandMade(3, SHORT, (1200, line((1000, 1.0)))), vanished="rerouted")
     net.send(0, 1, 2, 500)
     assert net.run() == []
-    assert net.fabric.account.drops == {"no_route": 1}
+    assert net.fabric.counters.drops == {"no_route": 1}
     assert net.missing == 0
 
 
@@ -133,7 +133,7 @@ def test_what_is_on_a_vanished_link_begins_anew_at_the_node_before():
     # Back to 0, and over 3: each after the other, in their order.
     first_ns = 1500 + 1400 + 4400 + 4400
     assert net.run() == [(1400, 2, 0), *((first_ns + 400 * later, 2, 1 + later) for later in range(3))]
-    assert net.fabric.account.rerouted == 3
+    assert net.fabric.counters.rerouted == 3
     assert net.missing == 0
 
 
@@ -156,7 +156,7 @@ def test_time_lost_on_a_vanished_link_is_waiting():
     net.run()
     # The second one waits for the first on the first link of the other way, and its first packet goes ahead.
     assert net.times_ns == [1500 + 1410 + 4410 + 4410, 1500 + 400 + 2510 + 5510 + 8010]
-    delays = net.fabric.account.delays
+    delays = net.fabric.counters.delays
     assert delays.propagation_ns == 2 * 9000
     assert delays.processing_ns == 2 * 3 * 10
     assert delays.queueing_ns == 1100 + 1100 + 400
@@ -171,7 +171,7 @@ def test_a_tree_does_not_use_links_that_have_vanished_meanwhile():
         assert [member for _, member, _ in net.got] == expected
         assert net.missing == 0
     assert net.got[-1][0] == 1400 + 1400 + 4400 + 4400
-    assert net.fabric.account.rerouted == 1
+    assert net.fabric.counters.rerouted == 1
 
 
 def test_packets_that_come_in_for_a_vanished_link_go_on_when_they_are_there():
@@ -190,7 +190,7 @@ def test_hops_are_lost_with_their_link(vanished):
     net.relay(200, [1, 2], 400)
     net.relay(0, [1, 0], 10_000)
     assert net.run() == [(11_000, 0, None)]
-    assert net.fabric.account.drops == {"link_lost": 1}
+    assert net.fabric.counters.drops == {"link_lost": 1}
     assert net.missing == 0
 
 
@@ -262,7 +262,7 @@ def test_every_copy_is_delivered_dropped_or_under_way(seed):
     net, wrong = misfortunes(seed)
     assert wrong == {0}
     assert net.fabric.under_way() == 0
-    account = net.fabric.account
+    account = net.fabric.counters
     assert account.delivered == len(net.got)
     assert (
         max(Counter((member, parcel) for _, member, parcel in net.got if parcel is not None).values(), default=1) == 1
@@ -306,7 +306,7 @@ class OncePerPacket(Fabric):
     """Counts each lost packet as a message."""
 
     def _drop(self, flight, reason, members):
-        self.account.drops[reason.name.lower()] += len(members)
+        self.counters.drops[reason.name.lower()] += len(members)
 
 
 class Swallowing(Fabric):

@@ -22,7 +22,7 @@ def stepping(delays_ns: Sequence[int], rates: Sequence[float], fabric: type[Fabr
 
 
 def parts_ns(net: Net) -> int:
-    delays = net.fabric.account.delays
+    delays = net.fabric.counters.delays
     return delays.propagation_ns + delays.transmission_ns + delays.queueing_ns + delays.processing_ns
 
 
@@ -34,7 +34,7 @@ def test_what_is_sent_after_a_step_does_not_overtake_what_was_sent_before(rate: 
         net.send(at_ns, 0, 1, 100, number)
     last_ns = 10_600 + 2_500 + round(100 * rate)
     assert net.run() == [(came_ns, 1, 0), (came_ns + 1, 1, 1), (last_ns, 1, 2)]
-    delays, link = net.fabric.account.delays, net.link(0, 1)
+    delays, link = net.fabric.counters.delays, net.link(0, 1)
     # The second waits for the transmitter until the first has left it. That it then flies for longer is no wait.
     waited_ns = max(0, round(100 * rate) - 4)
     held_ns = came_ns + 1 - 10_002 - waited_ns - round(100 * rate)
@@ -111,7 +111,7 @@ def test_every_member_gets_everything_in_order_across_steps(case) -> None:
     # the nanoseconds between those that are held back.
     sent_ns = sum(at_ns * len(targets) for at_ns, targets, _ in messages)
     assert parts_ns(net) == sum(net.times_ns) - sent_ns
-    delays = net.fabric.account.delays
+    delays = net.fabric.counters.delays
     assert min(delays.transmission_ns, delays.queueing_ns) >= 0
     hops = sum(sum(targets) for _, targets, _ in messages)
     assert min(delays_ns) * hops <= delays.propagation_ns <= (max(delays_ns) + len(messages)) * hops

@@ -98,7 +98,7 @@ def test_waits_on_a_tandem_are_lindleys_to_the_nanosecond(utilisation):
     for tail, waits_ns in enumerate(waited):
         link = net.link(tail, tail + 1)
         assert (link.waited_ns, link.longest_wait_ns) == (waits_ns.sum(), waits_ns.max())
-    assert net.fabric.account.delays.longest_queueing_ns == np.sum(waited, axis=0).max()
+    assert net.fabric.counters.delays.longest_queueing_ns == np.sum(waited, axis=0).max()
 
 
 @pytest.mark.validate
@@ -124,7 +124,7 @@ def test_mm1_waits_on_a_link_and_with_fresh_sizes_on_a_tandem():
     net.run()
     for link, some in zip(links, sizes, strict=True):
         assert link.waited_ns / count == pytest.approx(mean_wait_ns(came_ns, some * NS_PER_BYTE), rel=0.02)
-    assert net.fabric.account.delays.transmission_ns == (sum(first) + sum(second)) * NS_PER_BYTE
+    assert net.fabric.counters.delays.transmission_ns == (sum(first) + sum(second)) * NS_PER_BYTE
 
 
 @pytest.mark.validate
@@ -258,7 +258,7 @@ def test_finite_buffers_drop_what_finds_no_room(room_bytes):
     kept = accepted(at_ns, sizes * NS_PER_BYTE, room_bytes * NS_PER_BYTE)
     assert [number for _, _, (_, number) in net.run()] == kept
     assert 0 < len(kept) < 10_000
-    assert net.fabric.account.drops == {"buffer_full": 10_000 - len(kept)}
+    assert net.fabric.counters.drops == {"buffer_full": 10_000 - len(kept)}
     assert net.link(0, 1).dropped == 10_000 - len(kept)
     assert net.missing == 0
 
@@ -268,7 +268,7 @@ def test_a_burst_fills_a_buffer_to_the_last_byte():
     for number in range(30):
         net.send(0, 0, 1, 100, number)
     assert [number for _, _, number in net.run()] == list(range(29))
-    assert net.fabric.account.drops == {"buffer_full": 1}
+    assert net.fabric.counters.drops == {"buffer_full": 1}
 
 
 def md1k_loss(utilisation: float, places: int) -> float:

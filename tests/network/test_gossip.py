@@ -81,7 +81,7 @@ def test_who_goes_down_before_the_heartbeat_announces_nothing() -> None:
     party.run()
     assert party.got_ns == [0, 30 * MS, NEVER, NEVER]
     assert not [passage for passage in kinds(party) if passage[0] == 1 and passage[2] == TELL]
-    assert gossip.account.announcements == 1
+    assert gossip.counters.announcements == 1
 
 
 @pytest.mark.parametrize(("push", "delays"), [(ALL, 1), (0, 3)])
@@ -105,7 +105,7 @@ def test_a_sleeping_loop_skips_peers_that_have_the_message_but_a_flush_does_not(
         party.spread(gossip)
         party.run()
         assert NEVER not in party.got_ns
-        copies[wait] = gossip.account.bodies
+        copies[wait] = gossip.counters.bodies
     assert copies == {"sleep_ns": 11, "flush_ns": 11 + 11 * 10}
 
 
@@ -135,7 +135,7 @@ def test_who_does_not_get_it_in_time_asks_the_next_one_who_told(lost: int) -> No
     party.run()
     assert [source for source, target, size in kinds(party) if target == 3 and size == BODY][-1] == 2
     assert party.got_ns[3] // MS == 40 + 500 + 20
-    assert gossip.account.requests == 4
+    assert gossip.counters.requests == 4
 
 
 def test_without_a_second_try_a_loss_is_a_loss() -> None:

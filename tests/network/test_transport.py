@@ -94,7 +94,7 @@ def by_links(mesh_plan: Any, size: int, how: str) -> IntArray:
             Flood(medium).spread(source, targets, size, source, 0)
 
     due_ns = arrivals(len(mesh_plan.senders), send, clock)
-    assert fabric.account.missing(fabric.under_way()) == 0
+    assert fabric.counters.missing(fabric.under_way()) == 0
     return due_ns
 
 
@@ -148,10 +148,10 @@ def test_hop_by_hop_carries_what_the_channel_lets_in_when_it_does():
     net = Net(HandMade(5, line(*[(10, 1.0)] * 4)))
     told = HopByHop(net.fabric, struck()).carry(0, np.array([1, 2, 3, 4]), 5, "x", net.receivers, 0)
     assert told.tolist() == [Drop.PARTITION, Drop.FAULT_LOSS, UNDER_WAY, UNDER_WAY]
-    assert net.fabric.account.drops == {"partition": 1, "fault_loss": 1}
+    assert net.fabric.counters.drops == {"partition": 1, "fault_loss": 1}
     assert net.missing == 0, "what has not entered yet does not count yet"
     assert net.run() == [(4 * 15, 4, "x"), (400 + 3 * 15, 3, "x")]
-    assert net.fabric.account.entered == 4
+    assert net.fabric.counters.entered == 4
     assert net.missing == 0
 
 

@@ -55,7 +55,7 @@ def send_at_random(seed):
             found += stack.channel.carry_few(source, targets[: rng.randint(1, 6)], size_bytes, now_ns)
         else:
             found += stack.channel.carry(source, np.array(targets), size_bytes, now_ns).tolist()
-    return found, stack.connections.account
+    return found, stack.connections.counters
 
 
 @pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, sample(50, 250)), marks=pytest.mark.validate)])

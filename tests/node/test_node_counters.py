@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorbit.network.spreading.gossip import GossipAccount
-from quorbit.network.transport.connections import TransportAccount
+from quorbit.network.spreading.gossip import GossipCounters
+from quorbit.network.transport.connections import TransportCounters
 from quorbit.node.cpu import Work
 from quorbit.node.process.node_counters import Lateness, NodeCounters, decode_counters, encode_counters, total
 
@@ -73,8 +73,8 @@ def test_frames_are_counted_by_why_they_were_refused() -> None:
 
 
 FIRST = NodeCounters(
-    gossip=GossipAccount(1, 2, 3, 4, 5),
-    transport=TransportAccount(retransmitted_bytes=1448.0, messages=[3, 1]),
+    gossip=GossipCounters(1, 2, 3, 4, 5),
+    transport=TransportCounters(retransmitted_bytes=1448.0, messages=[3, 1]),
     verifications=10,
     refused={"replayed": 1},
     affected={0: 5, 2: 1},

@@ -266,7 +266,7 @@ def test_memory_holds_what_is_under_way_and_no_more(dissemination: str) -> None:
             sum(isinstance(each, MessageInFlight | Rumour | Shredded | FloodedMessage) for each in gc.get_objects())
         )
         assert machine.messaging.delivery.fabric is not None
-        sent.append(machine.messaging.delivery.fabric.account.entered)
+        sent.append(machine.messaging.delivery.fabric.counters.entered)
         del machine
         gc.collect()
     assert sent[1] > 1.7 * sent[0]

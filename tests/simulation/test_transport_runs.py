@@ -62,7 +62,7 @@ def test_a_cut_delays_messages_until_the_first_retransmission_after_it(cut):
     assert channel.carry_one(0, 1, 100, 0) == 50 * MS
     first, second = channel.carry_one(0, 1, 100, 2 * S), channel.carry_one(0, 1, 100, 3 * S)
     assert 6 * S < first <= second < 11 * S, "pauses double, so the wait is less than twice the rest of the cut"
-    assert connections.account.retransmitted_bytes >= 100
+    assert connections.counters.retransmitted_bytes >= 100
 
 
 def test_a_permanent_partition_drops_messages_and_retransmits_only_the_first():
@@ -70,7 +70,7 @@ def test_a_permanent_partition_drops_messages_and_retransmits_only_the_first():
     channel.carry_one(0, 1, 100, 0)
     assert {channel.carry_one(0, 1, 100, S + step * MS) for step in range(500)} == {Drop.PARTITION}
     assert faults[0].affected == 500
-    assert connections.account.retransmitted_bytes < 2000
+    assert connections.counters.retransmitted_bytes < 2000
 
 
 def test_a_slow_fault_lengthens_the_round_trip_too():

@@ -23,7 +23,7 @@ import numpy as np
 import pyarrow as pa
 
 from quorbit.consensus.membership import epoch_of
-from quorbit.measure.block_ledger import NOT_YET, Ledger
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.network.arrays import SECOND_NS
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.report.globe.page import render_scene_page
@@ -211,7 +211,7 @@ class LiveView:
         self._began_s, self._next_s = now_s, inf
         return True
 
-    def show(self, ledger: Ledger, disturbances: Sequence[Disturbance] = ()) -> None:
+    def show(self, ledger: BlockLog, disturbances: Sequence[Disturbance] = ()) -> None:
         """Update the live globe with the run so far, and schedule the next update.
 
         `ledger` is the record of the run's blocks. `disturbances` are events such as view changes and crashes.
@@ -237,7 +237,7 @@ class LiveView:
         self._until_s = until_s
         self._stage = SceneBuilder(self._world, shown_s(self._world, until_s, np.zeros(0, dtype=np.int64)))
 
-    def _seen(self, ledger: Ledger, disturbances: Sequence[Disturbance]) -> SceneRun:
+    def _seen(self, ledger: BlockLog, disturbances: Sequence[Disturbance]) -> SceneRun:
         """Return a snapshot of the blocks and events recorded so far, for drawing on the globe.
 
         The snapshot has no link loads or finality times, because those are computed only when the run ends.

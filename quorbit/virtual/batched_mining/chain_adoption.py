@@ -18,7 +18,7 @@ import numpy.typing as npt
 from quorbit.checks.observers import Watch
 from quorbit.consensus.protocols.longest_chain import PRUNE_EVERY
 from quorbit.consensus.types import ReplicaId
-from quorbit.measure.block_ledger import NOT_YET
+from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.digest import pack_block_events
 from quorbit.measure.message_recorder import ListeningRecorder
 from quorbit.network.arrays import FAR_NS, IntArray

@@ -69,7 +69,7 @@ class FloodCounters:
 
         Each miner that is unreachable when a block is sent counts as one drop with the reason `no_route`.
         """
-        account, clock, links = self._fabric.account, self._machine.clock, self._links
+        counters, clock, links = self._fabric.counters, self._machine.clock, self._links
         drops = Counter({Drop.BUFFER_FULL: int(self._full.sum()), Drop.LINK_LOST: int(self._lost.sum())})
         for row, mined_block in enumerate(self._mined_blocks):
             me = mined_block.envelope.sender
@@ -79,9 +79,9 @@ class FloodCounters:
             if mined_block.sent_ns <= self._end_ns:
                 drops[Drop.NO_ROUTE] += len(links.cut_off(mined_block.sent_ns, node))
         delivered = int(self._come.sum())
-        account.entered += len(self._come) + drops[Drop.NO_ROUTE]
-        account.delivered += delivered
-        account.drops.update({reason.name.lower(): count for reason, count in drops.items() if count})
+        counters.entered += len(self._come) + drops[Drop.NO_ROUTE]
+        counters.delivered += delivered
+        counters.drops.update({reason.name.lower(): count for reason, count in drops.items() if count})
         clock.delivered += delivered
         self._fabric.aside = len(self._come) + drops[Drop.NO_ROUTE] - drops.total() - delivered
 
@@ -104,7 +104,7 @@ class FloodCounters:
 
     def _count_delays(self) -> None:
         """Add up the propagation, queueing, processing and transmission delays of all delivered copies."""
-        delays, come, crossed = self._fabric.account.delays, self._come, self._crossed
+        delays, come, crossed = self._fabric.counters.delays, self._come, self._crossed
         delays.propagation_ns += int(self._propagated_ns[come].sum())
         delays.queueing_ns += int(self._waited_ns[come].sum())
         delays.processing_ns += int(come.sum()) * self._fabric.processing_ns_per_hop

@@ -67,9 +67,9 @@ class BatchedGossip:
 
         `known` is the table of the blocks' arrival times.
         """
-        messaging, clock, account = self._machine.messaging, self._machine.clock, self._gossip.account
-        transport, n = messaging.delivery.forwarding, len(self._waves.degree)
-        assert isinstance(transport, Direct), "gossip between members needs no links"
+        messaging, clock, counters = self._machine.messaging, self._machine.clock, self._gossip.counters
+        forwarding, n = messaging.delivery.forwarding, len(self._waves.degree)
+        assert isinstance(forwarding, Direct), "gossip between members needs no links"
         directions = Directions(n)
         if not self._machine.setup.config.cpu.sign_ns:
             self._check_busy(known, mined_blocks)
@@ -94,14 +94,14 @@ class BatchedGossip:
         messaging.meter.came_together += heard * news_bytes + _sums(sent.target, sent.size_bytes, n)
         if messaging.compact is not None:
             messaging.compact.spared_bytes += int(self._left_out_bytes[sent.block[sent.causes == HEADER]].sum())
-        account.rumours += len(mined_blocks)
-        account.announcements += int(told.sum())
-        account.requests += int((sent.after == TOLD).sum())
-        account.bodies += int((sent.after == REQUESTED).sum())
+        counters.rumours += len(mined_blocks)
+        counters.announcements += int(told.sum())
+        counters.requests += int((sent.after == TOLD).sum())
+        counters.bodies += int((sent.after == REQUESTED).sum())
         copies = int(told.sum()) + len(sent.block)
         clock.aside = int((sent.due_ns > end_ns).sum()) + self._count_announcements_in_flight(tells, end_ns)
         clock.delivered = copies - clock.aside
-        transport.copies += copies
+        forwarding.copies += copies
 
     def _check_busy(self, known: ArrivalTable, mined_blocks: Sequence[MinedBlock]) -> None:
         """Raise `NeedsEventsError` (fall back to a full simulation) if a miner would announce two blocks at once.

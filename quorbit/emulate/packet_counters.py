@@ -32,7 +32,7 @@ class PacketWindow:
     bytes: IntArray
 
 
-class PacketAccount:
+class PacketCounters:
     """Counts the packets, bytes and delays between each pair of emulated hosts.
 
     If the kernel passes several packets as one large segment (segmentation offload), each packet counts.

@@ -1,6 +1,6 @@
 """Records when each block was proposed, and when each replica received and committed it.
 
-The `Ledger` observes the trace. All block metrics are computed from it after the run, with numpy.
+The `BlockLog` observes the trace. All block metrics are computed from it after the run, with numpy.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ NOT_YET: Final = -1
 """Placeholder for the time of an event that had not happened when the run ended. It is less than any real time."""
 
 
-class Ledger(Observer):
+class BlockLog(Observer):
     """An observer that records when each replica received and committed each block.
 
     In its arrays, rows are blocks in the order of their first proposal, and columns are replicas. It also counts
