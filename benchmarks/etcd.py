@@ -39,7 +39,7 @@ def raft_ms() -> list[float]:
     proposed_ns = result.blocks["proposed_ns"].to_numpy()
     row, replica = (result.arrivals[name].to_numpy() for name in ("row", "replica"))
     committed_ns = result.arrivals["committed_ns"].fill_null(-1).to_numpy()
-    to_leader_ns = world.plan.at(0).delay_ns[:, LEADER]
+    to_leader_ns = world.delays.at(0).delay_ns[:, LEADER]
     final = committed_ns >= 0
     took_ns = (committed_ns - proposed_ns[row])[final]
     return [
@@ -58,14 +58,14 @@ def etcd_ms(folder: Path) -> list[float]:
     world = build_world(scenario.model_copy(update={"program": [etcd, writer]}))
     result = Emulation(world, folder).run()
     print(f"{result.lateness_ms.p99:.2f} ms late at p99, with files in {folder.parent}", file=sys.stderr)
-    notes = [folder / "files" / str(member) / "acknowledged" for member in range(len(world.plan.endpoints))]
+    notes = [folder / "files" / str(member) / "acknowledged" for member in range(len(world.delays.endpoints))]
     writes = [[json.loads(line) for line in file.read_text().splitlines()] for file in notes]
     return [median(each["ms"] for each in own if each["at_s"] > until_s - WRITING_S) for own in writes]
 
 
 def main() -> None:
     """Print the table."""
-    plan = build_world(load_scenario("raft_in_orbit")).plan
+    plan = build_world(load_scenario("raft_in_orbit")).delays
     delay_ns = plan.at(0).delay_ns
     there_and_back = delay_ns[:, LEADER] + delay_ns[LEADER]
     # A write needs three replicas, and the leader is one of them.

@@ -80,7 +80,7 @@ def _plan() -> OrbitDelays:
         "shell": [SHELL],
         "network": {"model": "links", "isl_rate_gbps": 1.0},
     }
-    plan = build_world(make_scenario(tables)).plan
+    plan = build_world(make_scenario(tables)).delays
     assert isinstance(plan, OrbitDelays)
     return plan
 

@@ -16,7 +16,7 @@ import numpy as np
 
 from benchmarks.sky import costs
 from quorbit import simulate
-from quorbit.analysis.block_propagation import arrivals, plan_from, times_ms
+from quorbit.analysis.block_propagation import arrivals, delays_from, times_ms
 from quorbit.network.arrays import SECOND_NS, FloatArray
 from quorbit.scenario import load_scenario
 from quorbit.scenario.name_lookup import Places
@@ -71,7 +71,7 @@ def reached(name: str, at_s: Sequence[int], settings: Sequence[str] = ()) -> Flo
     the same four times at the speed of light.
     """
     world = build_world(load_scenario(name, settings).model_copy(update={"committee": ()}))
-    plan = plan_from(world, tuple(PLACES.values()))
+    plan = delays_from(world, tuple(PLACES.values()))
     assert world.constellation is not None
     ours = np.concatenate([world.constellation.satellites_of(shell) for shell in DATA_CENTRES])
     rows: list[list[list[float | None]]] = []
@@ -166,7 +166,7 @@ def _mean_delay_s(name: str) -> float:
     assert world.constellation is not None
     ours = np.concatenate([world.constellation.satellites_of(shell) for shell in DATA_CENTRES])
     miners = np.random.default_rng(1).choice(ours, 12, replace=False)
-    plan = plan_from(world, [world.constellation.endpoints[miner] for miner in miners.tolist()])
+    plan = delays_from(world, [world.constellation.endpoints[miner] for miner in miners.tolist()])
     return float(np.mean([one.among(ours).delay_ns.mean() for one in arrivals(plan, 0.0)])) / SECOND_NS
 
 

@@ -152,7 +152,7 @@ def _predict_ms(times_s: list[float], folder: Path) -> list[float]:
     client = {"at": "gs/berlin", "to": "replica/0", "trace": str(trace)}
     scenario = load_scenario("ledger", set={"client": [client], "duration_s": SPAN_S + 2})
     world = build_world(scenario)
-    replies, predicted_ms = world.plan_between([world.plan.endpoints[0], "gs/berlin"]), []
+    replies, predicted_ms = world.delays_between([world.delays.endpoints[0], "gs/berlin"]), []
 
     class Confirmations(Observer):
         def committed(self, now_ns, replica, block):

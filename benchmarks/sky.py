@@ -42,7 +42,7 @@ def costs(scenario: str) -> dict[str, float]:
 
 
 def _costs(name: str) -> dict[str, float]:
-    from quorbit.analysis.block_propagation import plan_from
+    from quorbit.analysis.block_propagation import delays_from
     from quorbit.world.build import build_world
 
     scenario = load_scenario(name).model_copy(update={"committee": ()})
@@ -55,7 +55,7 @@ def _costs(name: str) -> dict[str, float]:
     for at_s in _LATER_S:
         world.topology.links_at(at_s)
     step_s = (process_time() - began_s - first_s) / len(_LATER_S)
-    ways = plan_from(world, [world.constellation.endpoints[0]]).mesh(0).ways
+    ways = delays_from(world, [world.constellation.endpoints[0]]).mesh(0).ways
     block_s = []
     for node in range(_BLOCKS):
         begun_s = process_time()

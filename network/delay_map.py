@@ -356,18 +356,18 @@ class MatrixDelays(DelayMap):
 class Among(DelayMap):
     """A view of a delay map that keeps only the first `count` endpoints: the replicas, without the clients."""
 
-    def __init__(self, plan: DelayMap, count: int) -> None:
-        self.endpoints = plan.endpoints[:count]
-        self._plan = plan
+    def __init__(self, delays: DelayMap, count: int) -> None:
+        self.endpoints = delays.endpoints[:count]
+        self._delays = delays
         self._snapshots: WeakKeyDictionary[Snapshot, Snapshot] = WeakKeyDictionary()
 
     @property
     def constant(self) -> bool:
-        return self._plan.constant
+        return self._delays.constant
 
     def at(self, now_ns: int) -> Snapshot:
         """Return the delays at `now_ns` between the replicas only, without the clients."""
-        whole = self._plan.at(now_ns)
+        whole = self._delays.at(now_ns)
         snapshot = self._snapshots.get(whole)
         if snapshot is None:
             snapshot = self._snapshots[whole] = whole.among(len(self.endpoints))
@@ -375,29 +375,29 @@ class Among(DelayMap):
 
     def changes_ns(self, until_ns: int) -> list[int]:
         """Return the times in (0, `until_ns`] at which the underlying delay map may change, ascending."""
-        return self._plan.changes_ns(until_ns)
+        return self._delays.changes_ns(until_ns)
 
 
 class Selected(DelayMap):
     """The minimum delays of some endpoints of a delay map, renumbered from 0, without routes, rates or jitter."""
 
-    def __init__(self, plan: DelayMap, members: Sequence[int]) -> None:
-        self.endpoints = tuple(plan.endpoints[member] for member in members)
-        self._plan = plan
+    def __init__(self, delays: DelayMap, members: Sequence[int]) -> None:
+        self.endpoints = tuple(delays.endpoints[member] for member in members)
+        self._delays = delays
         self._members = np.array(members, dtype=np.int64)
 
     @property
     def constant(self) -> bool:
-        return self._plan.constant
+        return self._delays.constant
 
     def at(self, now_ns: int) -> Snapshot:
         """Return the minimum delays at `now_ns` between the selected endpoints."""
-        delay_ns = self._plan.at(now_ns).delay_ns[self._members][:, self._members]
+        delay_ns = self._delays.at(now_ns).delay_ns[self._members][:, self._members]
         return OneHop(delay_ns, np.zeros(delay_ns.shape), None, None)
 
     def changes_ns(self, until_ns: int) -> list[int]:
         """Return the times in (0, `until_ns`] at which the underlying delay map may change, ascending."""
-        return self._plan.changes_ns(until_ns)
+        return self._delays.changes_ns(until_ns)
 
 
 def _checked_delays(delay_ns: IntArray, count: int, receivers: int) -> IntArray:

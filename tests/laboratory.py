@@ -55,8 +55,8 @@ def world_over(plan: DelayMap, scenario: Scenario) -> Any:
     directory = Directory(plan.endpoints)
     return SimpleNamespace(
         scenario=scenario,
-        plan=plan,
-        whole_plan=plan,
+        delays=plan,
+        all_delays=plan,
         network=network_model_of(scenario, plan),
         weights=tuple(block.weight for block in scenario.committee for _ in range(block.count or 0)),
         warnings=(),

@@ -64,11 +64,11 @@ class Entrance(Channel):
 class Propagation(Channel):
     """A channel that delays each message by its route's propagation, processing and wait for ground links."""
 
-    def __init__(self, plan: DelayMap) -> None:
-        self._plan = plan
+    def __init__(self, delays: DelayMap) -> None:
+        self._delays = delays
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
-        delay_ns = self._plan.at(now_ns).delay_ns[source].take(targets)
+        delay_ns = self._delays.at(now_ns).delay_ns[source].take(targets)
         due_ns: IntArray = delay_ns + now_ns
         unreachable = delay_ns < 0
         if np.count_nonzero(unreachable):  # several times faster than any() on short arrays
@@ -78,29 +78,29 @@ class Propagation(Channel):
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
         if len(targets) > _FEW:
             return super().carry_few(source, targets, size_bytes, now_ns)
-        delays_ns = map(self._plan.at(now_ns).delay_ns[source].item, targets)
+        delays_ns = map(self._delays.at(now_ns).delay_ns[source].item, targets)
         return [now_ns + delay_ns if delay_ns >= 0 else int(Drop.NO_ROUTE) for delay_ns in delays_ns]
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         """Return `now_ns` plus the route's delay, or `Drop.NO_ROUTE`."""
-        delay_ns: int = self._plan.at(now_ns).delay_ns.item(source, target)
+        delay_ns: int = self._delays.at(now_ns).delay_ns.item(source, target)
         return now_ns + delay_ns if delay_ns >= 0 else int(Drop.NO_ROUTE)
 
 
 class RandomDelay(Channel):
     """A channel with independent random delays, which can reorder messages. It drops those without a route."""
 
-    # `draw(count)` returns `count` delays in ms. Negative values count as zero. `plan` is used only to find the
+    # `draw(count)` returns `count` delays in ms. Negative values count as zero. `delays` is used only to find the
     # messages that have no route.
 
-    def __init__(self, plan: DelayMap, draw: Callable[[int], FloatArray]) -> None:
-        self._plan = plan
+    def __init__(self, delays: DelayMap, draw: Callable[[int], FloatArray]) -> None:
+        self._delays = delays
         self._draw = draw
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         delay_ms = np.maximum(self._draw(len(targets)), 0.0)
         due_ns: IntArray = np.rint(delay_ms * 1e6).astype(np.int64) + now_ns
-        due_ns[self._plan.at(now_ns).delay_ns[source].take(targets) < 0] = Drop.NO_ROUTE
+        due_ns[self._delays.at(now_ns).delay_ns[source].take(targets) < 0] = Drop.NO_ROUTE
         return due_ns
 
 
@@ -109,14 +109,14 @@ class RouteJitter(Channel):
 
     # The wait is never negative, so lower bounds computed from the routes' delays still hold.
 
-    def __init__(self, inner: Channel, plan: DelayMap, rng: np.random.Generator) -> None:
+    def __init__(self, inner: Channel, delays: DelayMap, rng: np.random.Generator) -> None:
         self._inner = inner
-        self._plan = plan
+        self._delays = delays
         self._rng = rng
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         due_ns = self._inner.carry(source, targets, size_bytes, now_ns)
-        jitter = self._plan.at(now_ns).jitter
+        jitter = self._delays.at(now_ns).jitter
         assert jitter is not None, "a plan has jitter always or never"
         # The sum of k exponentially distributed times of one mean is gamma distributed, with shape k.
         drawn = self._rng.standard_gamma(jitter.draws[source].take(targets))
@@ -128,17 +128,17 @@ class RouteJitter(Channel):
 class Transmission(Channel):
     """A channel that adds transmission time: the time to send a message's bytes over the slowest link of its route."""
 
-    def __init__(self, inner: Channel, plan: DelayMap) -> None:
+    def __init__(self, inner: Channel, delays: DelayMap) -> None:
         self._inner = inner
-        self._plan = plan
-        self._repeats = plan.constant and isinstance(inner, Propagation)
+        self._delays = delays
+        self._repeats = delays.constant and isinstance(inner, Propagation)
         """True if the same message to the same targets always takes the same time."""
         self._latest: dict[int, tuple[int, list[int], list[int]]] = {}
         """The size, targets and delays of each sender's latest `carry_few`. Gossip repeats it for every block."""
 
     def carry(self, source: int, targets: IntArray, size_bytes: int, now_ns: int) -> IntArray:
         due_ns = self._inner.carry(source, targets, size_bytes, now_ns)
-        ns_per_byte = self._plan.at(now_ns).ns_per_byte[source].take(targets)
+        ns_per_byte = self._delays.at(now_ns).ns_per_byte[source].take(targets)
         added_ns = np.rint(np.minimum(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)).astype(np.int64)
         due_ns += added_ns * (due_ns >= 0)
         return due_ns
@@ -147,7 +147,7 @@ class Transmission(Channel):
         latest = self._latest.get(source)
         if latest is not None and latest[0] == size_bytes and latest[1] == targets:
             return [now_ns + delay_ns for delay_ns in latest[2]]
-        rates = set(map(self._plan.at(now_ns).ns_per_byte[source].item, targets)) if len(targets) <= _FEW else ()
+        rates = set(map(self._delays.at(now_ns).ns_per_byte[source].item, targets)) if len(targets) <= _FEW else ()
         if len(rates) == 1:
             added_ns = round(min(max(rates) * size_bytes, AFTER_ANY_RUN_NS))
             due_ns = self._inner.carry_few(source, targets, size_bytes, now_ns)
@@ -161,7 +161,7 @@ class Transmission(Channel):
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         """Return the inner channel's arrival time plus the transmission time, or the inner channel's `Drop` code."""
         due_ns = self._inner.carry_one(source, target, size_bytes, now_ns)
-        ns_per_byte: float = self._plan.at(now_ns).ns_per_byte.item(source, target)
+        ns_per_byte: float = self._delays.at(now_ns).ns_per_byte.item(source, target)
         return due_ns + round(min(ns_per_byte * size_bytes, AFTER_ANY_RUN_NS)) if due_ns >= 0 else due_ns
 
 

@@ -65,54 +65,54 @@ class ChannelStack(NamedTuple):
     """The connections of the transport, if there is one."""
 
 
-def channels(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> ChannelStack:
+def channels(conditions: ChannelConfig, delays: DelayMap, make_rng: RngFactory) -> ChannelStack:
     """Build the channels that decide when each message arrives, or whether it is dropped."""
-    faults = {spec.number: spec.fault(len(plan.endpoints), make_rng) for spec in conditions.faults}
+    faults = {spec.number: spec.fault(len(delays.endpoints), make_rng) for spec in conditions.faults}
     if conditions.storage is not None:
         struck = [(spec, faults[spec.number]) for spec in conditions.faults]
         rng = make_rng("loss") if conditions.loss else None
         jitter_rng = make_rng("jitter") if conditions.storage.jitter_ns else None
         return ChannelStack(StoreAndForward(conditions.storage, struck, conditions.loss, rng, jitter_rng), faults)
     if conditions.transport is not None:
-        return _with_transport(conditions, conditions.transport, plan, faults, make_rng)
-    channel = _build_delay_channel(conditions, plan, make_rng)
+        return _with_transport(conditions, conditions.transport, delays, faults, make_rng)
+    channel = _build_delay_channel(conditions, delays, make_rng)
     if conditions.loss:
         channel = Loss(channel, conditions.loss, make_rng("loss"))
     return ChannelStack(FaultyChannel(channel, tuple(faults.values())) if faults else channel, faults)
 
 
-def _build_delay_channel(conditions: ChannelConfig, plan: DelayMap, make_rng: RngFactory) -> Channel:
+def _build_delay_channel(conditions: ChannelConfig, delays: DelayMap, make_rng: RngFactory) -> Channel:
     """Build the channel that delays messages and loses none."""
     if conditions.draws is not None:
-        return RandomDelay(plan, conditions.draws.drawer(make_rng("delay")))
+        return RandomDelay(delays, conditions.draws.drawer(make_rng("delay")))
     if conditions.internet is not None:
-        return Internet(plan, conditions.internet, make_rng("delay"))
+        return Internet(delays, conditions.internet, make_rng("delay"))
     if conditions.by_links:
         return Entrance()
-    channel: Channel = Propagation(plan)
-    if plan.at(0).jitter is not None:
-        channel = RouteJitter(channel, plan, make_rng("jitter"))
-    return Transmission(channel, plan) if conditions.transmission else channel
+    channel: Channel = Propagation(delays)
+    if delays.at(0).jitter is not None:
+        channel = RouteJitter(channel, delays, make_rng("jitter"))
+    return Transmission(channel, delays) if conditions.transmission else channel
 
 
 def _with_transport(
     conditions: ChannelConfig,
     config: TransportConfig,
-    plan: DelayMap,
+    delays: DelayMap,
     faults: dict[int, NetworkFault],
     make_rng: RngFactory,
 ) -> ChannelStack:
     """Build the channels for a run with a transport, whose connections apply link rates, losses and faults."""
     rng, internet = make_rng("transport"), conditions.internet
-    paths = Paths(plan, tuple(faults.values()), conditions.loss, config.end_ns)
+    paths = Paths(delays, tuple(faults.values()), conditions.loss, config.end_ns)
     connections = Connections(config, paths, random.Random(rng.bytes(16)))
     if conditions.by_links:
         return ChannelStack(Entrance(), faults, connections)
-    rates = RouteRates(plan) if conditions.transmission else Rates(len(plan.endpoints))
+    rates = RouteRates(delays) if conditions.transmission else Rates(len(delays.endpoints))
     if internet is not None:
         rates = RegionRates(internet)
         internet = replace(internet, small_below_bytes=sys.maxsize, small_message_ns=0)  # the latency alone
     if conditions.host_limits is not None:
         rates = HostRates(rates, conditions.host_limits)
-    latency = _build_delay_channel(replace(conditions, internet=internet, transmission=False), plan, make_rng)
+    latency = _build_delay_channel(replace(conditions, internet=internet, transmission=False), delays, make_rng)
     return ChannelStack(TransportChannel(latency, rates, connections, rng), faults, connections)

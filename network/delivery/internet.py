@@ -67,10 +67,10 @@ class InternetRules:
 class Internet(Channel):
     """A channel with a random latency between regions, plus queueing and transmission on the sender's uplink."""
 
-    def __init__(self, plan: DelayMap, rules: InternetRules, rng: np.random.Generator) -> None:
-        """Precompute the latencies and rates between regions. `plan` only drops messages without a route."""
-        self._plan = plan
-        self._outages = not plan.constant
+    def __init__(self, delays: DelayMap, rules: InternetRules, rng: np.random.Generator) -> None:
+        """Precompute the latencies and rates between regions. `delays` only drops messages without a route."""
+        self._delays = delays
+        self._outages = not delays.constant
         self._uniform = rng.random
         self._message_rng = MessageRng(int.from_bytes(rng.bytes(8), "little"))
         self._until_arrival = rules.until_arrival
@@ -101,7 +101,7 @@ class Internet(Channel):
         due_ns: IntArray = latency_ns.astype(np.int64)
         due_ns += now_ns + self._small_ns
         if self._outages:
-            due_ns[self._plan.at(now_ns).delay_ns[source].take(targets) < 0] = Drop.NO_ROUTE
+            due_ns[self._delays.at(now_ns).delay_ns[source].take(targets) < 0] = Drop.NO_ROUTE
         return due_ns
 
     def carry_few(self, source: int, targets: Sequence[int], size_bytes: int, now_ns: int) -> list[int]:
@@ -116,7 +116,7 @@ class Internet(Channel):
 
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         """Return a message's arrival time at one target. A large message also occupies the sender's uplink."""
-        if self._outages and self._plan.at(now_ns).delay_ns[source, target] < 0:
+        if self._outages and self._delays.at(now_ns).delay_ns[source, target] < 0:
             return int(Drop.NO_ROUTE)
         place = self._places[source]
         least_ns, exponent = self._pairs[place]

@@ -23,9 +23,9 @@ class LinkTable:
     A link that disappears and later returns is the same `Link` object, with an empty queue.
     """
 
-    def __init__(self, plan: MeshSource, buffer_bytes: Callable[[LinkClass], float]) -> None:
+    def __init__(self, delays: MeshSource, buffer_bytes: Callable[[LinkClass], float]) -> None:
         """Create the links that exist at time 0. `buffer_bytes` gives the buffer size of each link class."""
-        self.plan = plan
+        self.delays = delays
         self._buffer_bytes = buffer_bytes
         self._links: dict[tuple[int, int], Link] = {}
         self._present: list[Link] = []
@@ -33,10 +33,10 @@ class LinkTable:
         self._towards: dict[int, NextHops] = {}
         self._trees: Cache[tuple[int, bytes], tuple[MulticastTree, list[int]]] = Cache(limit=TREES_KEPT)
         self._out_of_reach: dict[int, list[int]] = {}
-        self.node_names = plan.node_names
-        self.senders: list[int] = plan.senders.tolist()
-        self.receivers: list[int] = plan.receivers.tolist()
-        self._mesh = plan.mesh(0)
+        self.node_names = delays.node_names
+        self.senders: list[int] = delays.senders.tolist()
+        self.receivers: list[int] = delays.receivers.tolist()
+        self._mesh = delays.mesh(0)
         self.behind = True
         """True while links still have the delays of an earlier mesh. Call `catch_up` before you use a delay."""
         self._update_links()
@@ -96,7 +96,7 @@ class LinkTable:
     def change(self, now_ns: int) -> set[Link]:
         """Update the table to the links that exist at `now_ns`. Return the links that have disappeared."""
         chosen = self._mesh.ways
-        self._mesh = self.plan.mesh(now_ns)
+        self._mesh = self.delays.mesh(now_ns)
         vanished: set[Link] = set()
         if self._mesh.ways is not chosen:
             before = set(self._present)

@@ -54,7 +54,7 @@ class Fabric:
     def __init__(
         self,
         clock: VirtualClock,
-        plan: MeshSource,
+        delays: MeshSource,
         until_ns: int,
         *,
         mtu_bytes: int = 9000,
@@ -66,7 +66,7 @@ class Fabric:
         lost: Callable[[object, str, int], None] = ignore_drop,
         blackholes: Sequence[Callable[[str | tuple[str, str], int], bool]] = (),
     ) -> None:
-        """Set up the simulated links. `plan` says which links exist at each time until `until_ns`.
+        """Set up the simulated links. `delays` says which links exist at each time until `until_ns`.
 
         `vanished` says what happens to messages on a link that disappears. The callback `lost(message, reason, time)`
         is told of every message that is dropped in flight. Each of `blackholes` is a `Blackhole.drops`.
@@ -75,7 +75,7 @@ class Fabric:
         self._lost = lost
         self.blackholes = blackholes
         self.counters = FabricCounters()
-        self.wiring = LinkTable(plan, buffer_bytes)
+        self.wiring = LinkTable(delays, buffer_bytes)
         self._meter = meter
         self._clock = clock
         self._mtu = mtu_bytes
@@ -84,7 +84,7 @@ class Fabric:
         self._reroutes = vanished == "rerouted"
         # `rng` draws the random waits for access to ground links.
         self._exponential = (rng or random.Random(0)).expovariate
-        self._changes_ns = iter(plan.changes_ns(until_ns))
+        self._changes_ns = iter(delays.changes_ns(until_ns))
         self._schedule_link_change()
         self.link_loads = LinkLoads(clock, self.wiring, until_ns)
         self.aside = 0

@@ -111,9 +111,9 @@ class Traffic:
     route. Dropped messages are counted by reason.
     """
 
-    def __init__(self, plan: DelayMap, duration_ns: int = SECOND_NS) -> None:
-        self._plan = plan
-        self._window_ns = window_ns(duration_ns, len(plan.endpoints))
+    def __init__(self, delays: DelayMap, duration_ns: int = SECOND_NS) -> None:
+        self._delays = delays
+        self._window_ns = window_ns(duration_ns, len(delays.endpoints))
         self._open: dict[tuple[int, int], _PairTraffic] = {}
         self._latest: _PairTraffic | None = None
         self._names: Sequence[str] = ()
@@ -134,7 +134,7 @@ class Traffic:
         elif min(due_ns) < 0 if isinstance(due_ns, list) else np.count_nonzero(due_ns < 0):
             self.count_drops(source, targets, due_ns, size_bytes, now_ns)
             targets = np.asarray(targets)[np.greater_equal(due_ns, 0)]
-        snapshot = self._plan.at(now_ns)
+        snapshot = self._delays.at(now_ns)
         if snapshot.routes is None:
             return
         pairs, window = self._latest, now_ns // self._window_ns
@@ -168,7 +168,7 @@ class Traffic:
 
     def add(self, messages: FloatArray, size_bytes: FloatArray, now_ns: int) -> None:
         """Add traffic, as matrices indexed [source, target], to the time window that contains `now_ns`."""
-        routes = self._plan.at(now_ns).routes
+        routes = self._delays.at(now_ns).routes
         if routes is not None:
             self._map_onto_links(now_ns // self._window_ns, routes, messages, size_bytes)
 

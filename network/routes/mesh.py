@@ -86,18 +86,18 @@ class MeshSource(Protocol):
 class PrivateLinks:
     """A matrix of delays as a graph, with a direct link from each sender to each receiver and no relaying."""
 
-    def __init__(self, plan: MatrixDelays) -> None:
-        self._plan = plan
-        count = len(plan.endpoints)
+    def __init__(self, delays: MatrixDelays) -> None:
+        self._delays = delays
+        count = len(delays.endpoints)
         members = np.arange(count, dtype=np.int64)
-        self.node_names: Sequence[str] = plan.endpoints * 2
+        self.node_names: Sequence[str] = delays.endpoints * 2
         self.senders: IntArray = members
         self.receivers: IntArray = members + count
         self._meshes: dict[int, Mesh] = {}
 
     def mesh(self, now_ns: int) -> Mesh:
         """Return the graph of direct links at `now_ns`. The graph is cached for as long as the delays stay the same."""
-        snapshot = self._plan.at(now_ns)
+        snapshot = self._delays.at(now_ns)
         mesh = self._meshes.get(id(snapshot))
         if mesh is None:
             # The delay map never frees its snapshots, so their ids are not reused.
@@ -106,7 +106,7 @@ class PrivateLinks:
 
     def changes_ns(self, until_ns: int) -> list[int]:
         """Return the times in (0, `until_ns`] at which links or their delays may change, ascending."""
-        return self._plan.changes_ns(until_ns)
+        return self._delays.changes_ns(until_ns)
 
     def _mesh(self, snapshot: Snapshot) -> Mesh:
         delay_ns, jitter = snapshot.delay_ns, snapshot.jitter

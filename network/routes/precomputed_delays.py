@@ -42,15 +42,15 @@ class Timetable(DelayMap):
         return self.times_ns.tolist()  # type: ignore[no-any-return]
 
     @classmethod
-    def of(cls, plan: DelayMap, source: int | slice, until_ns: int, since_ns: int = 0) -> Timetable:
-        """Precompute the delays in the delay map `plan` from `since_ns` to `until_ns`, for messages from `source`.
+    def of(cls, delays: DelayMap, source: int | slice, until_ns: int, since_ns: int = 0) -> Timetable:
+        """Precompute `delays` from `since_ns` to `until_ns`, for messages from `source`.
 
         `source` is the index of one replica or client, or `EVERYBODY` for all senders.
         """
-        times_ns = [since_ns, *(at_ns for at_ns in plan.changes_ns(until_ns) if at_ns > since_ns)]
-        rows = [plan.at(time_ns) for time_ns in times_ns]
+        times_ns = [since_ns, *(at_ns for at_ns in delays.changes_ns(until_ns) if at_ns > since_ns)]
+        rows = [delays.at(time_ns) for time_ns in times_ns]
         return cls(
-            plan.endpoints,
+            delays.endpoints,
             np.array(times_ns, dtype=np.int64),
             np.stack([row.delay_ns[source] for row in rows]),
             np.stack([row.hops[source] for row in rows]),
@@ -58,19 +58,19 @@ class Timetable(DelayMap):
             _stacked([row.jitter for row in rows], source),
         )
 
-    def with_returns(self, plan: DelayMap, source: int) -> Timetable:
+    def with_returns(self, delays: DelayMap, source: int) -> Timetable:
         """Return a copy of this table of delays from `source`, extended with the mean delays back to `source`.
 
-        The added delays are read from the delay map `plan`. The table must have been built for the same `source`.
+        The added delays are read from `delays`. The table must have been built for the same `source`.
         """
-        back_ns = [plan.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
+        back_ns = [delays.at(time_ns).mean_delay_ns[:, source] for time_ns in self._times_ns]
         return replace(self, returns=(source, np.rint(back_ns).astype(np.int64)))
 
     @classmethod
-    def without_routes(cls, plan: DelayMap) -> Timetable:
-        """Return a placeholder with the names of `plan` and delays of 0, for models without end-to-end routes."""
-        none = np.zeros((1, len(plan.endpoints)), dtype=np.int64)
-        return cls(plan.endpoints, np.zeros(1, dtype=np.int64), none, none, none.astype(np.float64))
+    def without_routes(cls, delays: DelayMap) -> Timetable:
+        """Return a placeholder with the names of `delays` and delays of 0, for models without end-to-end routes."""
+        none = np.zeros((1, len(delays.endpoints)), dtype=np.int64)
+        return cls(delays.endpoints, np.zeros(1, dtype=np.int64), none, none, none.astype(np.float64))
 
     @property
     def constant(self) -> bool:

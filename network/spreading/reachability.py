@@ -22,10 +22,10 @@ class Reachability:
     """Answers with symmetric matrices of pairs of hosts, since a connection needs both directions."""
 
     def __init__(
-        self, plan: DelayMap | None, faults: Sequence[NetworkFault], down: Sequence[Windows], end_ns: int
+        self, delays: DelayMap | None, faults: Sequence[NetworkFault], down: Sequence[Windows], end_ns: int
     ) -> None:
-        """`plan` is None if a missing route separates no hosts, because messages wait for the next contact."""
-        self._plan = plan
+        """`delays` is None if a missing route separates no hosts, because messages wait for the next contact."""
+        self._delays = delays
         self._faults = [fault for fault in faults if fault.on_packets[0] >= 1]
         self._count = len(down)
         self._end_ns = end_ns
@@ -41,7 +41,7 @@ class Reachability:
         fault_edges_ns = (edge_ns for fault in self._faults for edge_ns in fault.edges_ns)
         self.fault_edges_ns: list[int] = sorted({0, NEVER_NS, *self._downtimes[1:].ravel().tolist(), *fault_edges_ns})
         """The times at which a crash, or a fault that drops everything, begins or ends."""
-        self.routes_change = plan is not None and not plan.constant
+        self.routes_change = delays is not None and not delays.constant
 
     @property
     def always_whole(self) -> bool:
@@ -52,10 +52,10 @@ class Reachability:
         return bool(self._unrouted(at_ns).any())
 
     def _unrouted(self, at_ns: int) -> BoolArray:
-        if self._plan is None:
+        if self._delays is None:
             return self._last_unrouted
         if at_ns not in self._routes:
-            found = ~np.asarray(self._plan.at(at_ns).reachable)
+            found = ~np.asarray(self._delays.at(at_ns).reachable)
             if not np.array_equal(found, self._last_unrouted):  # a long gap keeps one matrix
                 self._last_unrouted = found
             self._routes.put(at_ns, self._last_unrouted)
@@ -100,5 +100,5 @@ class Reachability:
     @cached_property
     def all_edges_ns(self) -> list[int]:
         """`fault_edges_ns`, and the times at which links may come or go."""
-        links_ns = () if self._plan is None else self._plan.link_changes_ns(self._end_ns)
+        links_ns = () if self._delays is None else self._delays.link_changes_ns(self._end_ns)
         return sorted({*self.fault_edges_ns, *links_ns})

@@ -39,7 +39,7 @@ class TransportChannel(Channel):
         self._connections = connections
         self._segment_bytes = connections.rules.segment_bytes
         self._rng = rng
-        self._members = len(paths.plan.endpoints)
+        self._members = len(paths.delays.endpoints)
         self._uplinks = Uplinks(self._members)
         self._rows: dict[tuple[int, int], SparseRow] = {}
         self._never_crashes = ~np.isin(np.arange(self._members), list(connections.crashes_ns))

@@ -38,12 +38,12 @@ class Phase(NamedTuple):
 class Paths:
     """Computes the delay, round-trip time and packet loss between a sender and its receivers at any time of a run."""
 
-    def __init__(self, plan: DelayMap, faults: Sequence[NetworkFault], loss: float, end_ns: int) -> None:
-        self.plan = plan
+    def __init__(self, delays: DelayMap, faults: Sequence[NetworkFault], loss: float, end_ns: int) -> None:
+        self.delays = delays
         self.end_ns = end_ns
         self._faults = faults
         self._loss = loss
-        edges_ns = {*plan.link_changes_ns(end_ns), *(edge_ns for fault in faults for edge_ns in fault.edges_ns)}
+        edges_ns = {*delays.link_changes_ns(end_ns), *(edge_ns for fault in faults for edge_ns in fault.edges_ns)}
         self._edges_ns = [0, *sorted(edge_ns for edge_ns in edges_ns if 0 < edge_ns <= end_ns), math.inf]
         self._phases: Cache[int, Phase] = Cache(limit=64)
         self._phase = Phase(0, 0, ())
@@ -76,7 +76,7 @@ class Paths:
         there_ns, back_ns = pair_ns
         if there_ns < 0 or back_ns < 0:
             # The sender's timers still follow the round trip that it measured before.
-            before_ns = _delays_ns(self.plan.at(max(0, int(phase.begin_ns) - 1)), source, target)
+            before_ns = _delays_ns(self.delays.at(max(0, int(phase.begin_ns) - 1)), source, target)
             loss, delay_ns, there_ns, back_ns = 1.0, None, max(before_ns[0], 0), max(before_ns[1], 0)
         one_way_ns, round_trip_ns = there_ns if delay_ns is None else delay_ns, there_ns + back_ns
         for each in phase.impairments:
@@ -92,7 +92,7 @@ class Paths:
 
     def _snapshot_at(self, now_ns: int) -> Snapshot:
         """Return the delays at `now_ns`, and empty the cache of pairs if it is full or belongs to other delays."""
-        snapshot = self.plan.at(now_ns)
+        snapshot = self.delays.at(now_ns)
         if snapshot is not self._snapshot or len(self._pairs_ns) > _CACHED_PAIRS:
             self._snapshot, self._pairs_ns = snapshot, {}
         return snapshot
@@ -130,7 +130,7 @@ class Paths:
 
         The round-trip time is meaningless where the loss rate is 1.
         """
-        snapshot = self.plan.at(now_ns)
+        snapshot = self.delays.at(now_ns)
         there_ns = _row_ns(snapshot, source, targets)
         back_ns = _row_ns(snapshot, targets, source) if source < snapshot.delay_ns.shape[1] else there_ns
         loss = np.where(np.minimum(there_ns, back_ns) < 0, 1.0, self._loss)
@@ -157,7 +157,7 @@ class Paths:
         for each in (*self.phase(at_ns).impairments, *self.phase(self.end_ns).impairments):
             if (each.loss and each.touched[source][target]) or (each.loss >= 1 and each.touched[target][source]):
                 return Drop.PARTITION if each.fault.divides else Drop.FAULT_LOSS
-        routed = min(_delays_ns(self.plan.at(at_ns), source, target)) >= 0
+        routed = min(_delays_ns(self.delays.at(at_ns), source, target)) >= 0
         return Drop.LOSS if routed and self._loss else Drop.NO_ROUTE
 
 

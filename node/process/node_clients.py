@@ -259,10 +259,8 @@ class NodeCommitteeIntake(NodeIntake, CommitteeIntake):
             if batch.lane == replica:  # the peer may have lost the entries in a restart
                 self._copies.publish_again(replica, batch.first)
         now_ns = super()._deliver(replica, parcel, due_ns)
-        if now_ns is not None and type(parcel) in (
-            Batch,
-            PendingTransactions,
-        ):  # for the check of stranded transactions
+        # The check of stranded transactions reads this.
+        if now_ns is not None and type(parcel) in (Batch, PendingTransactions):
             self._write(SharedRecord(now_ns, (parcel,) if type(parcel) is Batch else parcel.batches))
         return now_ns
 

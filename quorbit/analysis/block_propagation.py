@@ -39,15 +39,15 @@ class Arrivals:
         return Arrivals(self.delay_ns[satellites], self.hops[satellites], self.light_ns[satellites])
 
 
-def plan_from(world: World, names: Sequence[str]) -> OrbitDelays:
+def delays_from(world: World, names: Sequence[str]) -> OrbitDelays:
     """Build the map of delays and satellite routes between the endpoints in `names`.
 
     Raises ValueError if an endpoint is unknown or is not served by satellites.
     """
-    plan = world.over(world.plan_between(names)).network.orbits
-    if plan is None:
+    delays = world.over(world.delays_between(names)).network.orbits
+    if delays is None:
         raise ValueError("needs satellites, and an endpoint that connects through them")
-    return plan
+    return delays
 
 
 def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
@@ -59,23 +59,23 @@ def everywhere_ms(world: World, replica: int, at_ns: int) -> float | None:
     - The network uses store-and-forward, in which messages wait for links.
     - A satellite is unreachable.
     """
-    plan, constellation = world.network.orbits, world.constellation
-    in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.plan.endpoints))
+    delays, constellation = world.network.orbits, world.constellation
+    in_orbit = sum(place_of(endpoint) == ORBIT for endpoint in set(world.delays.endpoints))
     waits = world.network.contacts is not None
-    if plan is None or constellation is None or waits or not 0 < in_orbit < len(constellation):
+    if delays is None or constellation is None or waits or not 0 < in_orbit < len(constellation):
         return None
-    delay_ns, _ = plan.mesh(at_ns).ways.arrivals(int(plan.senders[replica]))
+    delay_ns, _ = delays.mesh(at_ns).ways.arrivals(int(delays.senders[replica]))
     last_ns = int(delay_ns[: len(constellation)].max())
     return None if last_ns == UNREACHABLE else last_ns / MILLISECOND_NS
 
 
-def arrivals(plan: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
-    """Yield, for each endpoint of the delay map `plan`, the delays to all satellites at the time `at_s`."""
-    constellation = plan.topology.constellation
-    mesh, satellites_km = plan.mesh(round(at_s * SECOND_NS)), constellation.positions_itrs_km(at_s)
-    ground_km = positions_itrs_km(plan.topology.stations)
-    lowest_km = EARTH_EQUATORIAL_RADIUS_KM + plan.topology.rules.isl_limits.grazing_altitude_km
-    for node in plan.senders.tolist():
+def arrivals(delays: OrbitDelays, at_s: float) -> Iterator[Arrivals]:
+    """Yield, for each endpoint of `delays`, the delays to all satellites at the time `at_s`."""
+    constellation = delays.topology.constellation
+    mesh, satellites_km = delays.mesh(round(at_s * SECOND_NS)), constellation.positions_itrs_km(at_s)
+    ground_km = positions_itrs_km(delays.topology.stations)
+    lowest_km = EARTH_EQUATORIAL_RADIUS_KM + delays.topology.rules.isl_limits.grazing_altitude_km
+    for node in delays.senders.tolist():
         delay_ns, hops = mesh.ways.arrivals(node)
         here_km = satellites_km[node] if node < len(constellation) else ground_km[node - len(constellation)]
         light_km = round_the_earth_km(here_km, satellites_km, lowest_km)
@@ -121,10 +121,10 @@ def arrival_rows(
     For each endpoint and time, one row assumes the actual links and another the speed of light. Raises ValueError if an
     endpoint is unknown or is not served by satellites.
     """
-    plan = plan_from(world, names)
+    delays = delays_from(world, names)
     rows: list[dict[str, object]] = []
     for instant_s in each(at_s, "following blocks"):
-        for endpoint, found in zip(plan.endpoints, arrivals(plan, instant_s), strict=True):
+        for endpoint, found in zip(delays.endpoints, arrivals(delays, instant_s), strict=True):
             there = found.delay_ns != UNREACHABLE
             hops: dict[str, float | int | None] = {"mean_hops": None, "max_hops": None}
             if there.any():

@@ -33,7 +33,7 @@ def condition_rows(world: World, at_s: float, until_s: float) -> Sequence[dict[s
     constellation = world.constellation
     if constellation is None:
         return []
-    found = (constellation.endpoints.find(endpoint) for endpoint in world.plan.endpoints)
+    found = (constellation.endpoints.find(endpoint) for endpoint in world.delays.endpoints)
     members = np.array([satellite for satellite in found if satellite is not None], dtype=np.int64)
     times_s = [at_s, *_times_s(until_s, min(MOST_MEMBER_TIMES, MAX_SATELLITE_SAMPLES // len(constellation)))]
     counts = _count(constellation, members, times_s)

@@ -149,7 +149,7 @@ def client_rows(world: World, coding: Coding, at_s: float) -> Iterator[dict[str,
     if not clients:
         return
     column_bytes = coding.column_bytes(world.scenario.workload.block_max_bytes)
-    snapshot = world.plan_between([*world.stations, *places]).at(round(at_s * SECOND_NS))
+    snapshot = world.delays_between([*world.stations, *places]).at(round(at_s * SECOND_NS))
     there, back = np.s_[:clients, clients:], np.s_[clients:, :clients]
     reachable = snapshot.reachable[there] & snapshot.reachable[back].T
     trip_ns = snapshot.mean_delay_ns[there] + snapshot.mean_delay_ns[back].T

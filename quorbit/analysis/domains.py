@@ -57,21 +57,21 @@ class Domains:
         """Return the names, such as plane/s1/4, by which a fault can target the `domains` with these numbers."""
         return [name for domain in domains for name in self.targets[domain]]
 
-    def of_nodes(self, plan: MeshSource) -> IntArray:
-        """Return the domain number of each node of `plan`: the satellites first, then the ground stations."""
-        on_ground = islice(plan.node_names, len(self.satellites), None)
+    def of_nodes(self, delays: MeshSource) -> IntArray:
+        """Return the domain number of each node of `delays`: the satellites first, then the ground stations."""
+        on_ground = islice(delays.node_names, len(self.satellites), None)
         stations = [self.stations.get(name.partition("/")[2], NOWHERE) for name in on_ground]
         return np.concatenate((self.satellites, np.array(stations, dtype=np.int64)))
 
 
-def _planes(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    constellation = plan.topology.constellation
+def _planes(delays: OrbitDelays, scenario: Scenario) -> Domains:
+    constellation = delays.topology.constellation
     orbits, orbit_of = orbits_of(constellation)
     return Domains([(f"plane/{constellation.shells[shell].name}/{plane}",) for shell, plane in orbits], orbit_of)
 
 
-def _altitudes(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    constellation = plan.topology.constellation
+def _altitudes(delays: OrbitDelays, scenario: Scenario) -> Domains:
+    constellation = delays.topology.constellation
     orbits, orbit_of = orbits_of(constellation)
     flying = orbit_of != NOWHERE
     satellites = orbit_of[flying]
@@ -112,34 +112,34 @@ def _plane_targets(constellation: Constellation, orbits: IntArray, chosen: BoolA
     return tuple(names)
 
 
-def _shells(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    constellation = plan.topology.constellation
+def _shells(delays: OrbitDelays, scenario: Scenario) -> Domains:
+    constellation = delays.topology.constellation
     return Domains([(f"shell/{shell.name}",) for shell in constellation.shells], constellation.shell_of)
 
 
-def _operators(plan: OrbitDelays, scenario: Scenario) -> Domains:
+def _operators(delays: OrbitDelays, scenario: Scenario) -> Domains:
     """Group shells and stations into a failure domain per operator, and one for all that name none."""
-    stations = _active_stations(plan, scenario)
+    stations = _active_stations(delays, scenario)
     names = {f"shell/{table.name}": table.operator for table in scenario.shell}
     names |= {f"gs/{table.name}": table.operator for table in stations}
     number = {operator: place for place, operator in enumerate(dict.fromkeys(names.values()))}
     unsaid = tuple(name for name, operator in names.items() if operator is None) if len(number) > 1 else ("all",)
     return Domains(
         [unsaid if operator is None else (f"operator/{operator}",) for operator in number],
-        np.array([number[table.operator] for table in scenario.shell])[plan.topology.constellation.shell_of],
+        np.array([number[table.operator] for table in scenario.shell])[delays.topology.constellation.shell_of],
         {table.name: number[table.operator] for table in stations},
     )
 
 
-def _stations(plan: OrbitDelays, scenario: Scenario) -> Domains:
-    names = [table.name for table in _active_stations(plan, scenario) if table.has_antenna]
-    nowhere = np.full(len(plan.topology.constellation), NOWHERE, dtype=np.int64)
+def _stations(delays: OrbitDelays, scenario: Scenario) -> Domains:
+    names = [table.name for table in _active_stations(delays, scenario) if table.has_antenna]
+    nowhere = np.full(len(delays.topology.constellation), NOWHERE, dtype=np.int64)
     return Domains([(f"gs/{name}",) for name in names], nowhere, {name: place for place, name in enumerate(names)})
 
 
-def _active_stations(plan: OrbitDelays, scenario: Scenario) -> list[GroundStationTable]:
+def _active_stations(delays: OrbitDelays, scenario: Scenario) -> list[GroundStationTable]:
     """Return the ground stations that host replicas or relay traffic."""
-    speaking = {station.name for station in plan.topology.stations}
+    speaking = {station.name for station in delays.topology.stations}
     return [table for table in scenario.ground_station if table.name in speaking]
 
 
@@ -158,7 +158,7 @@ def _domains_by_kind(world: World) -> dict[str, Domains]:
 
     Raises ValueError unless the replicas communicate through satellites or a contact plan.
     """
-    orbits, replicas = world.network.orbits, set(world.plan.endpoints)
+    orbits, replicas = world.network.orbits, set(world.delays.endpoints)
     if replicas and orbits is not None:
         return {name: divide(orbits, world.scenario) for name, divide in DOMAINS.items()}
     if not replicas or not world.contact_nodes:
@@ -189,7 +189,7 @@ def domain_rows(world: World, coding: Coding, at_s: float, each: Steps = unwatch
     # following day count (see `NetworkModel.connectivity`).
 
     # The world's own delay map includes clients, which have no votes.
-    world = world.over(world.plan_between(world.plan.endpoints))
+    world = world.over(world.delays_between(world.delays.endpoints))
     kinds, scenario = _domains_by_kind(world), world.scenario
     protocol = protocol_of(scenario.consensus.protocol, scenario.consensus.protocol_folder)
     committee = committee_of(world, protocol)
@@ -280,9 +280,9 @@ def _halted_until_s(world: World, committee: Committee, down: BoolArray, at_s: f
     mesh = world.network.mesh()
     outage = Outage(at_ns, None, frozenset(mesh.node_names[place] for place in np.flatnonzero(down).tolist()))
     delays = build_delay_map(
-        scenario, world.plan.endpoints, world.topology, [*outages_of(scenario, world.episodes), outage]
+        scenario, world.delays.endpoints, world.topology, [*outages_of(scenario, world.episodes), outage]
     )
-    delays.reuse_links(world.plan, at_ns)
+    delays.reuse_links(world.delays, at_ns)
     without, lost = world.over(delays).network, down[mesh.senders]
     if int(_stakes(committee)[~lost].sum()) < committee.quorum:
         return None

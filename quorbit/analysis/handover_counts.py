@@ -26,13 +26,13 @@ def turns_until(network: NetworkModel, until_ns: int) -> dict[int, Reconfigurati
 
     The result is keyed by time in ns. Returns None if there are no satellites, or if counting would be too slow.
     """
-    plan = network.orbits
-    if plan is None:
+    delays = network.orbits
+    if delays is None:
         return None
-    affordable = max(2 * SAMPLES, MOST_UNSEEN_POSITIONS // max(1, len(plan.topology.constellation)))
-    if plan.handover.unseen(until_ns) > min(MOST_UNSEEN, affordable):
+    affordable = max(2 * SAMPLES, MOST_UNSEEN_POSITIONS // max(1, len(delays.topology.constellation)))
+    if delays.handover.unseen(until_ns) > min(MOST_UNSEEN, affordable):
         return None
-    return dict(zip(sorted(plan.handover.choices.until_ns(until_ns)), plan.handover.turns(until_ns), strict=True))
+    return dict(zip(sorted(delays.handover.choices.until_ns(until_ns)), delays.handover.turns(until_ns), strict=True))
 
 
 class Estimate(NamedTuple):
@@ -46,18 +46,18 @@ def estimate_counts(network: NetworkModel, until_ns: int) -> Estimate | None:
 
     Returns None without satellites, or if even the sample would be too slow.
     """
-    plan = network.orbits
-    if plan is None or plan.handover.unseen(until_ns) > MOST_UNSEEN:
+    delays = network.orbits
+    if delays is None or delays.handover.unseen(until_ns) > MOST_UNSEEN:
         return None
-    choices = plan.handover.choices
+    choices = delays.handover.choices
     times_ns = sorted(choices.until_ns(until_ns))
     candidates_ns = times_ns
     # If each choice of links depends on the one before, only those just after a cached checkpoint are cheap.
-    if plan.topology.keeps_lasers and until_ns >= SAMPLES * CHECKPOINT_NS:
+    if delays.topology.keeps_lasers and until_ns >= SAMPLES * CHECKPOINT_NS:
         candidates_ns = [choices.next_ns(at_ns) for at_ns in range(CHECKPOINT_NS, until_ns, CHECKPOINT_NS)]
     rng = Random(0)  # even spacing could fall into step with the orbits
     sample_ns = [candidates_ns[int((part + rng.random()) * len(candidates_ns) / SAMPLES)] for part in range(SAMPLES)]
-    counts = [plan.handover.counts(at_ns) for at_ns in sample_ns]
+    counts = [delays.handover.counts(at_ns) for at_ns in sample_ns]
     scale = len(times_ns) / SAMPLES
     return Estimate(
         handovers=round(scale * sum(each.handovers for each in counts)),

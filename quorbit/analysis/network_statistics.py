@@ -64,7 +64,7 @@ def survey(
     # are one-way, and percentiles are nearest ranks. A value is None if there is nothing to measure.
     world = build_world(scenario) if world is None else world
     start = scenario.start if world.constellation is None else world.constellation.start
-    routed = world.plan if between is None else between
+    routed = world.delays if between is None else between
     links: list[dict[str, object]] = []
     routes: list[dict[str, object]] = []
     for instant_s in each(at_s, "finding links and routes"):
@@ -76,7 +76,7 @@ def survey(
         "start": None if start is None else start.strftime("%Y-%m-%dT%H:%M:%SZ"),
         "satellites": 0 if world.constellation is None else len(world.constellation),
         "ground_stations": len(scenario.ground_station),
-        "members": len(world.plan.endpoints),
+        "members": len(world.delays.endpoints),
         "shells": list(_shell_rows(world)),
         "planes": list(_plane_rows(world)),
         "conditions": condition_rows(world, at_s[0], max(at_s) or scenario.duration_s),
@@ -181,19 +181,19 @@ class RouteHistory:
 
 
 def route_histories(
-    plan: DelayMap, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
+    delays: DelayMap, pairs: Sequence[tuple[int, int]], until_ns: int, each: Steps = unwatched
 ) -> list[RouteHistory]:
     """Compute delay and handover statistics for the route between each pair of endpoints, up to `until_ns`.
 
-    `pairs` gives each (source, target) as indices into `plan.endpoints`.
+    `pairs` gives each (source, target) as indices into `delays.endpoints`.
     """
-    times_ns = [0, *_sample_times_ns(plan, until_ns)]
+    times_ns = [0, *_sample_times_ns(delays, until_ns)]
     sources, targets = np.array(pairs, dtype=np.int64).T
     delays_ns = np.empty((len(times_ns), len(pairs)), dtype=np.int64)
     paths: list[list[tuple[str, ...]]] = [[] for _ in pairs]
     routes = None
     for step, now_ns in enumerate(each(times_ns, "following the route")):
-        snapshot = plan.at(now_ns)
+        snapshot = delays.at(now_ns)
         delays_ns[step] = snapshot.delay_ns[sources, targets]
         if snapshot.routes is not routes:  # routes change only when the links do
             routes = snapshot.routes
@@ -201,28 +201,28 @@ def route_histories(
                 path.append(() if routes is None else routes.path(*pair))
     lasted_ns = np.diff([*times_ns, until_ns])
     return [
-        _history(plan, pair, path, delay_ns, lasted_ns)
+        _history(delays, pair, path, delay_ns, lasted_ns)
         for pair, path, delay_ns in zip(pairs, paths, delays_ns.T, strict=True)
     ]
 
 
-def _sample_times_ns(plan: DelayMap, until_ns: int) -> list[int]:
+def _sample_times_ns(delays: DelayMap, until_ns: int) -> list[int]:
     """Return the times in (0, `until_ns`] at which routes are sampled, ascending."""
-    changes_ns = plan.changes_ns(until_ns)
+    changes_ns = delays.changes_ns(until_ns)
     if len(changes_ns) <= MOST_READ:
         return changes_ns
-    return sorted({*plan.choices_ns(until_ns), *range(MINUTE_NS, until_ns + 1, MINUTE_NS)})
+    return sorted({*delays.choices_ns(until_ns), *range(MINUTE_NS, until_ns + 1, MINUTE_NS)})
 
 
 def _history(
-    plan: DelayMap, pair: tuple[int, int], paths: Sequence[tuple[str, ...]], delay_ns: IntArray, lasted_ns: IntArray
+    delays: DelayMap, pair: tuple[int, int], paths: Sequence[tuple[str, ...]], delay_ns: IntArray, lasted_ns: IntArray
 ) -> RouteHistory:
     found = delay_ns != UNREACHABLE
     some = bool(found.any())
     time_ns = lasted_ns[found]
     return RouteHistory(
-        source=plan.endpoints[pair[0]],
-        target=plan.endpoints[pair[1]],
+        source=delays.endpoints[pair[0]],
+        target=delays.endpoints[pair[1]],
         until_s=int(lasted_ns.sum()) / SECOND_NS,
         min_ms=int(delay_ns[found].min()) / 1e6 if some else None,
         mean_ms=float(np.average(delay_ns[found], weights=time_ns if time_ns.any() else None)) / 1e6 if some else None,

@@ -192,7 +192,7 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
     # A block counts as final once half of the replicas that were honest and up at its proposal have committed it.
     membership = setup.config.membership
     voters = None if epoch is None or membership is None else membership.committees[epoch]
-    ledger, plan = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns, voters)
+    ledger, earliest = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns, voters)
     rows, measured_ns = metrics.finality_ns
     start_ns = ledger.proposed_ns[rows]
     final_ns = start_ns + measured_ns
@@ -200,12 +200,12 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
     proposals = _proposals(setup, ledger, rows, final_ns, epoch_ns, _leader_schedule(setup, ledger, epoch or 0))
     rounds, numbers = _dag_rounds(setup, ledger), np.array([ledger.blocks[row].view for row in rows.tolist()])
     begin_ns = start_ns if rounds is None else rounds.made_ns[numbers].min(axis=1)
-    first, last = plan.steps(begin_ns), plan.steps(final_ns)
+    first, last = earliest.steps(begin_ns), earliest.steps(final_ns)
     bound_ns = np.full(len(rows), FAR)
     for some in batches(first, last, MAX_BATCH_ENTRIES // ledger.n**2):
         # Each replica sends about three messages per block.
         times = 3 * ledger.n * (some.stop - some.start)
-        arrive = plan.within(int(first[some].min()), int(last[some].max()), times)
+        arrive = earliest.within(int(first[some].min()), int(last[some].max()), times)
         if isinstance(setup.facts.shape, LaneCuts):
             base = metrics.base[rows[some]]
             commits_ns = lane_cuts(arrive, proposals.some(some), setup.committee, setup.facts.shape, base)
@@ -240,7 +240,7 @@ def _overtakings_ns(setup: Setup, ledger: BlockLog) -> list[int]:
     """Return the times at which a replica received a block sooner than the route from its proposer allows."""
     found: list[int] = []
     for block, proposed_ns, held_ns in zip(ledger.blocks, ledger.proposed_ns.tolist(), ledger.held_ns, strict=True):
-        direct_ns = setup.world.plan.at(proposed_ns).delay_ns[block.proposer]
+        direct_ns = setup.world.delays.at(proposed_ns).delay_ns[block.proposer]
         sooner = (direct_ns == UNREACHABLE) | (held_ns - proposed_ns < direct_ns)
         found += held_ns[sooner & (held_ns != NOT_YET)].tolist()
     return found

@@ -74,12 +74,12 @@ class SparseArrivals:
     the next change of delays, and at each later change of topology.
     """
 
-    def __init__(self, plan: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
-        """Prepare to look up the network delays in `plan`, which stay constant between the times in `begins_ns`.
+    def __init__(self, delays: DelayMap, begins_ns: IntArray, jumps: IntArray) -> None:
+        """Prepare to look up the network delays in `delays`, which stay constant between the times in `begins_ns`.
 
         `jumps` has the ascending indices into `begins_ns` at which the topology changes.
         """
-        self._plan = plan
+        self._delays = delays
         self._begins_ns = begins_ns
         self._jumps = jumps
 
@@ -99,7 +99,7 @@ class SparseArrivals:
             begin, end = np.searchsorted(step, (0 if each in jumps else each - 1, each + 1)).tolist()
             if (arrival_ns[begin:end] <= self._begins_ns[each]).all():
                 continue
-            delay_ns = self._plan.at(int(self._begins_ns[each])).delay_ns[sources[begin:end], targets[begin:end]]
+            delay_ns = self._delays.at(int(self._begins_ns[each])).delay_ns[sources[begin:end], targets[begin:end]]
             found_ns = np.maximum(sent[begin:end], self._begins_ns[each]) + delay_ns
             found_ns[delay_ns == UNREACHABLE] = FAR
             np.minimum(arrival_ns[begin:end], found_ns, out=arrival_ns[begin:end])
@@ -116,7 +116,7 @@ class PlanArrivals:
 
     def __init__(
         self,
-        plan: DelayMap,
+        delays: DelayMap,
         until_ns: int,
         *,
         links: MeshSource | None = None,
@@ -125,24 +125,24 @@ class PlanArrivals:
         members: Sequence[int] | None = None,
     ) -> None:
         """Prepare to compute the earliest arrival times of messages until `until_ns`, from the network delays in
-        `plan`.
+        `delays`.
 
         - `links`: the link graph, if messages travel hop by hop
         - `passing_on`: the replicas that relay broadcasts, if any
         - `jumps_ns`: the times of topology changes; by default any update of the delays may be one
-        - `members`: the hosts in `plan` that are the replicas, in order; by default all
+        - `members`: the hosts in `delays` that are the replicas, in order; by default all
         """
-        self._members = len(plan.endpoints) if members is None else members
-        plan = plan if members is None else Selected(plan, members)
+        self._members = len(delays.endpoints) if members is None else members
+        delays = delays if members is None else Selected(delays, members)
         # Time is divided into steps: the periods between updates of the delays.
-        every_ns = np.array([0, *plan.changes_ns(until_ns)], dtype=np.int64)
+        every_ns = np.array([0, *delays.changes_ns(until_ns)], dtype=np.int64)
         self.begins_ns = every_ns
         if links is not None and jumps_ns is not None:
             kept = (np.diff(every_ns // MIN_STEP_NS, prepend=-1) > 0) | np.isin(every_ns, list(jumps_ns))
             self.begins_ns = every_ns[kept]
         self._ends_ns = np.append(self.begins_ns[1:] - 1, until_ns)
         self._coarse = len(self.begins_ns) < len(every_ns)
-        self._plan = plan
+        self._delays = delays
         self._links = links
         self._passing_on = passing_on
         self._jumps = None if jumps_ns is None else self.steps(np.array(sorted(jumps_ns), dtype=np.int64))
@@ -161,7 +161,7 @@ class PlanArrivals:
         settled = self._links is None and self._passing_on is None
         if settled and self._jumps is not None and last - first > times:
             jumps = self._jumps[(first < self._jumps) & (self._jumps <= last)]
-            return SparseArrivals(self._plan, self.begins_ns[first : last + 1], jumps - first)
+            return SparseArrivals(self._delays, self.begins_ns[first : last + 1], jumps - first)
         self._known = {steps: delay_ns for steps, delay_ns in self._known.items() if steps[0] >= first}
         begins_ns = self.begins_ns[first : last + 1]
         steps = range(first, last + 1)
@@ -195,7 +195,7 @@ class PlanArrivals:
                 slack_ns = SLACK_NS if self._coarse else 0
                 delay_ns = shortest_delays_ns(meshes, self._links, self._members, slack_ns)
             else:
-                found = [self._plan.at(at_ns).delay_ns for at_ns in times_ns]
+                found = [self._delays.at(at_ns).delay_ns for at_ns in times_ns]
                 if len(found) == 1 and not self._passing_on and found[0].min(initial=0) >= 0:
                     return found[0]  # not copied: for 10,000 replicas it takes 800 MB
                 delay_ns = np.min([np.where(each == UNREACHABLE, FAR, each) for each in found], axis=0)
@@ -219,12 +219,12 @@ def earliest_arrivals(
     if network.contacts is not None:
         return ContactArrivals(network.contacts(network.duration_ns + (AHEAD_NS if until_ns is None else 0)))
     if until_ns is None:
-        return PlanArrivals(world.plan, 0)
+        return PlanArrivals(world.delays, 0)
     relayed = DISSEMINATIONS[world.scenario.network.dissemination].relayed
     # Satellites are on the routes anyway.
-    around = [replica for replica, endpoint in enumerate(world.plan.endpoints) if place_of(endpoint) != ORBIT]
+    around = [replica for replica, endpoint in enumerate(world.delays.endpoints) if place_of(endpoint) != ORBIT]
     return PlanArrivals(
-        world.plan if voters is None else world.whole_plan,
+        world.delays if voters is None else world.all_delays,
         until_ns,
         members=voters,
         links=orbits if relayed or network.hop_by_hop else None,
@@ -234,22 +234,22 @@ def earliest_arrivals(
 
 
 def shortest_delays_ns(
-    meshes: Sequence[Mesh], plan: MeshSource, members: int | Sequence[int], slack_ns: int = 0
+    meshes: Sequence[Mesh], delays: MeshSource, members: int | Sequence[int], slack_ns: int = 0
 ) -> IntArray:
     """Return a lower bound on the delay between each pair of replicas, valid for a whole period in which links change.
 
-    `meshes` are snapshots of the network `plan` during that period. `members` lists the replicas, or is their number.
+    `meshes` are snapshots of the network `delays` during that period. `members` lists the replicas, or is their number.
     """
     # The snapshots are merged into one graph, in which each link has its lowest delay minus `slack_ns`. The bounds are
     # the shortest paths in that graph, indexed [source, target].
-    nodes = len(plan.node_names)
+    nodes = len(delays.node_names)
     ends = np.concatenate([mesh.graph.tail * nodes + mesh.graph.head for mesh in meshes])
     links, place = np.unique(ends, return_inverse=True)
     link_ns = np.full(len(links), FAR)
     np.minimum.at(link_ns, place, np.concatenate([mesh.delay_ns for mesh in meshes]))
     link_ns = np.maximum(link_ns - slack_ns, 0)
     chosen = np.arange(members) if isinstance(members, int) else np.array(members)
-    senders, receivers = plan.senders[chosen], plan.receivers[chosen]
+    senders, receivers = delays.senders[chosen], delays.receivers[chosen]
     targets, row = np.unique(receivers, return_inverse=True)
     cost: FloatArray = (link_ns * HOPS + 1).astype(np.float64)
     best = Graph(nodes, *np.divmod(links, nodes)).costs_to(targets, cost)[row][:, senders].T

@@ -107,7 +107,7 @@ def why_routes_defy_theory(setup: Setup, interval_s: float) -> str:
         fits = longest_s is not None and longest_s <= 2 * MAX_ERROR_OF_MEAN * interval_s
     else:
         weights = np.array(setup.committee.weights)
-        fits = _mean_fits(world.plan.at(0).mean_delay_ns / SECOND_NS / interval_s, np.outer(weights, weights))
+        fits = _mean_fits(world.delays.at(0).mean_delay_ns / SECOND_NS / interval_s, np.outer(weights, weights))
     return "" if fits else "the delays differ too much, and some are not short against the block interval"
 
 

@@ -154,7 +154,7 @@ def scenario_bound(scenario: Scenario) -> ScenarioBound:
     world, scenario, lead = setup.world, setup.scenario, sampled_leaders(setup)
     parameters = protocol_parameters(scenario, protocol)
     facts = protocol.facts_with(parameters)
-    n = len(world.plan.endpoints)
+    n = len(world.delays.endpoints)
     committee = committee_of(world, protocol)
     mean_s = mean_delay_s(world, np.array(committee.weights), seconds(scenario.duration_s))
     found = ScenarioBound(

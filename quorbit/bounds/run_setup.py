@@ -48,7 +48,7 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
         return Setup(world, protocol)
     scenario, duration_ns = world.scenario, world.network.duration_ns
     if duration_ns <= SHORT_RUN_NS and always_linked(world, duration_ns):
-        warnings = tuple(dict.fromkeys((*world.warnings, *short_delta_warning(scenario, world.plan))))
+        warnings = tuple(dict.fromkeys((*world.warnings, *short_delta_warning(scenario, world.delays))))
         return Setup(replace(world, warnings=warnings), protocol)
     consensus, found = scenario.consensus, derive_timing(world, protocol)
     parameters = consensus.parameters | {key: value for key, value in found.items() if key in pace_keys(protocol)}
@@ -77,7 +77,7 @@ def _warn_if_too_short(world: World, timeout_ms: float | None) -> Iterator[str]:
         yield describe_disconnected_replicas(world)
         return
     if longest_s == 1:  # the second that is added for the route: no message waits
-        yield from short_delta_warning(world.scenario, world.plan)
+        yield from short_delta_warning(world.scenario, world.delays)
         return
     if duration_s < longest_s:
         yield (

@@ -342,7 +342,7 @@ def _routes_since(setup: Setup, host: int, peers: list[int], begin_ns: int, end_
     limits = setup.config.conditions.host_limits
     sources_ns_per_byte = 0.0 if limits is None else max(map(limits.slowest_ns_per_byte, peers))
     for at_ns in sorted(each for each in times_ns if begin_ns <= each < end_ns):
-        snapshot = setup.world.whole_plan.at(at_ns)
+        snapshot = setup.world.all_delays.at(at_ns)
         delays_ns = np.concatenate((snapshot.delay_ns[host][peers], snapshot.delay_ns[peers, host]))
         if UNREACHABLE in delays_ns or delays_ns.max() > setup.config.delta_ns:
             found = None

@@ -261,7 +261,7 @@ def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
     chosen = consensus.model_fields_set & {"delta_ms", "timeout_ms"} or setup.facts.timeout_deltas is None
     if chosen or all(fault.of_dish for fault in scenario.active_faults) or not scenario.shell:
         return
-    start = setup.world.plan.at(0)
+    start = setup.world.delays.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
     if consensus.delta_ms > LARGE_DELTA_RATIO * slowest_ms > 0:
         yield (

@@ -104,7 +104,7 @@ def _emulate_programs(
         link_latest(folder)
     since = " from when all programs are ready" if scenario.times_from == "ready" else ""
     print(
-        f"{len(world.plan.endpoints)} members for {format_duration(scenario.duration_s)}{since};"
+        f"{len(world.delays.endpoints)} members for {format_duration(scenario.duration_s)}{since};"
         f" logs in {folder / 'logs'}",
         file=sys.stderr,
     )

@@ -125,7 +125,7 @@ def _choose_serving(world: "World", first_port: int, location: str | None) -> "S
         hint = suggest_city(location or "") or "; a [[ground_station]] adds a place"
         raise typer.BadParameter(f"{error}{hint}", param_hint="--from") from None
     try:
-        wanted = [first_port and first_port + PORT_STEP * replica for replica in range(len(world.plan.endpoints))]
+        wanted = [first_port and first_port + PORT_STEP * replica for replica in range(len(world.delays.endpoints))]
         return Serving(claim_ports(wanted), endpoint)
     except ValueError as error:
         raise typer.BadParameter(f"{error}; choose another, or 0 for free ports", param_hint="--port") from None

@@ -187,25 +187,25 @@ def _show_network(
         _check_span(scenario, until_s, delays=bool(between))
         world = build_world(scenario, line.begin, to_run=False)
         world = world if between else world.with_voters_at(at_s[0] if at_s else 0.0)
-        plan = _plan_between(world, between) if between else _usual_plan(world)
+        routed = _delays_between(world, between) if between else _usual_delays(world)
         if delays is not None:
-            _check_senders(plan, "--delays")
-        at_s = at_s or (times_until(until_s) if between and not plan.constant else (0.0,))
+            _check_senders(routed, "--delays")
+        at_s = at_s or (times_until(until_s) if between and not routed.constant else (0.0,))
         if graph is not None:
             write_links(graph, world, at_s[0])
-        found = survey(scenario, at_s, world, plan, line.each) if as_json or not between else {}
-        if found and world.plan.endpoints and world.network.contacts is not None:
+        found = survey(scenario, at_s, world, routed, line.each) if as_json or not between else {}
+        if found and world.delays.endpoints and world.network.contacts is not None:
             line.begin("finding contacts")
             found["contacts"] = _contacts(world)
         if found and world.contact_nodes:
             found["nodes"] = [{"endpoint": endpoint, "node": name} for endpoint, name in world.contact_nodes.items()]
         if between:
-            found["between"] = _histories(plan, until_s, line)
-            if world.over(plan).network.contacts is not None:
+            found["between"] = _histories(routed, until_s, line)
+            if world.over(routed).network.contacts is not None:
                 line.begin("finding contacts")
-                found["longest_wait_s"] = longest_wait_s(world.over(plan))
+                found["longest_wait_s"] = longest_wait_s(world.over(routed))
         if between or as_json or delays is not None:
-            rows = list(delay_rows(plan, line.each(at_s, "finding delays"))) if plan.endpoints else []
+            rows = list(delay_rows(routed, line.each(at_s, "finding delays"))) if routed.endpoints else []
             found["delays"] = [dict(zip(DELAY_COLUMNS, row, strict=True)) for row in rows]
             if delays is not None:
                 write_delays(delays, rows)
@@ -257,33 +257,33 @@ def times_until(until_s: float) -> tuple[float, ...]:
     return tuple(float(step * step_s) for step in range(int(until_s / step_s) + 1))
 
 
-def _usual_plan(world: "World") -> "DelayMap":
+def _usual_delays(world: "World") -> "DelayMap":
     """Return the delays between all replicas, or between all ground stations if the scenario has no replicas."""
-    return world.plan if world.plan.endpoints else world.plan_between(world.stations)
+    return world.delays if world.delays.endpoints else world.delays_between(world.stations)
 
 
-def _check_senders(plan: "DelayMap", option: str) -> None:
-    if not plan.endpoints:
+def _check_senders(delays: "DelayMap", option: str) -> None:
+    if not delays.endpoints:
         raise typer.BadParameter("needs a committee or ground stations", param_hint=option)
 
 
-def _plan_between(world: "World", names: Sequence[str]) -> "DelayMap":
+def _delays_between(world: "World", names: Sequence[str]) -> "DelayMap":
     try:
-        plan = world.plan_between(names)
+        delays = world.delays_between(names)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--between") from None
-    if len(set(plan.endpoints)) < max(2, len(names)):
+    if len(set(delays.endpoints)) < max(2, len(names)):
         text = f"{' '.join(names)}: needs two places or more, all different, such as tokyo london"
         raise typer.BadParameter(text, param_hint="--between")
-    return plan
+    return delays
 
 
-def _histories(plan: "DelayMap", until_s: float, line: ProgressLine) -> list[dict[str, object]]:
+def _histories(delays: "DelayMap", until_s: float, line: ProgressLine) -> list[dict[str, object]]:
     from quorbit.analysis.network_statistics import route_histories
 
-    pairs = list(combinations(range(len(plan.endpoints)), 2))
-    histories = route_histories(plan, pairs, round(until_s * 1e9), line.each)
-    start = plan.at(0)
+    pairs = list(combinations(range(len(delays.endpoints)), 2))
+    histories = route_histories(delays, pairs, round(until_s * 1e9), line.each)
+    start = delays.at(0)
     jitter_ms = (start.mean_delay_ns - start.delay_ns) / 1e6
     return [
         asdict(history) | {"jitter_ms": round(float(jitter_ms[pair]), 3)}
@@ -332,11 +332,11 @@ def _export_delays(scenario: "Scenario", at_s: Sequence[float], form: str) -> No
         if world.network.contacts is not None:
             text = "messages that wait for a contact have no delay that a testbed could keep"
             raise typer.BadParameter(text, param_hint="--export")
-        plan = _usual_plan(world)
-        _check_senders(plan, "--export")
+        delays = _usual_delays(world)
+        _check_senders(delays, "--export")
         line.begin("finding delays")
         try:
-            text = TESTBEDS[form](plan, at_s[0] if at_s else 0.0, last_s)
+            text = TESTBEDS[form](delays, at_s[0] if at_s else 0.0, last_s)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--export") from None
     warn(world.warnings if scenario.consensus.epochs else ())

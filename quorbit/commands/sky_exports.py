@@ -22,14 +22,14 @@ DelayRow: TypeAlias = tuple[str, str, float, float | None, int, str]
 DELAY_COLUMNS: Final = ("source", "target", "at_s", "one_way_ms", "hops", "path")
 
 
-def delay_rows(plan: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
+def delay_rows(delays: DelayMap, at_s: Iterable[float]) -> Iterator[DelayRow]:
     """Yield (source, target, time, delay in ms, hops, route) for each time and each ordered pair of endpoints.
 
     The delay keeps nanosecond precision. It is None if the pair has no route.
     """
-    replica_at = {endpoint: replica for replica, endpoint in enumerate(plan.endpoints)}
+    replica_at = {endpoint: replica for replica, endpoint in enumerate(delays.endpoints)}
     for instant_s in at_s:
-        snapshot = plan.at(round(instant_s * 1e9))
+        snapshot = delays.at(round(instant_s * 1e9))
         for (source_name, source), (target_name, target) in permutations(replica_at.items(), 2):
             delay_ns = int(snapshot.delay_ns[source, target])
             delay_ms = None if delay_ns == UNREACHABLE else delay_ns / 1e6

@@ -37,8 +37,8 @@ def write_passes(file: Path, scenario: Scenario, at_s: Sequence[float]) -> None:
         raise typer.BadParameter(f"{file}: must end in .csv for a table, or in .ionrc for ION", param_hint="--passes")
     with ProgressLine("building the network") as line:
         world = build_world(scenario, line.begin, to_run=False, warn=scenario.network.bookings is not None)
-        if not world.plan.endpoints and world.constellation is not None:
-            world = world.over(world.plan_between(world.stations or world.constellation.endpoints[:1]))
+        if not world.delays.endpoints and world.constellation is not None:
+            world = world.over(world.delays_between(world.stations or world.constellation.endpoints[:1]))
             needed_s = max(scenario.duration_s, DAY_S)
         else:
             needed_s = max(scenario.duration_s, DAY_S, timing_span_ns(world) / SECOND_NS)

@@ -133,7 +133,7 @@ def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     if not setup.world.network.can_exceed_rates or not uses_satellites(setup.scenario) or not metrics.ledger.blocks:
         return
     copies, size_bytes = _copies_of_block(setup, metrics)
-    snapshot, senders = setup.world.plan.at(0), slice(0, None, 1 + setup.committee.n // MOST_SENDERS)
+    snapshot, senders = setup.world.delays.at(0), slice(0, None, 1 + setup.committee.n // MOST_SENDERS)
     delay_ns, routed = snapshot.delay_ns[senders], snapshot.hops[senders] > 0
     if copies < 2 or not routed.any():
         return
@@ -242,7 +242,7 @@ def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat
     cold = np.intersect1d(opening[np.unique(senders[opening], return_index=True)[1]], final)
     if 2 * len(cold) < len(final):
         return
-    delay_ns = setup.world.plan.at(0).mean_delay_ns
+    delay_ns = setup.world.delays.at(0).mean_delay_ns
     if not (delay_ns > 0).any():
         return
     one_way_ns = float(np.median(delay_ns[delay_ns > 0]))
@@ -275,7 +275,7 @@ def clustered_placement(world: World) -> Iterator[RunCaveat]:
     constellation = world.constellation
     if constellation is None:
         return
-    replicas = list(zip(world.committee_tables, world.plan.endpoints, strict=False))
+    replicas = list(zip(world.committee_tables, world.delays.endpoints, strict=False))
     for table in world.scenario.committee:
         names = [name for its, name in replicas if its == table]
         is_most = len(names) == table.count and len(names) >= max(2, len(replicas) / 2)
@@ -300,7 +300,7 @@ def _ideal_ground_links(world: World) -> Iterator[RunCaveat]:
     scenario, network, waits = world.scenario, world.scenario.network, world.network.contacts is not None
     if waits or network.hybrid or any(table.on != GROUND for table in scenario.committee):
         return
-    delay_ns = world.plan.at(0).mean_delay_ns
+    delay_ns = world.delays.at(0).mean_delay_ns
     if not (delay_ns > 0).any():
         return
     one_way_ns = float(np.median(delay_ns[delay_ns > 0]))

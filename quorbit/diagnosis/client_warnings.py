@@ -89,7 +89,7 @@ def _needs_hybrid(setup: Setup, client: int) -> bool:
     That setting joins the fibre and satellite networks. It is needed if the client is on one and all its replicas are
     on the other.
     """
-    table, endpoints = setup.scenario.client[client], setup.world.plan.endpoints
+    table, endpoints = setup.scenario.client[client], setup.world.delays.endpoints
     targets = endpoints if table.replica is None else [setup.world.hosts[table.replica]]
     apart = all(target.startswith("net/") != table.at.startswith("net/") for target in targets)
     return apart and not setup.scenario.network.hybrid
@@ -104,7 +104,7 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
     n = setup.hosts
     targets = slice(n) if table.replica is None else slice(table.replica, table.replica + 1)
     lacks = "they wait for a route" if late else "it had no route"
-    intact = build_delay_map(setup.scenario, world.whole_plan.endpoints, world.topology, (), n)
+    intact = build_delay_map(setup.scenario, world.all_delays.endpoints, world.topology, (), n)
 
     def could_send(at_ns: int) -> bool:
         return world.network.contacts is not None or bool(intact.at(max(0, at_ns)).reachable[n + client, targets].any())
@@ -121,7 +121,7 @@ def _why_no_route(setup: Setup, client: int, effects: Sequence[FaultEffect], *, 
     if own and intact.at(0).reachable[n + client, targets].any():
         return f"{lacks} because of the {own[0]}"
     suspects = f"; the {outages[0][0]} may be the cause" if outages else ""
-    if world.whole_plan.at(0).reachable[n + client, targets].any():
+    if world.all_delays.at(0).reachable[n + client, targets].any():
         return ("they queue on slow links or wait for a route" if late else "it lost its route in the run") + suspects
     if world.topology is None or table.at.startswith("net/"):
         key = "terrestrial" if isinstance(network.terrestrial, Path) else "file" if network.file else None

@@ -62,7 +62,7 @@ def _by_missing_routes(setup: Setup, ledger: BlockLog, live: BoolArray, end_ns: 
         return
     best = rows[heights[rows].argmax()]
     host = committed[best].argmax()
-    apart = ~setup.world.plan.at(end_ns - 1).reachable[host, : ledger.n] & (ledger.held_ns[best] == NOT_YET)
+    apart = ~setup.world.delays.at(end_ns - 1).reachable[host, : ledger.n] & (ledger.held_ns[best] == NOT_YET)
     theirs = np.flatnonzero(committed[:, apart].any(axis=1))
     if not len(theirs):
         return
@@ -75,7 +75,7 @@ def _by_missing_routes(setup: Setup, ledger: BlockLog, live: BoolArray, end_ns: 
     begins_ns = {each.begin_ns for each in windows if fork_ns in each and end_ns - 1 in each}
     for since_ns in sorted({0, *begins_ns, fork_ns}):
         times_ns = np.linspace(since_ns, end_ns - 1, ROUTE_SAMPLES).astype(np.int64).tolist()
-        if not any(setup.world.plan.at(at_ns).reachable[host, other] for at_ns in times_ns):
+        if not any(setup.world.delays.at(at_ns).reachable[host, other] for at_ns in times_ns):
             yield _split(since_ns, live, apart, "missing routes separate", "quorbit sky shows the links")
             return
 

@@ -265,7 +265,7 @@ def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:
 def _round_trip_ns(setup: Setup) -> int:
     """Estimate how long the slowest leader needs for replies from a quorum; 0 if no leader reaches one."""
     # The estimate uses a sample of leaders, and the delays at time 0.
-    delay_ns, committee = setup.world.plan.at(0).delay_ns, setup.committee
+    delay_ns, committee = setup.world.delays.at(0).delay_ns, setup.committee
     leaders = slice(0, None, 1 + committee.n // MAX_SAMPLED_LEADERS)
     there_ns, back_ns = delay_ns[leaders], delay_ns[:, leaders].T
     both_ns = np.where((there_ns == UNREACHABLE) | (back_ns == UNREACHABLE), NEVER_NS, there_ns + back_ns)
@@ -278,15 +278,15 @@ def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[st
     contacts, blocks = setup.world.network.contacts, metrics.ledger.blocks
     if contacts is None or not blocks:
         return
-    plan, block = contacts(setup.config.duration_ns), max(blocks, key=lambda block: block.payload.size_bytes)
-    size_bytes, start = block.payload.size_bytes, plan.members[block.proposer]
-    long_enough = [each for each in plan.contacts if each.end_ns - each.begin_ns >= size_bytes * each.ns_per_byte]
-    if len(long_enough) == len(plan.contacts):
+    delays, block = contacts(setup.config.duration_ns), max(blocks, key=lambda block: block.payload.size_bytes)
+    size_bytes, start = block.payload.size_bytes, delays.members[block.proposer]
+    long_enough = [each for each in delays.contacts if each.end_ns - each.begin_ns >= size_bytes * each.ns_per_byte]
+    if len(long_enough) == len(delays.contacts):
         return
-    small, large = (ContactGraph(each, len(plan.names)).arrivals(start, 0) for each in (plan.contacts, long_enough))
-    if (small.keys() - large.keys()).isdisjoint(plan.members[: setup.committee.n]):
+    small, large = (ContactGraph(each, len(delays.names)).arrivals(start, 0) for each in (delays.contacts, long_enough))
+    if (small.keys() - large.keys()).isdisjoint(delays.members[: setup.committee.n]):
         return
-    onward = [each for each in plan.contacts if each.tail in large and each.head not in large and each.ns_per_byte]
+    onward = [each for each in delays.contacts if each.tail in large and each.head not in large and each.ns_per_byte]
     most_bytes = max(((each.end_ns - each.begin_ns) / each.ns_per_byte for each in onward), default=size_bytes)
     if most_bytes < size_bytes:
         yield (

@@ -135,7 +135,7 @@ def _absent(setup: Setup, voters: Sequence[int], at_ns: int) -> set[int]:
         return gone
     if setup.scenario.network.loss == 1:
         return set(voters)
-    joined = setup.world.whole_plan.at(at_ns).reachable[np.ix_(voters, voters)] & ~np.isin(voters, list(gone))
+    joined = setup.world.all_delays.at(at_ns).reachable[np.ix_(voters, voters)] & ~np.isin(voters, list(gone))
     for episode in partitions_at(setup, at_ns):
         side = np.isin(voters, list(episode.target.replicas))
         joined &= side[:, None] == side
@@ -252,11 +252,11 @@ def _too_few_routes(setup: Setup, metrics: BlockMetrics) -> Cause | None:
     counted = committee.stakes is None and not committee.planes and not setup.facts.reverts
     if metrics.ledger.commits or world.network.contacts is not None or not counted:
         return None
-    if (together := largest_connected_group(world.plan.at(0).reachable)) >= committee.quorum:
+    if (together := largest_connected_group(world.delays.at(0).reachable)) >= committee.quorum:
         return None
     few = f"{together} of {committee.n} replicas are" if together > 1 else "no two replicas are"
     text = f"{few} connected at the start, and a quorum is {committee.quorum}"
-    if (found := explain_missing_isls(world.scenario, world.plan.endpoints, world.topology)) is not None:
+    if (found := explain_missing_isls(world.scenario, world.delays.endpoints, world.topology)) is not None:
         return Cause(f"{found[0]}, so {text}", found[1])
     return Cause(text, "quorbit sky shows the links")
 

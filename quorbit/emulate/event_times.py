@@ -205,41 +205,41 @@ def unmatched_events(logged: Sequence[LoggedEvent], rows: Sequence[EventRow]) ->
             )
 
 
-def event_ways(rows: Sequence[EventRow], plan: DelayMap) -> Iterator[EventWay]:
+def event_ways(rows: Sequence[EventRow], delays: DelayMap) -> Iterator[EventWay]:
     """Yield the median latency of each kind of log event, separately for each pair of emulated hosts.
 
     For example, if host A logs a new block and host B logs "received" 40 ms later, the latency from A to B is 40 ms.
-    For comparison, each result includes the pair's network delay from the delay map `plan`.
+    For comparison, each result includes the pair's network delay from `delays`.
     """
 
     def way(row: EventRow) -> tuple[str, int, int]:
         return row.event, row.first_member, row.member
 
     later = later_rows(rows)
-    delays_ns = _delays_ns([row for own in later.values() for row in own], plan)
+    delays_ns = _delays_ns([row for own in later.values() for row in own], delays)
     for own in later.values():
         for (event, source, target), group in groupby(sorted(own, key=way), way):
             of_way = list(group)
             alone_ns = [delay_ns for row in of_way if (delay_ns := delays_ns[row]) != UNREACHABLE]
             yield EventWay(
                 event=event,
-                source=plan.endpoints[source],
-                target=plan.endpoints[target],
+                source=delays.endpoints[source],
+                target=delays.endpoints[target],
                 things=len(of_way),
                 after_ms=round(median(row.after_ns for row in of_way) / MS, 3),
                 network_ms=round(median(alone_ns) / MS, 3) if alone_ns else None,
             )
 
 
-def _delays_ns(rows: Sequence[EventRow], plan: DelayMap) -> dict[EventRow, int]:
+def _delays_ns(rows: Sequence[EventRow], delays: DelayMap) -> dict[EventRow, int]:
     """Return the network delay behind each log event in `rows`, for comparison with the event's measured latency.
 
     It is the one-way delay from the host that first logged the event's block to the host that logged the event.
     """
-    # The delay map `plan` is read at the time when the row's key, such as a block hash, was first logged.
+    # The delay map `delays` is read at the time when the row's key, such as a block hash, was first logged.
     found = {}
     # Look up the delays in time order, because each new instant is expensive.
     for row in sorted(rows, key=lambda row: row.at_ns - row.after_ns):
-        snapshot = plan.at(max(0, row.at_ns - row.after_ns))
+        snapshot = delays.at(max(0, row.at_ns - row.after_ns))
         found[row] = int(snapshot.delay_ns[row.first_member, row.member])
     return found

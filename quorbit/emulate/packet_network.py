@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 def still_forwarding_of(world: World, clock: VirtualClock) -> Forwarding:
     """Build the network model for the programs' start-up: no faults, and the delays of time 0."""
     conditions = conditions_of(world).undisturbed()
-    plan = build_delay_map(world.scenario, world.plan.endpoints, world.topology, ())
-    stack = channels(conditions, Timetable.of(plan, EVERYBODY, 0), partial(numpy_random, world.scenario.seed))
+    delays = build_delay_map(world.scenario, world.delays.endpoints, world.topology, ())
+    stack = channels(conditions, Timetable.of(delays, EVERYBODY, 0), partial(numpy_random, world.scenario.seed))
     return Direct(clock, InOrder(stack.channel))
 
 

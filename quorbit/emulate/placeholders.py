@@ -38,7 +38,7 @@ class Place:
 def places_in(world: World, folder: Path) -> list[Place]:
     """Return the placeholder values of each emulated host. Each host gets its own subfolder of the run's `folder`."""
     files = folder.absolute() / "files"
-    return [Place(number, place, files / str(number)) for number, place in enumerate(world.plan.endpoints)]
+    return [Place(number, place, files / str(number)) for number, place in enumerate(world.delays.endpoints)]
 
 
 def expand_placeholders(text: str, own: Place, places: Sequence[Place], start_s: int) -> str:

@@ -387,6 +387,6 @@ def _repair_key(rng: random.Random, tables: Tables, path: KeyPath, *, late: bool
 def _broadcast_ms(world: World) -> float:
     """Return a generous estimate of how long a broadcast takes at the start of the run, in ms."""
     # The estimate covers the slowest broadcast on the idle network, with a margin of 50 %.
-    start, network = world.plan.at(0), world.scenario.network
+    start, network = world.delays.at(0), world.scenario.network
     slowest_ms = float(start.delay_ns.max(initial=0, where=start.reachable)) / 1e6
     return 1.5 * math.ceil(slowest_ms * delays_needed(network.dissemination, network.compact.enabled))

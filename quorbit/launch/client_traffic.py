@@ -119,7 +119,7 @@ def _simulate_clients(
     rules, config, network, n = setup.submissions, setup.config, setup.world.network, setup.hosts
     assert rules is not None, "the run has clients"
     clock = VirtualClock()
-    stack = channels(config.conditions, setup.world.whole_plan, lambda consumer: config.rng(f"{consumer}/clients"))
+    stack = channels(config.conditions, setup.world.all_delays, lambda consumer: config.rng(f"{consumer}/clients"))
     if stack.connections is not None and stack.connections.rules.lanes == "by_type":
         stack.connections.lane = TRANSACTIONS
     intake = Intake(lanes, (), clock, trace, share_interval_ns=None, retry_timeout_ns=rules.patience_ns)

@@ -110,9 +110,9 @@ class ServedRun:
             block_max_bytes=config.block_max_bytes,
             app_state=msgspec.json.encode(scenario.application.parameters),
         )
-        self._plan = None
+        self._delays = None
         if serving.location is not None:
-            self._plan = setup.world.plan_between([*setup.world.plan.endpoints, serving.location])
+            self._delays = setup.world.delays_between([*setup.world.delays.endpoints, serving.location])
         if scenario.application.is_external:
             parameters = msgspec.to_builtins(AbciParameters(self._start_applications(), self._genesis))
             application = msgspec.structs.replace(config.application, parameters=parameters)
@@ -120,8 +120,8 @@ class ServedRun:
 
     def configs_at(self, now_ns: int) -> list[NodeConfig]:
         """Build each node's configuration, with the network delays of the next `LOOKAHEAD_S` seconds from `now_ns`."""
-        for plan in filter(None, (self.setup.world.whole_plan, self._plan)):
-            plan.forget()
+        for delays in filter(None, (self.setup.world.all_delays, self._delays)):
+            delays.forget()
         lookahead_ns = round(LOOKAHEAD_S * 1e9 / self._scale)
         # A node that is late still sends messages at earlier times.
         since_ns = min(max(0, now_ns - lookahead_ns // 10), self._config.duration_ns)
@@ -201,15 +201,15 @@ class ServedRun:
         return round((time.time_ns() - start_unix_ns) / self._scale)
 
     def _route(self, replica: int, since_ns: int, until_ns: int) -> ClientRoute | None:
-        if self._plan is None:
+        if self._delays is None:
             return None
-        times_ns = [since_ns, *(at_ns for at_ns in self._plan.changes_ns(until_ns) if at_ns > since_ns)]
-        matrices = [self._plan.at(at_ns).mean_delay_ns for at_ns in times_ns]
+        times_ns = [since_ns, *(at_ns for at_ns in self._delays.changes_ns(until_ns) if at_ns > since_ns)]
+        matrices = [self._delays.at(at_ns).mean_delay_ns for at_ns in times_ns]
 
         def delays_ns(source: int, target: int) -> list[int | None]:
             return [None if each[source, target] == UNREACHABLE else round(each[source, target]) for each in matrices]
 
-        return ClientRoute(self._plan.endpoints[-1], times_ns, delays_ns(-1, replica), delays_ns(replica, -1))
+        return ClientRoute(self._delays.endpoints[-1], times_ns, delays_ns(-1, replica), delays_ns(replica, -1))
 
     def _start_applications(self) -> tuple[str, ...]:
         """Return the address of each replica's ABCI application, first starting them if the scenario gives a

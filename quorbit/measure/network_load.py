@@ -43,7 +43,7 @@ class TransportCost(ReportPart, frozen=True, kw_only=True):
 
 
 def transport_cost(counters: TransportCounters) -> TransportCost:
-    """Compute the delay and retransmissions that TCP or QUIC added to a run's messages, from the counters `counters`."""
+    """Compute the delay and retransmissions that TCP or QUIC added to a run's messages."""
     added_ns, large_added_ns = sum_in_order(counters.added_ns), counters.added_ns[True]
     return TransportCost(
         added_ms=_ratio(added_ns / MS, sum(counters.messages)),

@@ -102,7 +102,7 @@ class Probe(msgspec.Struct, frozen=True):
         """Sample each update of the delays in the window. A sample without a route counts as infinitely long."""
         places = list(dict.fromkeys(place for pair in self.pairs for place in pair))
         one, other = np.array([[places.index(place) for place in pair] for pair in self.pairs]).T
-        plan, samples = world.plan_between(places), []
+        plan, samples = world.delays_between(places), []
         for at_s in np.arange(*self.window_s, world.scenario.network.update_interval_s):
             now = plan.at(round(at_s * 1e9))
             delay_ms = np.where(now.reachable, now.mean_delay_ns / 1e6, math.inf)

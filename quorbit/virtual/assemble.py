@@ -75,7 +75,7 @@ def assemble(
     watch = watch_run(setup, mempool, notary)
     misbehaviours, clock, valid = Counter[int](), VirtualClock(), payload_judge(mempool, protocol.facts, n)
     trace = Trace([*watch.observers(), *(() if lanes is None else (lanes,)), *observers])
-    stack = channels(config.conditions, world.whole_plan, config.rng)
+    stack = channels(config.conditions, world.all_delays, config.rng)
     storage, ballots = SharedStorage(), _ballots(setup, observers, clock) if batch_votes else None
     executors = [config.executor(ReplicaId(i), MemoryArchive(), trace) for i in range(n)]
     hosts = [

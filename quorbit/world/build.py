@@ -68,8 +68,8 @@ class World:
     """The network of a scenario: its satellites, links, replica locations, delays and faults.
 
     - `constellation`, `topology`: the satellites, and their links with all ground stations. None without satellites.
-    - `plan`: the delays between the replicas of the first committee.
-    - `whole_plan`: the delays between all hosts, including later voters and non-voters, followed by the clients.
+    - `delays`: the delays between the replicas of the first committee.
+    - `all_delays`: the delays between all hosts, including later voters and non-voters, followed by the clients.
     - `committee_tables`: the `[[committee]]` table of each replica of the first committee.
     - `membership`: which hosts vote in which epoch. None if all hosts always vote.
     - `groups`: the number of each host's `[[committee]]` table. It ends before the hosts that only follow.
@@ -79,8 +79,8 @@ class World:
     scenario: Scenario
     constellation: Constellation | None
     topology: Topology | None
-    plan: DelayMap
-    whole_plan: DelayMap
+    delays: DelayMap
+    all_delays: DelayMap
     committee_tables: tuple[CommitteeTable, ...]
     warnings: tuple[str, ...]
     directory: Directory
@@ -91,16 +91,16 @@ class World:
     @property
     def hosts(self) -> tuple[str, ...]:
         """The endpoint of each host: every replica that ever votes, and every follower."""
-        return self.plan.endpoints if self.membership is None else self.whole_plan.endpoints[: self.membership.hosts]
+        return self.delays.endpoints if self.membership is None else self.all_delays.endpoints[: self.membership.hosts]
 
     @cached_property
     def network(self) -> NetworkModel:
         """The network model that delivers messages between all replicas and clients."""
-        return network_model_of(self.scenario, self.whole_plan)
+        return network_model_of(self.scenario, self.all_delays)
 
-    def over(self, plan: DelayMap) -> "World":
-        """Return a copy of this network with the delays in `plan`, and a replica at each endpoint of `plan`."""
-        return replace(self, plan=plan, whole_plan=plan, membership=None)
+    def over(self, delays: DelayMap) -> "World":
+        """Return a copy of this network with other delays, and a replica at each of their endpoints."""
+        return replace(self, delays=delays, all_delays=delays, membership=None)
 
     def with_voters_at(self, at_s: float) -> "World":
         """Return a copy of this network whose replicas are the voters that are scheduled for the time `at_s`.
@@ -114,14 +114,19 @@ class World:
         begin_s, end_s = (membership.begin_ns(each) / SECOND_NS for each in (epoch, epoch + 1))
         text = f"this describes only the voters of epoch {epoch}, which is scheduled from {begin_s:g} to {end_s:g} s; "
         text += "the first time of --at selects the epoch" if at_s < end_s else "raise duration_s for later epochs"
-        plan = self.plan_between(self.hosts[host] for host in membership.committees[epoch])
-        return replace(self.over(plan), warnings=(*self.warnings, text))
+        delays = self.delays_between(self.hosts[host] for host in membership.committees[epoch])
+        return replace(self.over(delays), warnings=(*self.warnings, text))
 
     @property
     def stations(self) -> tuple[str, ...]:
         """The endpoint names of all ground stations: gs/NAME, or net/NAME if there are no satellites."""
         kind = "net" if self.constellation is None else "gs"
         return tuple(f"{kind}/{station.name}" for station in self.scenario.ground_station)
+
+    @property
+    def plan(self) -> DelayMap:
+        """A former name of `delays`."""
+        return self.delays
 
     @property
     def blocks(self) -> tuple[CommitteeTable, ...]:
@@ -131,18 +136,18 @@ class World:
     @property
     def weights(self) -> tuple[float, ...]:
         """The stake or hash power of each replica, in replica order."""
-        return weights_of(self.scenario, self.plan.endpoints, self.committee_tables)
+        return weights_of(self.scenario, self.delays.endpoints, self.committee_tables)
 
     def target(self, targets: Iterable[str]) -> Target:
         """Resolve fault target names to the replicas, endpoints and links that they cover."""
         return self.directory.resolve(targets)
 
-    def plan_between(self, names: Iterable[str]) -> DelayMap:
+    def delays_between(self, names: Iterable[str]) -> DelayMap:
         """Build the delay map between the named endpoints. Raises ValueError for an unknown or ambiguous name."""
         endpoints = [self.endpoint(name) for name in names]
-        plan = build_delay_map(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
-        plan.reuse_links(self.whole_plan)
-        return plan
+        delays = build_delay_map(self.scenario, endpoints, self.topology, outages_of(self.scenario, self.episodes))
+        delays.reuse_links(self.all_delays)
+        return delays
 
     def links_at(self, at_s: float) -> Links:
         """Return the satellite links that a run uses at time `at_s`, with their lengths at that time.
@@ -210,7 +215,7 @@ class World:
         return name
 
     def _examples(self) -> Sequence[str]:
-        return self.plan.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
+        return self.delays.endpoints[:5] if self.constellation is None else self.constellation.endpoints[:5]
 
     def outage_effect(self, number: int, until_ns: int = NEVER_NS) -> int | None:
         """Measure the effect of the outage `scenario.fault[number]`, as the number of routes that it cuts or changes.
@@ -225,24 +230,24 @@ class World:
             return contacts_cut(contacts(self.network.duration_ns), [outage_in(each) for each in begun])
         replicas = len(self.hosts)
         # Count at the start of the outage. If no route is affected then, sample later times until one is.
-        struck = self.whole_plan.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
+        struck = self.all_delays.struck(min(max(0, each.window.begin_ns) for each in self.episodes[number]))
         if struck is not None and (pairs := int(struck[:replicas].sum())):
             return pairs
         times_ns = self._changes_ns(self.episodes[number])[struck is not None :]
-        plan = self._plan_without(number)
+        delays = self._delays_without(number)
         for at_ns in times_ns:
-            before, now = plan.measured(at_ns), self.whole_plan.measured(at_ns)
+            before, now = delays.measured(at_ns), self.all_delays.measured(at_ns)
             changed = (before.delay_ns != now.delay_ns[:, :replicas]) | (before.hops != now.hops[:, :replicas])
             if changed.any():
                 return int(changed.sum())
         return 0 if self._outage_target_exists(self.scenario.fault[number], times_ns) else None
 
-    def _plan_without(self, number: int) -> DelayMap:
+    def _delays_without(self, number: int) -> DelayMap:
         """Build the delay map between the same endpoints as if the fault with index `number` did not occur."""
         outages, replicas = outages_of(self.scenario, self.episodes, without=number), len(self.hosts)
-        plan = build_delay_map(self.scenario, self.whole_plan.endpoints, self.topology, outages, replicas)
-        plan.reuse_links(self.whole_plan, self.episodes[number][0].window.begin_ns)
-        return plan
+        delays = build_delay_map(self.scenario, self.all_delays.endpoints, self.topology, outages, replicas)
+        delays.reuse_links(self.all_delays, self.episodes[number][0].window.begin_ns)
+        return delays
 
     def _changes_ns(self, episodes: Episodes) -> list[int]:
         """Return the times at which to measure a fault's effect: its start, and a sample of later network changes.
@@ -252,7 +257,7 @@ class World:
         duration_ns = round(self.scenario.duration_s * SECOND_NS)
         begins_ns = sorted({max(0, each.window.begin_ns) for each in episodes})
         end_ns = max((duration_ns if (end := each.window.end_ns) is None else end for each in episodes), default=0)
-        later_ns = [at_ns for at_ns in self.whole_plan.changes_ns(end_ns - 1) if at_ns > begins_ns[0]]
+        later_ns = [at_ns for at_ns in self.all_delays.changes_ns(end_ns - 1) if at_ns > begins_ns[0]]
         later_ns = [at_ns for at_ns in later_ns if any(at_ns in each.window for each in episodes)]
         return [begins_ns[0], *later_ns[:: 1 + len(later_ns) // MAX_SAMPLED_TIMES]]
 
@@ -317,17 +322,17 @@ def build_world(
     places = [client.at for client in scenario.client]
     # A flood goes over all links, also those that lead to clients.
     receivers = None if scenario.network.dissemination == Flood.name else len(members)
-    whole_plan = build_delay_map(scenario, [*members, *places], topology, outages, receivers)
-    plan = Among(whole_plan, len(tables)) if len(tables) < len(whole_plan.endpoints) else whole_plan
+    all_delays = build_delay_map(scenario, [*members, *places], topology, outages, receivers)
+    delays = Among(all_delays, len(tables)) if len(tables) < len(all_delays.endpoints) else all_delays
     begin("finding routes")
     warnings += [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += [*(topology.warnings if topology else ()), *unused_key_warnings(scenario, to_run=to_run)]
-    network = network_model_of(scenario, whole_plan)
+    network = network_model_of(scenario, all_delays)
     warnings += [*unnoticed_warnings(scenario, episodes), *(booking_warnings(scenario, network.orbits) if warn else ())]
     if not warn or (members and network.contacts is not None):
         pass  # messages that wait for contacts need no route at any time
     elif members:
-        warnings += _route_warnings(scenario, plan, whole_plan, topology, members, outages)
+        warnings += _route_warnings(scenario, delays, all_delays, topology, members, outages)
     elif topology is not None:
         warnings += isl_limit_warning(scenario, topology, (), ())
     if constellation is not None:
@@ -336,7 +341,7 @@ def build_world(
     numbers = {id(table): number for number, table in enumerate(scenario.committee)}
     groups = tuple(numbers[id(table)] for table in (*tables, *placement.later_tables))
     found = tables, tuple(warnings), directory, episodes, placement.membership, groups
-    return World(scenario, constellation, topology, plan, whole_plan, *found)
+    return World(scenario, constellation, topology, delays, all_delays, *found)
 
 
 def _isls_at_start(topology: Topology | None) -> IntArray:
@@ -361,25 +366,25 @@ def _checked_placement(
 
 def _route_warnings(
     scenario: Scenario,
-    plan: DelayMap,
-    whole_plan: DelayMap,
+    delays: DelayMap,
+    all_delays: DelayMap,
     topology: Topology | None,
     members: Sequence[str],
     outages: Sequence[Outage],
 ) -> Iterator[str]:
     """Yield warnings about routes that are missing at the start, or too slow for the protocol's assumed delay bound Δ.
 
-    `plan` has the delays between the replicas, and `whole_plan` also includes the clients.
+    `delays` has the delays between the replicas, and `all_delays` also includes the clients.
     """
     # Flooding needs no routes, and computing all of them can take longer than the run.
-    detour_ns = plan.detour_ns()
+    detour_ns = delays.detour_ns()
     if detour_ns is None:
-        missing = list(missing_routes(scenario, plan, topology))
+        missing = list(missing_routes(scenario, delays, topology))
         if missing and topology is not None:
             missing += isl_limit_warning(scenario, topology, members, outages)
-        yield from [*missing, *_unreachable_client_warnings(scenario, whole_plan, len(members))]
+        yield from [*missing, *_unreachable_client_warnings(scenario, all_delays, len(members))]
     if detour_ns is None or scenario.consensus.delta_ms * 1e6 < scenario.network.delays_per_broadcast * detour_ns:
-        yield from short_delta_warning(scenario, plan)
+        yield from short_delta_warning(scenario, delays)
 
 
 def world_for(scenario: Scenario, world: World) -> World:
@@ -408,8 +413,8 @@ def world_for(scenario: Scenario, world: World) -> World:
     if told != to_tell:
         warnings = (*to_tell, *(each for each in warnings if each not in told))
     if wanted.consensus.delta_ms != built.consensus.delta_ms:
-        before = set(short_delta_warning(built, world.plan))
-        warnings = (*(each for each in warnings if each not in before), *short_delta_warning(wanted, world.plan))
+        before = set(short_delta_warning(built, world.delays))
+        warnings = (*(each for each in warnings if each not in before), *short_delta_warning(wanted, world.delays))
     return replace(world, scenario=wanted, warnings=warnings)
 
 
@@ -512,11 +517,11 @@ def _dropped_satellite_mistakes(scenario: Scenario, constellation: Constellation
             yield Mistake(("client", number, "at"), text, client.at)
 
 
-def _unreachable_client_warnings(scenario: Scenario, whole_plan: DelayMap, n: int) -> Iterator[str]:
+def _unreachable_client_warnings(scenario: Scenario, all_delays: DelayMap, n: int) -> Iterator[str]:
     """Yield a warning for each client that has no route to its target replica at the start."""
     for number, client in enumerate(scenario.client):
         replica = client.replica
-        delay_ns = whole_plan.at(0).delay_ns[n + number]
+        delay_ns = all_delays.at(0).delay_ns[n + number]
         if (delay_ns[slice(n) if replica is None else slice(replica, replica + 1)] == UNREACHABLE).all():
             deed = "reaches no replica" if replica is None else f"does not reach replica {replica}"
             yield f"client[{number}] at {client.at} {deed} at the start"
@@ -564,22 +569,22 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
             yield Mistake(("fault", number, "target"), text, target)
 
 
-def short_delta_warning(scenario: Scenario, plan: DelayMap) -> Iterator[str]:
+def short_delta_warning(scenario: Scenario, delays: DelayMap) -> Iterator[str]:
     """Yield a warning if the protocol's delay bound Δ (`consensus.delta_ms`) is too short for a broadcast.
 
-    The broadcast is estimated from the slowest route at time 0 in the delay map `plan`, without queueing and
+    The broadcast is estimated from the slowest route at time 0 in `delays`, without queueing and
     transmission time.
     """
-    delays, delta_ms = scenario.network.delays_per_broadcast, scenario.consensus.delta_ms
-    start = plan.at(0)
+    hops, delta_ms = scenario.network.delays_per_broadcast, scenario.consensus.delta_ms
+    start = delays.at(0)
     slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
     waits_ms = scenario.network.broadcast_wait_ms
-    if delta_ms < delays * slowest_ms + waits_ms:
-        why = f", and a broadcast may take {delays} such delays" if delays > 1 else ""
+    if delta_ms < hops * slowest_ms + waits_ms:
+        why = f", and a broadcast may take {hops} such delays" if hops > 1 else ""
         why += f" and wait {waits_ms:g} ms for gossip's sleep and flush" if waits_ms else ""
         yield (
             f"consensus.delta_ms = {delta_ms:g} is too short for this network: the slowest route takes"
-            f" {slowest_ms:.4g} ms{why}; use more than {ceil(delays * slowest_ms + waits_ms)}"
+            f" {slowest_ms:.4g} ms{why}; use more than {ceil(hops * slowest_ms + waits_ms)}"
         )
 
 

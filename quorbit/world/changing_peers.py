@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 def reachability_of(setup: Setup, end_ns: int) -> Reachability:
     config, world = setup.config, setup.world
-    faults = [spec.fault(len(world.whole_plan.endpoints), config.rng) for spec in config.conditions.faults]
-    plan = world.plan if world.network.contacts is None else None
-    return Reachability(plan, faults, setup.down, end_ns)
+    faults = [spec.fault(len(world.all_delays.endpoints), config.rng) for spec in config.conditions.faults]
+    delays = world.delays if world.network.contacts is None else None
+    return Reachability(delays, faults, setup.down, end_ns)
 
 
 def peer_mesh_of(setup: Setup, end_ns: int) -> PeerMesh | None:

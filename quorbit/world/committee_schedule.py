@@ -65,8 +65,8 @@ class Geometry:
     def _links(self) -> MeshSource:
         scenario = self._scenario.model_copy(update={"ground_station": ()})
         topology = Topology(self._constellation, (), rules_of(scenario))
-        plan = build_delay_map(scenario, self._constellation.endpoints[:1], topology, ())
-        return network_model_of(scenario, plan).mesh()
+        delays = build_delay_map(scenario, self._constellation.endpoints[:1], topology, ())
+        return network_model_of(scenario, delays).mesh()
 
     def compact(self, among: IntArray, place: str, count: int, at_ns: int) -> list[int]:
         """Choose `count` satellites from `among` that form a tight cluster above the station or city `place`.

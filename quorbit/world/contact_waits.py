@@ -48,7 +48,7 @@ def always_linked(world: World, until_ns: int) -> bool:
 
     Returns False if all replicas share one endpoint, because they then use no links at all.
     """
-    plan, n = contacts_until(world, until_ns), len(world.plan.endpoints)
+    plan, n = contacts_until(world, until_ns), len(world.delays.endpoints)
     return len(set(plan.members[:n])) > 1 and longest_delivery_ns(plan, n, until_ns) == 0
 
 
@@ -71,7 +71,7 @@ def _search_waits(world: World) -> tuple[ContactPlan, int | None]:
     over_ns, days = wait_horizon_ns(world), 1
     while True:
         plan = contacts_until(world, over_ns + days * DAY_NS)
-        found_ns = _cached_wait_ns(plan, len(world.plan.endpoints), over_ns)
+        found_ns = _cached_wait_ns(plan, len(world.delays.endpoints), over_ns)
         if found_ns is not None or plan.complete or days >= LONGEST_DAYS:
             return plan, found_ns
         days *= 2
@@ -82,7 +82,7 @@ def early_end_warning(world: World) -> Iterator[str]:
     plan, longest_ns = _search_waits(world)
     if not plan.complete or longest_ns is None:
         return
-    last_ns = dict.fromkeys(plan.members[: len(world.plan.endpoints)], 0)
+    last_ns = dict.fromkeys(plan.members[: len(world.delays.endpoints)], 0)
     for contact in plan.contacts:
         if contact.tail in last_ns:
             last_ns[contact.tail] = max(last_ns[contact.tail], contact.end_ns)
@@ -101,7 +101,7 @@ def describe_disconnected_replicas(world: World) -> str:
     """Return a message that names the replicas with no route between them within a month, or "" if there are none."""
     plan = _search_waits(world)[0]
     sent_ns = 0 if plan.complete else wait_horizon_ns(world)
-    names, graph = world.plan.endpoints, ContactGraph(plan.contacts, len(plan.names))
+    names, graph = world.delays.endpoints, ContactGraph(plan.contacts, len(plan.names))
     nodes = np.array(plan.members[: len(names)])
     apart = np.ones((len(names), len(names)), dtype=np.bool_)
     for replica, node in enumerate(nodes.tolist()):

@@ -47,8 +47,8 @@ class Forecaster:
     def _network(self) -> NetworkModel:
         world = self._world
         scenario = world.scenario.model_copy(update={"fault": ()})
-        plan = build_delay_map(scenario, world.whole_plan.endpoints, world.topology, (), len(world.hosts))
-        return network_model_of(scenario, plan)
+        delays = build_delay_map(scenario, world.all_delays.endpoints, world.topology, (), len(world.hosts))
+        return network_model_of(scenario, delays)
 
     def _row(self, step: int, source: int) -> IntArray:
         (delay_ms,) = self._network.travel_ms(np.array([step * self._table.interval_ns]), np.array([source]))

@@ -43,7 +43,7 @@ def uplinks_gbps(world: World) -> list[float]:
         if not (station.fibre and network.hybrid)
     }
     found = []
-    for member, endpoint in enumerate(world.whole_plan.endpoints):
+    for member, endpoint in enumerate(world.all_delays.endpoints):
         mbps = own_mbps.get(member)
         gbps = usual_gbps if mbps is None else mbps / 1e3
         found.append(min(gbps, dish_mbps.get(endpoint, inf) / 1e3))

@@ -74,7 +74,7 @@ def messaging_rules_of(world: World, features: Features) -> MessagingRules:
     return MessagingRules(
         dissemination=method,
         spreading=None if method.rules is None else network.rules(method.rules),
-        peers=lambda: peers_of(world.scenario, len(world.plan.endpoints)),
+        peers=lambda: peers_of(world.scenario, len(world.delays.endpoints)),
         validation_ns=round(network.validation_us * 1e3),
         compact=_compact_blocks(network, [block.receiver for block in world.committee_tables])
         if network.compact.enabled
@@ -94,4 +94,4 @@ def _compact_blocks(network: Network, receivers: list[str | None]) -> CompactBlo
 
 
 def _lacks_routes(world: World) -> bool:
-    return bool(world.whole_plan.at(0).delay_ns.min(initial=0) < 0)
+    return bool(world.all_delays.at(0).delay_ns.min(initial=0) < 0)

@@ -23,19 +23,19 @@ _NO_ISLS: Final = "the shell has no inter-satellite links"
 _NO_ISLS_ANYWHERE: Final = "no shell has inter-satellite links"
 
 
-def missing_routes(scenario: Scenario, plan: DelayMap, topology: Topology | None) -> Iterator[str]:
-    """Yield one warning if some replicas have no route to each other at time 0 in the delay map `plan`."""
-    reachable = plan.at(0).reachable
+def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | None) -> Iterator[str]:
+    """Yield one warning if some replicas have no route to each other at time 0 in `delays`."""
+    reachable = delays.at(0).reachable
     if reachable.all():
         return
     missing = np.argwhere(~reachable)
-    count = len(plan.endpoints)
-    named = in_short(range(len(missing)), PAIRS_NAMED, lambda i: " to ".join(plan.endpoints[at] for at in missing[i]))
+    count = len(delays.endpoints)
+    named = in_short(range(len(missing)), PAIRS_NAMED, lambda i: " to ".join(delays.endpoints[at] for at in missing[i]))
     together = largest_connected_group(reachable)
     sparse = topology is not None and 2 * together <= count
-    blind = "" if topology is None else describe_uncovered_stations(plan.endpoints, topology)
+    blind = "" if topology is None else describe_uncovered_stations(delays.endpoints, topology)
     advice = ""
-    if sparse and (found := explain_missing_isls(scenario, plan.endpoints, topology)) is not None:
+    if sparse and (found := explain_missing_isls(scenario, delays.endpoints, topology)) is not None:
         advice = "; {}, so {}".format(*found)
     elif sparse and (keys := keys_for_waiting(scenario)):
         advice = f"; with {keys} messages wait for a contact"

@@ -128,7 +128,7 @@ class Setup:
 
     def _route_rate(self, source: int, target: int, now_ns: int) -> int | None:
         """Return the bytes per second of a route's slowest link; None if there is no route, or no finite rate."""
-        ns_per_byte: float = self.world.whole_plan.at(now_ns).ns_per_byte.item(source, target)
+        ns_per_byte: float = self.world.all_delays.at(now_ns).ns_per_byte.item(source, target)
         return round(1e9 / ns_per_byte) if ns_per_byte else None
 
     def proposers(self, view: int, epoch: int = 0) -> Collection[ReplicaId]:
@@ -288,9 +288,9 @@ def planes_of(world: World, size: int | None = None) -> Planes:
         return endpoint if place.plane is None else (place.shell, place.plane)
 
     planes: dict[object, list[ReplicaId]] = {}
-    for replica, endpoint in enumerate(world.plan.endpoints):
+    for replica, endpoint in enumerate(world.delays.endpoints):
         planes.setdefault(plane_of(replica, endpoint), []).append(ReplicaId(replica))
-    return tuple(map(tuple, planes.values())) if 1 < len(planes) < len(world.plan.endpoints) else ()
+    return tuple(map(tuple, planes.values())) if 1 < len(planes) < len(world.delays.endpoints) else ()
 
 
 def protocol_parameters(scenario: Scenario, protocol: type[Replica]) -> Any:

@@ -29,10 +29,10 @@ def test_the_graph_has_the_plans_delays(tmp_path):
     assert dict(again.nodes(data="kind")) == dict(graph.nodes(data="kind"))
     satellites = [name for name, kind in again.nodes(data="kind") if kind == "satellite"]
     relayed = again.subgraph(satellites)  # stations do not relay
-    snapshot = world.plan.at(0)
+    snapshot = world.delays.at(0)
     for source in (0, 7, 23):
-        found = nx.single_source_dijkstra_path_length(relayed, world.plan.endpoints[source], weight="delay_ms")
-        assert [round(found[name] * 1e6) for name in world.plan.endpoints] == snapshot.delay_ns[source].tolist()
+        found = nx.single_source_dijkstra_path_length(relayed, world.delays.endpoints[source], weight="delay_ms")
+        assert [round(found[name] * 1e6) for name in world.delays.endpoints] == snapshot.delay_ns[source].tolist()
 
 
 def test_networkx_draws_the_written_file_where_everything_is(tmp_path):

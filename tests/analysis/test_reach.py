@@ -10,8 +10,8 @@ import pytest
 from quorbit.analysis.block_propagation import (
     arrival_rows,
     arrivals,
+    delays_from,
     everywhere_ms,
-    plan_from,
     round_the_earth_km,
     times_ms,
 )
@@ -36,7 +36,7 @@ def world() -> World:
 
 @pytest.mark.parametrize("name", ["sat/s1/03/05", "tokyo"])
 def test_arrivals_are_the_shortest_ways_of_the_graph(world: World, name: str) -> None:
-    (found,) = arrivals(plan_from(world, [name]), 0.0)
+    (found,) = arrivals(delays_from(world, [name]), 0.0)
     assert world.topology is not None
     assert world.constellation is not None
     graph = link_graph(world.topology, 0.0)
@@ -49,7 +49,7 @@ def test_arrivals_are_the_shortest_ways_of_the_graph(world: World, name: str) ->
 
 
 def test_everywhere_is_the_last_satellite_whoever_votes(world: World) -> None:
-    (found,) = arrivals(plan_from(world, world.plan.endpoints[2:3]), 0.0)
+    (found,) = arrivals(delays_from(world, world.delays.endpoints[2:3]), 0.0)
     assert everywhere_ms(world, 2, 0) == found.delay_ns.max() / 1e6
     for block in ({"on": "s1", "select": "all"}, {"on": "ground"}):  # nobody else is there, or no voter in orbit
         assert everywhere_ms(build_world(scenario(committee=[block])), 0, 0) is None
@@ -85,7 +85,7 @@ def test_rows_over_time_and_places_without_satellites(world: World) -> None:
 def test_nobody_is_reached_where_no_shell_serves_the_ground() -> None:
     two = [SHELL | {"ground_links": False}, SHELL | {"name": "s2", "altitude_km": 1300}]
     alone = build_world(scenario(shell=two))
-    (found,) = arrivals(plan_from(alone, ["tokyo"]), 0.0)
+    (found,) = arrivals(delays_from(alone, ["tokyo"]), 0.0)
     assert (found.delay_ns[:108] == UNREACHABLE).all()
     assert (found.delay_ns[108:] != UNREACHABLE).all()
     (row, _) = arrival_rows(build_world(scenario(shell=[two[0]])), ["tokyo"], [0.0])
@@ -97,4 +97,4 @@ def test_a_committee_over_several_shells() -> None:
     shells = [SHELL, SHELL | {"name": "s2", "altitude_km": [1300, 1400]}]
     world = build_world(scenario(shell=shells, committee=[{"on": ["s1", "s2"], "count": 6}]))
     places = ("s1/00/00", "s1/04/06", "s2/00/00", "s2/04/06", "s2/09/00", "s2/13/06")
-    assert world.plan.endpoints == tuple(f"sat/{place}" for place in places)
+    assert world.delays.endpoints == tuple(f"sat/{place}" for place in places)

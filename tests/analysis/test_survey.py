@@ -92,7 +92,7 @@ def test_fibre_hands_nothing_over_and_no_route_has_no_delay() -> None:
 def test_a_long_history_is_read_at_the_choices_of_links(monkeypatch: pytest.MonkeyPatch) -> None:
     """It tells nearly what every update would: what changes in between is the length of links, for 15 s."""
     shell = {"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 60.0}
-    plan = build_world(scenario(shell=[shell])).plan_between(["tokyo", "quito"])
+    plan = build_world(scenario(shell=[shell])).delays_between(["tokyo", "quito"])
     (whole,) = route_histories(plan, [(0, 1)], 1500 * SECOND_NS)
     monkeypatch.setattr("quorbit.analysis.network_statistics.MOST_READ", 100)
     (long,) = route_histories(plan, [(0, 1)], 1500 * SECOND_NS)
@@ -120,7 +120,7 @@ def test_clients_change_nothing_about_the_network() -> None:
 
 def test_places_have_short_names_if_no_other_has_the_same() -> None:
     world = build_world(scenario())
-    assert world.plan_between(["tokyo", "gs/quito", "00/07", "net/tokyo"]).endpoints == (
+    assert world.delays_between(["tokyo", "gs/quito", "00/07", "net/tokyo"]).endpoints == (
         "gs/tokyo",
         "gs/quito",
         "sat/s1/00/07",
@@ -129,7 +129,7 @@ def test_places_have_short_names_if_no_other_has_the_same() -> None:
     fibre = scenario(shell=[], committee=[{"on": "terrestrial"}])
     assert build_world(fibre).endpoint("tokyo") == "net/tokyo"
     laboratory = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 5.0}}
-    assert build_world(make_scenario(laboratory)).plan_between(["lab/3", "0"]).at(0).delay_ns[0, 1] == 5_000_000
+    assert build_world(make_scenario(laboratory)).delays_between(["lab/3", "0"]).at(0).delay_ns[0, 1] == 5_000_000
 
 
 @pytest.mark.parametrize(
@@ -172,7 +172,7 @@ def test_a_sky_serves_other_scenarios_over_the_same_network_and_no_others() -> N
 def test_links_are_those_that_a_run_has_kept() -> None:
     """Chosen afresh, they would be others: where terminals are short, existing lasers go first."""
     world = build_world(load_scenario("smoke", ["shell.star.isl=nearest", "network.isl_terminals=3"]))
-    plan, topology = world.plan, world.topology
+    plan, topology = world.delays, world.topology
     assert isinstance(plan, OrbitDelays)
     assert topology is not None
     carrying = plan.mesh(301 * SECOND_NS).graph
@@ -231,7 +231,7 @@ def test_members_are_counted_every_minute_however_large_the_constellation(monkey
     monkeypatch.setattr(condition_counts, "MAX_SATELLITE_SAMPLES", 1)
     monkeypatch.setattr(condition_counts, "ENOUGH_TIMES", 2)
     world = build_world(scenario(duration_s=3600))
-    members = np.array([world.constellation.endpoints.find(endpoint) for endpoint in world.plan.endpoints])
+    members = np.array([world.constellation.endpoints.find(endpoint) for endpoint in world.delays.endpoints])
     dark = [Shadow().holds(world.constellation, members, float(at_s)).sum() for at_s in range(0, 3601, 60)]
     assert {min(dark), max(dark)} - {dark[0], dark[-1]}
     shadow, _ = condition_counts.condition_rows(world, 0.0, 3600.0)

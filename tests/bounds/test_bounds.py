@@ -660,8 +660,8 @@ def test_runs_are_at_their_bound_on_frozen_constellations(protocol: str, shell: 
     """Routed delays over inter-satellite links, to the nanosecond."""
     scenario = frozen(protocol, shell, members, duration_s={"streamlet": 3.5, "mysticeti": 0.6}.get(protocol, 1.5))
     world = build_world(scenario)
-    assert world.plan.constant
-    delay_ns = world.plan.at(0).delay_ns
+    assert world.delays.constant
+    delay_ns = world.delays.at(0).delay_ns
     assert (closed(delay_ns) == delay_ns).all()
     result = simulate(scenario, sky=world)
     assert_equal_to_bound(protocol, result, over(delay_ns), quorum_of(protocol, members), members)

@@ -129,7 +129,7 @@ def flooding() -> Scenario:
 
 def test_over_links_the_shortest_way_takes_each_at_its_least_delay() -> None:
     """Against networkx, over the links of two seconds; routes are older, so they are never shorter."""
-    plan = build_world(flooding()).whole_plan
+    plan = build_world(flooding()).all_delays
     assert isinstance(plan, OrbitDelays)
     seconds = (13, 14)
     graph = nx.DiGraph()

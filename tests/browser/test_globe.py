@@ -104,7 +104,7 @@ def test_light_is_never_later_than_the_plan(demo: Page) -> None:
         front_ms = demo.evaluate(
             "row => { view.showBlock(row); return [...view.scene.member].map(at => view.life.light_ms[at]); }", row
         )
-        late_ms = np.array(front_ms) - world.plan.at(at_ns).delay_ns[proposer] / 1e6
+        late_ms = np.array(front_ms) - world.delays.at(at_ns).delay_ns[proposer] / 1e6
         assert late_ms.max() <= LATEST_MS
         assert late_ms.min() > -1.0
 

@@ -44,10 +44,10 @@ def served_run(cleanup=None, **keys):
 def test_an_hour_in_a_node_gets_only_the_delays_around_that_time():
     run, now_ns = served_run(), 3600 * SECOND_NS
     config, world = unpack(pack(run.configs_at(now_ns)[2])), run.setup.world
-    timetable, client = config.timetable(), world.plan_between(["gs/berlin", world.plan.endpoints[2]])
+    timetable, client = config.timetable(), world.delays_between(["gs/berlin", world.delays.endpoints[2]])
     assert (config.rpc.port, len(timetable.times_ns)) == (3, 34)
     for at_ns in (now_ns - SECOND_NS, now_ns + 29 * SECOND_NS):
-        assert timetable.at(at_ns).delay_ns[2].tolist() == world.plan.at(at_ns).delay_ns[2].tolist()
+        assert timetable.at(at_ns).delay_ns[2].tolist() == world.delays.at(at_ns).delay_ns[2].tolist()
         assert config.rpc.route.delay_ns(at_ns, is_reply=False) == client.at(at_ns).delay_ns[0, 1] > 4e6
 
 

@@ -69,7 +69,7 @@ def test_the_advice_on_missing_routes_brings_routes(base, network):
     if base is FEW:  # too far apart for lasers
         assert advised.network.store_and_forward
     else:
-        assert build_world(advised).plan.at(0).reachable.all()
+        assert build_world(advised).delays.at(0).reachable.all()
 
 
 @pytest.mark.validate

@@ -163,7 +163,7 @@ def test_cut_cables_lead_through_a_gateway_and_a_cut_host_is_gone():
 
     def route_under(target):
         world = build_world(base.changed({"fault.0": {"kind": "outage", "target": target}}).load())
-        return world.plan_between(["net/Tokyo 1", "net/London 1"]).at(0).routes.path(0, 1)
+        return world.delays_between(["net/Tokyo 1", "net/London 1"]).at(0).routes.path(0, 1)
 
     assert route_under("link/net/Tokyo 1~net/London 1")[1:-1] == ("gs/gateway",)
     assert route_under("net/Tokyo 1") == ()
@@ -225,7 +225,7 @@ def run_fast(case):
         result = run(case)
         if result is None:
             return None, set()
-        is_lazy = isinstance(build_world(result.scenario).plan, network_objects.LazyOrbitDelays)
+        is_lazy = isinstance(build_world(result.scenario).delays, network_objects.LazyOrbitDelays)
     ran = {
         result.engine.name: result.engine.name != "events",
         "routes on demand": is_lazy,

@@ -34,7 +34,7 @@ def both_ways(*contacts: Contact) -> tuple[Contact, ...]:
     return (*contacts, *(each._replace(tail=each.head, head=each.tail) for each in contacts))
 
 
-def plan_between(count: int, *contacts: Contact) -> ContactPlan:
+def delays_between(count: int, *contacts: Contact) -> ContactPlan:
     names = tuple(f"sat/s/{number}" for number in range(count))
     return ContactPlan(names, tuple(range(count)), contacts, (0,) * count, 10**13)
 
@@ -72,7 +72,7 @@ def test_skipping_positions_far_from_stations_changes_no_contact(monkeypatch, al
     scenario, plans = load_scenario("five_satellites", changes), []
     for many_times in (0, 10**9):
         monkeypatch.setattr("quorbit.network.routes.contacts._MANY_TIMES", many_times)
-        delays = build_world(scenario).plan
+        delays = build_world(scenario).delays
         plans.append([delays.contacts(int(hours * HOUR_NS)) for hours in (0.001, 7.01, 24)])
     assert plans[0] == plans[1]
     assert len(plans[0][-1].contacts) > 10
@@ -85,9 +85,9 @@ def test_contacts_are_the_same_in_whatever_order_one_asks(lasers: int) -> None:
     """With two lasers a satellite keeps those that it has, so that a choice hangs on all before it."""
     changes = [f"shell.0.isl_per_satellite={lasers}", "network.isl_acquisition_s=40"]
     horizons_ns = [int(hours * HOUR_NS) for hours in (1.001, 3.0, 0.5, 2.9999)]
-    asked = build_world(load_scenario("no_ground_station", changes)).plan
+    asked = build_world(load_scenario("no_ground_station", changes)).delays
     for until_ns in horizons_ns:
-        alone = build_world(load_scenario("no_ground_station", changes)).plan
+        alone = build_world(load_scenario("no_ground_station", changes)).delays
         assert asked.contacts(until_ns) == alone.contacts(until_ns)
 
 
@@ -96,7 +96,7 @@ def test_a_laser_carries_once_it_is_acquired_and_those_of_the_start_at_once(tmp_
     for acquisition_s in (0, 60):
         network = {"isl_acquisition_s": acquisition_s}
         scenario = drawn_satellites(tmp_path, np.random.default_rng(3), 12, network=network)
-        contacts = build_world(scenario).plan.contacts(12 * HOUR_NS).contacts
+        contacts = build_world(scenario).delays.contacts(12 * HOUR_NS).contacts
         begins_ns.append([each.begin_ns for each in contacts if each.end_ns - each.begin_ns > 120 * SECOND_NS])
     at_once, later = begins_ns
     assert 0 in at_once
@@ -111,7 +111,7 @@ def test_arrivals_agree_with_a_graph_of_all_places_at_all_times(tmp_path: Path) 
     for seed in range(2):
         world = build_world(drawn_satellites(tmp_path, np.random.default_rng(seed), 7))
         assert world.topology is not None
-        contacts = world.plan.contacts(6 * HOUR_NS)
+        contacts = world.delays.contacts(6 * HOUR_NS)
         graph = ContactGraph(contacts.contacts, len(contacts.names))
         track_km = np.array([world.topology.constellation.positions_itrs_km(30.0 * step) for step in range(steps)])
         # Above 450 km a line of sight of 2,000 km never comes near the air: only its length matters.
@@ -135,7 +135,7 @@ def test_arrivals_agree_with_a_graph_of_all_places_at_all_times(tmp_path: Path) 
 
 def test_the_longest_wait_is_the_longest_of_all_that_were_tried() -> None:
     world = build_world(five_satellites())
-    plan = world.plan.contacts(48 * HOUR_NS)
+    plan = world.delays.contacts(48 * HOUR_NS)
     graph = ContactGraph(plan.contacts, len(plan.names))
     longest_ns = longest_wait_ns(plan, 5, 24 * HOUR_NS)
     assert longest_ns is not None
@@ -152,14 +152,14 @@ def test_the_longest_wait_is_the_longest_of_all_that_were_tried() -> None:
 
 
 def test_somebody_out_of_reach_has_no_longest_wait() -> None:
-    plan = plan_between(3, *both_ways(contact(0, 1, 0, 100)))
+    plan = delays_between(3, *both_ways(contact(0, 1, 0, 100)))
     assert longest_wait_ns(plan, 2, 50 * SECOND_NS) == 0
     assert longest_wait_ns(plan, 2, 200 * SECOND_NS) is None
     assert longest_wait_ns(plan, 3, 50 * SECOND_NS) is None
 
 
 def test_an_outage_cuts_the_contacts_that_it_meets() -> None:
-    plan = plan_between(3, *both_ways(contact(0, 1, 0, 10), contact(1, 2, 20, 30)))
+    plan = delays_between(3, *both_ways(contact(0, 1, 0, 10), contact(1, 2, 20, 30)))
     place = frozenset({"sat/s/1"})
     assert contacts_cut(plan, [Outage(0, None, place)]) == 4
     assert contacts_cut(plan, [Outage(10 * SECOND_NS, 20 * SECOND_NS, place)]) == 0
@@ -174,7 +174,7 @@ def random_contacts(seed: int) -> ContactPlan:
         for tail, head in np.argwhere((rng.random((8, 8)) < 0.5) & ~np.eye(8, dtype=bool)).tolist()
         for begin_ns, end_ns in ([(0, 100)] if rng.random() < 0.7 else [(0, 25), (50, 75)])
     ]
-    return plan_between(8, *contacts)
+    return delays_between(8, *contacts)
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -18,7 +18,7 @@ from quorbit.network.delivery.store_and_forward import StoreAndForwardRules
 from quorbit.network.routes.contacts import Contact
 from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.node.random_streams import numpy_random
-from tests.network.test_contacts import SECOND_NS, both_ways, contact, plan_between
+from tests.network.test_contacts import SECOND_NS, both_ways, contact, delays_between
 
 RELAYED = both_ways(contact(0, 1, 10, 20), contact(1, 2, 30, 40), contact(0, 1, 50, 60), contact(1, 2, 70, 80))
 """Satellite 0 meets 1, which meets 2 later, and the same again."""
@@ -27,7 +27,7 @@ PASSES = [contact(0, 2, begin_s, begin_s + 10, ns_per_byte=1e6) for begin_s in (
 
 
 def stack(*contacts: Contact, faults: tuple[FaultSpec, ...] = (), loss: float = 0.0, **rules: Any) -> ChannelStack:
-    plan = plan_between(rules.pop("nodes", 3), *contacts)
+    plan = delays_between(rules.pop("nodes", 3), *contacts)
     storage = StoreAndForwardRules(plan, rules.pop("duration_ns", 100 * SECOND_NS), **rules)
     members = Timetable.without_routes(_Members(plan.names))
     return channels(ChannelConfig(storage=storage, faults=faults, loss=loss), members, partial(numpy_random, 1))
@@ -183,7 +183,9 @@ def test_under_load_no_contact_carries_more_than_its_volume_and_no_byte_is_lost(
 
 
 def test_access_jitter_applies_to_ground_links_and_not_to_fibre() -> None:
-    plan = plan_between(3, contact(0, 1, 0, 90, 0), contact(1, 2, 0, 90, 0))._replace(names=("sat/s/0", "gs/a", "gs/b"))
+    plan = delays_between(3, contact(0, 1, 0, 90, 0), contact(1, 2, 0, 90, 0))._replace(
+        names=("sat/s/0", "gs/a", "gs/b")
+    )
     rules = StoreAndForwardRules(plan, 100 * SECOND_NS, jitter_ns={"gs/a": 1000, "gs/b": 10**6})
     members = Timetable.without_routes(_Members(plan.names))
     channel = channels(ChannelConfig(storage=rules), members, partial(numpy_random, 1)).channel

@@ -18,7 +18,7 @@ def beyond_propagation_ms(megabytes: int, gbps: float, *overrides: str) -> float
     """How much later than light the last satellite has the block."""
     sizes = [f"workload.block_max_bytes={megabytes * 10**6}", f"network.isl_rate_gbps={gbps}"]
     world = build_world(load_scenario(SCENARIO, [*sizes, *overrides]))
-    result, antipode = simulate(world.scenario, sky=world), world.plan.at(0)
+    result, antipode = simulate(world.scenario, sky=world), world.delays.at(0)
     assert result.ok, result.to_dict()["safety"]["violations"]
     assert antipode.hops[0, HOPS] == antipode.hops.max() == HOPS
     assert result.to_dict()["propagation"]["t100_ms"]["count"] == 1

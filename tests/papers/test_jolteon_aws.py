@@ -57,7 +57,7 @@ def test_without_faults_finality_is_the_oracle_and_a_floor_under_what_was_measur
     assert consensus["block_interval_ms"]["mean"] == pytest.approx(ROUND_MS, rel=0.01)
     assert consensus["finality_ms"]["mean"] < MEASURED_MS[n]
     leaders = [int(height) % n for height in range(1, len(seen.height) + 3)]
-    expected = vote_to_next(still(world.plan.at(0).delay_ns), leaders, Committee.of(n).quorum).finality(2)
+    expected = vote_to_next(still(world.delays.at(0).delay_ns), leaders, Committee.of(n).quorum).finality(2)
     assert (seen.finality_ns == expected[: len(seen.height)]).all()
 
 

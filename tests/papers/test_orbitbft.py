@@ -43,7 +43,7 @@ def cut(n: int, *overrides: str) -> Result:
 
 def expect_one_decision_at_zero_load(world: World, n: int) -> Result:
     """All counts, and finality by the oracle, from the delays and hops between the members."""
-    result, snapshot = simulate(world.scenario, sky=world), world.plan.at(0)
+    result, snapshot = simulate(world.scenario, sky=world), world.delays.at(0)
     network, bound = result.to_dict()["network"], result.to_dict()["bound"]
     assert result.ok, result.to_dict()["safety"]["violations"]
     assert network["messages"] == 2 * n * n - n - 1
@@ -72,7 +72,7 @@ def test_one_decision_of_the_whole_shell_costs_what_was_published() -> None:
     the bound is seen above, and for all satellites in the first line of `python -m benchmarks.votes shell`.
     """
     world = world_over(SATELLITES, "duration_s=0.66", "expect.progress=false")
-    network, snapshot = simulate(world.scenario, sky=world).to_dict()["network"], world.plan.at(0)
+    network, snapshot = simulate(world.scenario, sky=world).to_dict()["network"], world.delays.at(0)
     assert network["messages"] == 2 * SATELLITES**2 - SATELLITES - 1 == 5_016_527
     assert network["link_transmissions"] == 2 * snapshot.hops.sum() + snapshot.hops[PRIMARY].sum()
     assert network["link_transmissions"] == pytest.approx(118e6, rel=0.01)
@@ -94,7 +94,9 @@ def test_links_without_limits_carry_the_same_messages_over_the_same_links_at_the
 
 def decision_ms(endpoints: list[str]) -> float:
     """The median replica's finality under PBFT among these, as a mean over leaders."""
-    delay_ns = build_world(load_scenario(SCENARIO, [f"committee.0.select={json.dumps(endpoints)}"])).plan.at(0).delay_ns
+    delay_ns = (
+        build_world(load_scenario(SCENARIO, [f"committee.0.select={json.dumps(endpoints)}"])).delays.at(0).delay_ns
+    )
     n = len(delay_ns)
     finals = [leader_and_rounds(still(delay_ns), leader, Committee.of(n).quorum, 2) for leader in range(n)]
     return float(np.median(finals, axis=1).mean()) / 1e6
@@ -103,7 +105,9 @@ def decision_ms(endpoints: list[str]) -> float:
 def test_plane_by_plane_the_stages_take_as_long_as_was_published() -> None:
     """138 ms in a plane, 149 among its representatives, and 72 to the other side of the plane: 0.7 % more than 357."""
     plane = [f"sat/s1/00/{index:02}" for index in range(IN_PLANE)]
-    farthest_ns = build_world(load_scenario(SCENARIO, [f"committee.0.select={json.dumps(plane)}"])).plan.at(0).delay_ns
+    farthest_ns = (
+        build_world(load_scenario(SCENARIO, [f"committee.0.select={json.dumps(plane)}"])).delays.at(0).delay_ns
+    )
     stages_ms = decision_ms(plane), decision_ms([f"sat/s1/{plane:02}/00" for plane in range(PLANES)])
     assert stages_ms == (pytest.approx(138, abs=0.5), pytest.approx(149, abs=0.5))
     assert sum(stages_ms) + farthest_ns[0].max() / 1e6 == pytest.approx(HIERARCHICAL_MS, rel=0.01)

@@ -49,7 +49,7 @@ def test_etcd_loses_no_write_when_its_leader_crashes_and_a_plane_is_out(tmp_path
     result, world = emulated(tables, tmp_path, tries=1)
     began_s = until_s - 45
     leading = [write["ms"] for write in acknowledged(tmp_path, 0) if write["at_s"] < began_s + 14]
-    bound_ms = quorum_ms(world.plan, 0, 2)
+    bound_ms = quorum_ms(world.delays, 0, 2)
     assert bound_ms < median(leading) < bound_ms + 25
     elsewhere = acknowledged(tmp_path, 4)
     terms = [int(write["term"]) for write in elsewhere]  # JSON from etcd has 64-bit numbers as strings.
@@ -83,7 +83,7 @@ def test_jetstream_writes_take_the_way_to_the_leader_and_to_its_nearest_follower
         if written:
             break
     told = json.loads(written)
-    leader, delay_ns = int(told["leader"][1:]), world.plan.at(0).delay_ns
-    bound_ms = quorum_ms(world.plan, leader, 1) + float(delay_ns[2, leader] + delay_ns[leader, 2]) / 1e6
+    leader, delay_ns = int(told["leader"][1:]), world.delays.at(0).delay_ns
+    bound_ms = quorum_ms(world.delays, leader, 1) + float(delay_ns[2, leader] + delay_ns[leader, 2]) / 1e6
     assert told["stored"] == len(told["ms"])
     assert bound_ms - 1 < median(told["ms"]) < bound_ms + 25

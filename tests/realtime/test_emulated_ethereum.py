@@ -29,7 +29,7 @@ SLOT_S = 3.0
 
 def spread_ms(result: Result) -> dict[tuple[str, str], float]:
     """The median time until a replica holds a block, by the places of the proposer and of the replica."""
-    blocks, places = result.blocks.to_pylist(), build_world(result.scenario).plan.endpoints
+    blocks, places = result.blocks.to_pylist(), build_world(result.scenario).delays.endpoints
     took = defaultdict(list)
     for arrival in result.arrivals.to_pylist():
         block = blocks[arrival["row"]]

@@ -60,7 +60,7 @@ def test_ping_takes_the_plans_round_trip_through_a_handover(tmp_path: Path) -> N
     tables |= {"committee": [{"on": "ground"}], "network": {"reconfiguration_interval_s": 5}}
     result, world = emulated(tables, tmp_path)
     sent_s, took_s = echoes(tmp_path).T
-    expected_ms = np.array([round_trip_ms(world.plan, at_s) for at_s in sent_s])
+    expected_ms = np.array([round_trip_ms(world.delays, at_s) for at_s in sent_s])
     assert np.ptp(expected_ms) > 10, "there is a handover to be seen"
     assert len(sent_s) > 50
     off_ms = took_s * 1e3 - expected_ms
@@ -91,11 +91,11 @@ def test_faults_reach_real_programs(tmp_path: Path) -> None:
     counting = {"command": ["sh", "-c", "echo {place} >> starts; sleep 60"], "at": "replica/1", "name": "sh"}
     result, world = emulated(in_orbit(2, 10, pinging("10.0.0.2", at="replica/0"), counting, fault=faults), tmp_path)
     sent_s, took_s = echoes(tmp_path).T
-    off_ms = took_s * 1e3 - [round_trip_ms(world.plan, at_s) for at_s in sent_s]
+    off_ms = took_s * 1e3 - [round_trip_ms(world.delays, at_s) for at_s in sent_s]
     silent = [(begin, begin + 1) for begin in range(10) if not ((sent_s > begin + 0.15) & (sent_s < begin + 0.8)).any()]
     assert {(2, 3), (3, 4), (6, 7)} >= set(silent) >= {(2, 3), (6, 7)}
     assert median(off_ms[(sent_s > 8.1) & (sent_s < 8.8)]) == pytest.approx(80, abs=OWN_MS)
-    assert (tmp_path / "files" / "1" / "starts").read_text().split() == [world.plan.endpoints[1]] * 2
+    assert (tmp_path / "files" / "1" / "starts").read_text().split() == [world.delays.endpoints[1]] * 2
     assert [program.starts for program in result.programs] == [1, 2]
     assert all(fault.effect.count for fault in result.faults)
 
@@ -108,7 +108,7 @@ def test_loss_and_rates_are_the_scenarios(tmp_path: Path) -> None:
     _, took_s = echoes(tmp_path).T
     assert result.lost["loss"] > 0
     # 28 bytes each way at 10 kbps.
-    assert median(took_s) * 1e3 - round_trip_ms(world.plan, 4) == pytest.approx(2 * 28 * 8 / 10, abs=OWN_MS)
+    assert median(took_s) * 1e3 - round_trip_ms(world.delays, 4) == pytest.approx(2 * 28 * 8 / 10, abs=OWN_MS)
 
 
 SLOTS = {
@@ -135,9 +135,9 @@ def test_logs_tell_how_blocks_spread_and_when_they_are_final(tmp_path: Path) -> 
     result, world = emulated(in_orbit(3, 8, SLOTS, question="How long does a block take?"), tmp_path)
     ways = {(way.event, way.target): way for way in result.event_ways}
     for event, member in itertools.product(("seen", "received"), (1, 2)):
-        way = ways[event, world.plan.endpoints[member]]
-        assert way.source == world.plan.endpoints[0]
-        assert way.network_ms == pytest.approx(int(world.plan.at(0).delay_ns[0, member]) / 1e6, abs=1)
+        way = ways[event, world.delays.endpoints[member]]
+        assert way.source == world.delays.endpoints[0]
+        assert way.network_ms == pytest.approx(int(world.delays.at(0).delay_ns[0, member]) / 1e6, abs=1)
         assert way.network_ms - 0.5 < way.after_ms < way.network_ms + 25, "a busy machine takes longer"
     times = {each.event: each for each in result.events}
     assert times["proposed"].after_ms is None

@@ -249,7 +249,7 @@ def _configs(mill: Mill) -> list[NodeConfig]:
     config = run_config_of(world, load_protocol("pbft"))
     members = tuple(key.public for key in mill.keys)
     return [
-        node_config_for(ReplicaId(i), config, Timetable.of(world.plan, i, config.duration_ns), members, (), 1.0)
+        node_config_for(ReplicaId(i), config, Timetable.of(world.delays, i, config.duration_ns), members, (), 1.0)
         for i in range(4)
     ]
 

@@ -45,7 +45,7 @@ def test_a_client_without_a_route_is_warned_of(tmp_path):
     """Without links between satellites nobody at Quito reaches the other side."""
     path = written(tmp_path, "inclination_deg = 53.0", 'inclination_deg = 0.0\nisl = "none"')
     world = build_world(load_scenario(path, ['client.0.to="replica/2"']))
-    assert not world.whole_plan.at(0).reachable[4, 2]
+    assert not world.all_delays.at(0).reachable[4, 2]
     assert "client[0] at gs/quito does not reach replica 2 at the start" in world.warnings
     assert "client[0] at gs/quito reaches no replica at the start" in build_world(load_scenario(path)).warnings
     path = written(tmp_path, "planes = 4\nsatellites_per_plane = 5", "planes = 9\nsatellites_per_plane = 11")

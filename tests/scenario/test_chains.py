@@ -86,7 +86,7 @@ def test_producers_move_to_orbit_with_their_weights_and_the_relays_stay():
     moved = build_world(written)
     assert moved.weights == ground.weights
     assert {host[:4] for host in moved.hosts[:10]} == {"sat/"}
-    assert (moved.plan.at(0).delay_ns[10:, 10:] == ground.plan.at(0).delay_ns[10:, 10:]).all()
+    assert (moved.delays.at(0).delay_ns[10:, 10:] == ground.delays.at(0).delay_ns[10:, 10:]).all()
 
 
 def test_a_mistake_in_an_added_table_names_its_line(tmp_path):

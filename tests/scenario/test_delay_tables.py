@@ -51,7 +51,7 @@ def test_round_trips_may_lack_a_row_or_a_column(tmp_path: Path) -> None:
     tables = {"committee": [{"on": "laboratory", "count": 2}], "network": {"model": "matrix", "file": str(path)}}
     with pytest.raises(ScenarioError, match='label "new" must be one of the columns'):
         make_scenario(tables)
-    plan = build_world(make_scenario(tables, ["network.round_trips=true"])).plan
+    plan = build_world(make_scenario(tables, ["network.round_trips=true"])).delays
     assert plan.at(0).delay_ns.tolist() == [[0, 2_000_000], [3_000_000, 0]]
 
 

@@ -105,7 +105,7 @@ def test_the_rules_are_those_of_the_file(tmp_path: Path) -> None:
 
 def test_the_delays_between_members_are_the_means_of_their_regions(tmp_path: Path) -> None:
     """For `quorbit sky`: without what a message's size and its wait for the uplink add."""
-    delay_ms = build_world(made(tmp_path)).plan.at(0).delay_ns / 1e6
+    delay_ms = build_world(made(tmp_path)).delays.at(0).delay_ns / 1e6
     assert delay_ms.tolist() == [[0, 30, 100, 100], [30, 0, 100, 100], [90, 90, 0, 40], [90, 90, 40, 0]]
 
 

@@ -59,7 +59,7 @@ def test_the_round_trips_of_a_city_apply_to_its_hosts(tmp_path):
     file = tmp_path / "trips.csv"
     file.write_text("source,target,rtt_ms\nFrankfurt,New York,400\nFrankfurt,Tokyo,900\nTokyo,New York,700")
     world = build_world(load_scenario("cardano", set=SIX | {"network.terrestrial": str(file)}))
-    assert (world.plan.at(0).delay_ns[0] / 1e6).tolist() == [0, 200, 450, 0, 200, 450]
+    assert (world.delays.at(0).delay_ns[0] / 1e6).tolist() == [0, 200, 450, 0, 200, 450]
 
 
 @pytest.mark.parametrize(

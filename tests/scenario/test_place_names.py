@@ -28,7 +28,7 @@ def test_names_with_blanks_are_endpoints_and_targets(cities):
     assert made.fault[0].targets == ("net/New York", "link/net/tokyo~net/São Paulo")
     assert made.client[0].at == "net/New York"
     world = build_world(made)
-    assert world.plan.endpoints == ("net/New York", "net/São Paulo", "net/tokyo")
+    assert world.delays.endpoints == ("net/New York", "net/São Paulo", "net/tokyo")
     assert world.endpoint("new york") == world.endpoint("net/new-york") == "net/New York"
 
 
@@ -46,7 +46,7 @@ def test_slashes_in_a_list_of_places_are_hyphens(tmp_path):
 def test_stations_that_differ_in_letter_case_alone_are_one_only_if_they_are_in_one_place():
     stations = [{"name": name, "latitude_deg": 0, "longitude_deg": east} for east, name in enumerate(("a", "A"))]
     tables = {"committee": [{"on": "terrestrial", "select": ["net/A"]}], "ground_station": stations}
-    assert build_world(make_scenario(tables)).plan.endpoints == ("net/A",)
+    assert build_world(make_scenario(tables)).delays.endpoints == ("net/A",)
     stations[1]["longitude_deg"] = 0
     with pytest.raises(ScenarioError, match='is the same station as "a"'):
         make_scenario(tables)
@@ -63,7 +63,7 @@ def test_stations_that_differ_in_letter_case_alone_are_one_only_if_they_are_in_o
 def test_tables_of_round_trips_may_call_stations_otherwise(cities, text):
     (cities / "rtt.csv").write_text(text, encoding="utf-8")
     world = build_world(scenario(cities, network={"terrestrial": "rtt.csv"}))
-    assert (world.plan.at(0).delay_ns / 1e6).tolist() == [[0, 60, 85], [60, 0, 130], [85, 130, 0]]
+    assert (world.delays.at(0).delay_ns / 1e6).tolist() == [[0, 60, 85], [60, 0, 130], [85, 130, 0]]
     assert world.warnings == ()
 
 

@@ -343,7 +343,7 @@ def test_round_trips_are_the_same_in_every_format(write, content, name):
     assert delays_ms(read_rtts(file)) == [[ms / 2 for ms in row] for row in RTT_MS.values()]
     places = [{"name": name, "latitude_deg": 0, "longitude_deg": east} for east, name in enumerate(RTT_MS)]
     tables = {"committee": [{"on": "terrestrial"}], "ground_station": places, "network": {"terrestrial": str(file)}}
-    assert build_world(make_scenario(tables)).plan.at(0).delay_ns[0, 1] == 34_500_000
+    assert build_world(make_scenario(tables)).delays.at(0).delay_ns[0, 1] == 34_500_000
 
 
 def test_a_run_over_round_trips_in_the_corner_equals_one_that_is_told_so(write):

@@ -52,7 +52,7 @@ def crossed(world):
         return sum(name in targets for name in (*path[1:-1], *links))
 
     # A symmetric shell has several shortest paths, so the run's own are taken once NetworkX has confirmed them.
-    paths = [world.plan.at(0).routes.path(a, b) for a in range(N) for b in range(N)]
+    paths = [world.delays.at(0).routes.path(a, b) for a in range(N) for b in range(N)]
     for path in paths:
         assert nx.path_weight(graph, path, "weight") == pytest.approx(nx.dijkstra_path_length(graph, path[0], path[-1]))
     return np.array([count(path) for path in paths]).reshape(N, N)
@@ -283,7 +283,7 @@ def test_a_station_drops_what_it_relays(changes):
     ]
     changes = changes | {"ground_station": stations, "network.ground_relay": True}
     world = build_world(scenario({"kind": "blackhole", "target": "ground"}, **changes))
-    direct = [not any(name.startswith("gs/") for name in world.plan.at(0).routes.path(0, b)) for b in range(N)]
+    direct = [not any(name.startswith("gs/") for name in world.delays.at(0).routes.path(0, b)) for b in range(N)]
     held = simulate(world.scenario, sky=world).arrivals["held_ns"].to_pylist()[:N]
     assert [at_ns is not None for at_ns in held] == direct
     assert not all(direct)
@@ -294,7 +294,7 @@ def test_a_station_drops_what_it_relays(changes):
 def test_a_link_drops_the_transactions_of_a_client(changes):
     station = {"name": "a", "latitude_deg": 40, "longitude_deg": 10, "elevation_mask_deg": 5}
     changes = changes | {"ground_station": [station], "client": [{"at": "gs/a", "transactions_per_s": 20}]}
-    routes = build_world(scenario(**changes, workload={})).whole_plan.at(0).routes
+    routes = build_world(scenario(**changes, workload={})).all_delays.at(0).routes
     links = sorted({f"link/gs/a~{routes.path(N, b)[1]}" for b in range(N)})
     result = simulate(scenario({"kind": "blackhole", "target": links}, **changes, workload={}))
     assert result.workload.dropped == {"fault_loss": result.faults[0].effect.count}

@@ -31,8 +31,8 @@ def scenario(count=3, **network):
 def delays_ns(**network):
     """From a satellite to its neighbour and to the one behind that, and from a station to the nearest satellite."""
     world = build_world(scenario(**network))
-    from_ground = world.plan_between(["gs/pole", *world.constellation.endpoints]).at(0).delay_ns[0, 1:]
-    return [*world.plan.at(0).delay_ns[0, 1:].tolist(), int(from_ground[from_ground > 0].min())]
+    from_ground = world.delays_between(["gs/pole", *world.constellation.endpoints]).at(0).delay_ns[0, 1:]
+    return [*world.delays.at(0).delay_ns[0, 1:].tolist(), int(from_ground[from_ground > 0].min())]
 
 
 @pytest.mark.parametrize(

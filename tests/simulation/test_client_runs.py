@@ -128,11 +128,11 @@ def test_the_nearest_replica_changes_as_satellites_pass() -> None:
     )
     diary, world = Diary(), build_world(scenario)
     result = simulate(scenario, sky=world, observers=[diary])
-    n = len(world.plan.endpoints)
-    assert (n, len(world.whole_plan.endpoints), world.whole_plan.endpoints[-1]) == (60, 61, "gs/kiruna")
+    n = len(world.delays.endpoints)
+    assert (n, len(world.all_delays.endpoints), world.all_delays.endpoints[-1]) == (60, 61, "gs/kiruna")
     chosen = []
     for now_ns, source, target, _ in diary.of_kind("transaction"):
-        delay_ns = world.whole_plan.at(now_ns).delay_ns[source, :n]
+        delay_ns = world.all_delays.at(now_ns).delay_ns[source, :n]
         reachable = np.flatnonzero(delay_ns >= 0)
         assert target == (reachable[delay_ns[reachable].argmin()] if len(reachable) else 0)
         chosen.append(target)

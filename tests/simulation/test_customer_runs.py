@@ -17,7 +17,7 @@ from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.few_satellites import HOUR_MS, HOUR_NS, five_satellites
 from tests.laboratory import ZERO_LOAD
-from tests.network.test_contacts import SECOND_NS, contact, plan_between
+from tests.network.test_contacts import SECOND_NS, contact, delays_between
 
 SVALBARD = {"name": "svalbard", "latitude_deg": 78.2, "longitude_deg": 15.4, "elevation_mask_deg": 10}
 BERLIN = {"name": "Berlin", "latitude_deg": 52.5, "longitude_deg": 13.4, "customer": True}
@@ -116,7 +116,7 @@ def test_a_customer_has_fibre_and_no_passes(network):
 
 
 def test_a_committee_on_the_ground_leaves_out_customers():
-    assert build_world(with_berlin(committee=[{"on": "ground", "select": "all"}])).plan.endpoints == ("gs/svalbard",)
+    assert build_world(with_berlin(committee=[{"on": "ground", "select": "all"}])).delays.endpoints == ("gs/svalbard",)
 
 
 def test_a_customer_without_fibre_to_the_stations_is_a_mistake():
@@ -131,7 +131,7 @@ def test_a_client_in_a_city_that_became_an_antenna_gets_a_warning(one_transactio
 
 
 def test_the_nearest_replica_is_the_one_whose_contact_comes_first_and_is_not_out():
-    plan = plan_between(3, contact(2, 0, 50, 60), contact(2, 1, 10, 20), contact(2, 1, 30, 40))
+    plan = delays_between(3, contact(2, 0, 50, 60), contact(2, 1, 10, 20), contact(2, 1, 30, 40))
     outage = Outage(25 * SECOND_NS, 45 * SECOND_NS, frozenset({"sat/s/1"}))
     network = WaitForContacts(None, 100 * SECOND_NS, lambda until_ns: plan, (outage,), np.inf, np.inf)
     assert [network.nearest_replica(2, 2)(at_s * SECOND_NS) for at_s in (0, 22, 26)] == [1, 1, 0]

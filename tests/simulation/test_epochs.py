@@ -238,8 +238,8 @@ def test_a_follower_catches_up_after_sleeping_and_when_its_voter_is_down(changes
 def test_routes_by_sender_equal_the_routes_between_all_pairs():
     tables = ORBIT | {"committee": [{"on": "s", "count": 7}], "ground_station": [{"name": "tokyo"}]}
     tables |= {"client": [{"at": "gs/tokyo", "transactions_per_s": 1}], "network": {"access_jitter_ms": 1}}
-    lazy = build_world(make_scenario(tables | {"follower": [{"on": "ground"}]})).whole_plan
-    dense = build_world(make_scenario(tables | {"committee": [*tables["committee"], {"on": "ground"}]})).whole_plan
+    lazy = build_world(make_scenario(tables | {"follower": [{"on": "ground"}]})).all_delays
+    dense = build_world(make_scenario(tables | {"committee": [*tables["committee"], {"on": "ground"}]})).all_delays
     one, other = lazy.at(17_000_000_000), dense.at(17_000_000_000)
     for name in ("delay_ns", "hops", "ns_per_byte"):
         assert np.array_equal(getattr(one, name), getattr(other, name)), name
@@ -256,7 +256,7 @@ def test_a_compact_committee_has_the_shortest_routes_from_the_satellite_above_it
         make_scenario(ORBIT, set={"committee": [{"on": "s", "select": "compact", "near": "Paris", "count": 5}]})
     )
     spread = build_world(make_scenario(ORBIT, set={"committee.0.count": 5}))
-    assert world.plan.at(0).hops.max() <= 2 < spread.plan.at(0).hops.max()
+    assert world.delays.at(0).hops.max() <= 2 < spread.delays.at(0).hops.max()
 
 
 def test_sunlit_voters_never_sleep_in_eclipse():

@@ -18,7 +18,7 @@ def total_mbps(name, settings, source=0):
     """Return the rate at which a host sends a huge message to four others at once."""
     world = build_world(load_scenario(name, set=SMALL | WIDE_WINDOWS | settings), warn=False)
     config = run_config_of(world, load_protocol(world.scenario.consensus.protocol))
-    channel = channels(config.conditions, world.whole_plan, config.rng).channel
+    channel = channels(config.conditions, world.all_delays, config.rng).channel
     return pytest.approx(4 * SIZE_BYTES * 8e3 / max(channel.carry_few(source, [2, 3, 4, 5], SIZE_BYTES, 0)), rel=0.02)
 
 

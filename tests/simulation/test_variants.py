@@ -121,8 +121,8 @@ def matrix(forecast, at_ns, n=7):
 def test_the_forecast_has_the_delays_without_faults_at_its_own_times():
     intact = setup()
     cut = setup(ORBIT | {"fault": [{"kind": "outage", "target": "replica/1", "window_s": [0]}]})
-    assert (cut.world.plan.at(0).delay_ns[1, 2:] < 0).all()
-    first, second = (intact.world.plan.at(at_ns).delay_ns.tolist() for at_ns in (0, S))
+    assert (cut.world.delays.at(0).delay_ns[1, 2:] < 0).all()
+    first, second = (intact.world.delays.at(at_ns).delay_ns.tolist() for at_ns in (0, S))
     assert first != second
     for forecast in (cut.terms(0).forecast, cut.forecaster.table.forecast()):
         assert [matrix(forecast, at_ns) for at_ns in (-S, S - 1, S, 99 * S)] == [first, first, second, second]
@@ -170,7 +170,7 @@ def test_each_epoch_has_the_forecast_and_the_leaders_of_its_committee():
     assert result.bound.ok
     seats = set()
     for epoch, voters in enumerate(made.config.membership.committees[:3]):
-        delay_ns = made.world.whole_plan.at(3 * epoch * S).delay_ns
+        delay_ns = made.world.all_delays.at(3 * epoch * S).delay_ns
         best = sorted(range(7), key=lambda seat: sum(delay_ns[voters[seat], other] for other in voters))[:3]
         led = {replica for _, replica, block in events.proposals if block.payload.stamp[0] == epoch}
         assert led == {voters[seat] for seat in best}

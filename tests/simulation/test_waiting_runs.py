@@ -66,7 +66,7 @@ def test_random_satellites_decide_after_the_hours_that_were_found_before(tmp_pat
     dice, committee, taken_h = np.random.default_rng(n), Committee.of(n), []
     for _ in range(10):
         world = build_world(drawn_satellites(tmp_path, dice, n))
-        arrive = ContactArrivals(world.plan.contacts(48 * HOUR_NS))
+        arrive = ContactArrivals(world.delays.contacts(48 * HOUR_NS))
         proposals = Proposals(np.zeros(1, np.int64), np.zeros((1, 1), np.int64), np.ones((1, n), np.bool_))
         commits_ns = block_bounds(load_protocol("pbft").facts, arrive, proposals, committee, None)
         final_ns = rank(commits_ns, proposals.up, committee.quorum / n)[0]

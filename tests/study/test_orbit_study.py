@@ -71,7 +71,7 @@ def test_the_stations_of_a_preset_replace_the_usual_gateways():
 def test_a_relayed_preset_uses_the_satellites():
     scenario = load_scenario("cardano", [*SMALL, "constellation=starlink_shell1"])
     world = build_world(worlds_of(scenario)["relayed by satellites"](scenario))
-    assert world.plan.at(0).hops[0, 1:].min() >= 2
+    assert world.delays.at(0).hops[0, 1:].min() >= 2
 
 
 def test_the_ground_is_the_unchanged_chain():

@@ -69,7 +69,7 @@ def test_one_thing_can_vary_alone(what: str) -> None:
     assert (found.start != scenario.start) == (what in ("start", "season"))
     assert (found.seed != scenario.seed) == (what == "chance")
     assert (found.consensus.first_leader != 0) == (what == "leader")
-    assert (build_world(found).plan.endpoints != build_world(scenario).plan.endpoints) == (what == "places")
+    assert (build_world(found).delays.endpoints != build_world(scenario).delays.endpoints) == (what == "places")
 
 
 def test_the_season_spreads_starts_over_a_year_and_moves_the_satellites() -> None:

@@ -15,7 +15,7 @@ from quorbit.world.network_objects import stations_of
 def test_every_world_has_the_same_replicas_in_the_same_order() -> None:
     scenario = load_scenario("ground_relay_pbft")
     skies = {name: build_world(world(scenario)) for name, world in worlds_of(scenario).items()}
-    fibre, relayed, orbit = (world.plan.endpoints for world in skies.values())
+    fibre, relayed, orbit = (world.delays.endpoints for world in skies.values())
     assert [name.removeprefix("net/") for name in fibre] == [name.removeprefix("gs/") for name in relayed]
     assert len(set(orbit)) == len(orbit) == len(relayed)
     constellation = skies["in orbit"].constellation

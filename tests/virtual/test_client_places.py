@@ -36,15 +36,18 @@ def orbit(**tables: Any) -> Scenario:
 def test_clients_change_nothing_between_replicas() -> None:
     scenario = orbit()
     world, alone = build_world(scenario), build_world(orbit(client=[]))
-    assert alone.plan is alone.whole_plan
-    assert world.whole_plan.endpoints == (*alone.plan.endpoints, "gs/quito", "sat/s1/00/01", "gs/tokyo")
-    assert world.plan.endpoints == alone.plan.endpoints
-    assert (world.plan.constant, world.plan.changes_ns(10**11)) == (alone.plan.constant, alone.plan.changes_ns(10**11))
+    assert alone.delays is alone.all_delays
+    assert world.all_delays.endpoints == (*alone.delays.endpoints, "gs/quito", "sat/s1/00/01", "gs/tokyo")
+    assert world.delays.endpoints == alone.delays.endpoints
+    assert (world.delays.constant, world.delays.changes_ns(10**11)) == (
+        alone.delays.constant,
+        alone.delays.changes_ns(10**11),
+    )
     for at_ns in (0, 40 * 10**9):
-        mine, theirs, whole = world.plan.at(at_ns), alone.plan.at(at_ns), world.whole_plan.at(at_ns)
+        mine, theirs, whole = world.delays.at(at_ns), alone.delays.at(at_ns), world.all_delays.at(at_ns)
         for name in ("delay_ns", "hops", "ns_per_byte"):
             assert np.array_equal(getattr(mine, name), getattr(theirs, name))
-        assert world.plan.at(at_ns + 1) is mine
+        assert world.delays.at(at_ns + 1) is mine
         assert (whole.delay_ns[5, 1], whole.delay_ns[5, 0]) == (0, theirs.delay_ns[1, 0]), "at the place of replica 1"
 
 
@@ -86,7 +89,7 @@ def test_a_laboratorys_client_shares_a_members_place() -> None:
             "client": [{"at": "lab/2", "transactions_per_s": 1}, {"at": "lab/0", "transactions_per_s": 1}],
         }
     )
-    delay_ms = build_world(scenario).whole_plan.at(0).delay_ns // 10**6
+    delay_ms = build_world(scenario).all_delays.at(0).delay_ns // 10**6
     assert delay_ms[3:].tolist() == [[7, 7, 0], [0, 7, 7]]
 
 
@@ -110,9 +113,9 @@ def plan_bytes(network, clients):
     tracemalloc.start()
     try:
         world = build_world(scenario)
-        assert world.whole_plan.at(0).delay_ns.shape == (
-            len(world.plan.endpoints) + len(clients),
-            len(world.plan.endpoints),
+        assert world.all_delays.at(0).delay_ns.shape == (
+            len(world.delays.endpoints) + len(clients),
+            len(world.delays.endpoints),
         )
         return tracemalloc.get_traced_memory()[1]
     finally:

@@ -85,7 +85,7 @@ def test_only_the_booked_part_of_a_pass_is_a_contact(passes, tmp_path):
     wanted = [(begin + 7.5, end - 100, *link)]
     world = build_world(booked(tmp_path, HEADER + rows(wanted)))
     assert uplinks(world) == wanted
-    between = world.plan_between(link)
+    between = world.delays_between(link)
     assert [between.at(round(at_s * S)).reachable[0, 1] for at_s in (begin, begin + 30, end - 60)] == [
         False,
         True,

@@ -37,7 +37,7 @@ def scenario(*committee, **tables):
 
 
 def members(*committee, **tables):
-    return build_world(scenario(*committee, **tables)).plan.endpoints
+    return build_world(scenario(*committee, **tables)).delays.endpoints
 
 
 def laboratory(count, **network):
@@ -50,8 +50,8 @@ def in_orbit(world: World) -> Constellation:
 
 
 def handover_of(world: World) -> Handover:
-    assert isinstance(world.plan, OrbitDelays)
-    return world.plan.handover
+    assert isinstance(world.delays, OrbitDelays)
+    return world.delays.handover
 
 
 def problems(*committee, **tables):
@@ -97,23 +97,23 @@ def test_replicas_follow_the_blocks():
             ground_station=[QUITO, TOKYO | {"weight": 5}],
         )
     )
-    assert world.plan.endpoints == ("gs/quito", "gs/tokyo", "sat/s1/00/00", "sat/s1/06/00", "net/tokyo")
+    assert world.delays.endpoints == ("gs/quito", "gs/tokyo", "sat/s1/00/00", "sat/s1/06/00", "net/tokyo")
     assert world.weights == (3, 5, 1, 1, 5)
-    assert isinstance(world.plan, OrbitDelays)
-    reachable = world.plan.at(0).reachable
+    assert isinstance(world.delays, OrbitDelays)
+    reachable = world.delays.at(0).reachable
     assert reachable[:4, :4].all()
     assert not reachable[4, :4].any()
 
 
 def test_laboratory_networks():
     fixed = build_world(laboratory(3, model="fixed", delay_ms=1.5))
-    assert fixed.plan.endpoints == ("lab/0", "lab/1", "lab/2")
-    assert fixed.plan.at(0).delay_ns.tolist() == (1_500_000 * (1 - np.eye(3))).tolist()
-    assert fixed.plan.constant
+    assert fixed.delays.endpoints == ("lab/0", "lab/1", "lab/2")
+    assert fixed.delays.at(0).delay_ns.tolist() == (1_500_000 * (1 - np.eye(3))).tolist()
+    assert fixed.delays.constant
     normal = build_world(laboratory(2, model="normal", delay_mean_ms=250, delay_std_ms=50))
     uniform = build_world(laboratory(2, model="uniform", delay_low_ms=1, delay_high_ms=4))
-    assert normal.plan.at(0).delay_ns[0, 1] == 250_000_000
-    assert uniform.plan.at(0).delay_ns[0, 1] == 2_500_000
+    assert normal.delays.at(0).delay_ns[0, 1] == 250_000_000
+    assert uniform.delays.at(0).delay_ns[0, 1] == 2_500_000
     assert (normal.constellation, normal.topology) == (None, None)
 
 
@@ -123,8 +123,8 @@ def test_fibre_alone_is_a_matrix():
     world = build_world(
         scenario(both, both, ground_station=stations, shell=None, network={"terrestrial_rate_gbps": 8.0})
     )
-    snapshot = world.plan.at(0)
-    assert isinstance(world.plan, MatrixDelays)
+    snapshot = world.delays.at(0)
+    assert isinstance(world.delays, MatrixDelays)
     assert snapshot.delay_ns[0, 2] == 2_625_000  # two hosts in one place
     assert snapshot.delay_ns[0, 1] == snapshot.delay_ns[1, 2] > 100_000_000
     assert snapshot.ns_per_byte[0, 1] == 1
@@ -143,15 +143,15 @@ def test_fibre_from_a_table_of_round_trips(tmp_path):
             network={"terrestrial": str(file)},
         )
     )
-    assert world.plan.at(0).delay_ns.tolist() == [[0, 150_000_000], [150_000_000, 0]]
+    assert world.delays.at(0).delay_ns.tolist() == [[0, 150_000_000], [150_000_000, 0]]
 
 
 def test_hybrid_is_never_slower_than_either():
     stations = [QUITO, TOKYO, POLE]
     ground, wired = {"on": "ground", "select": "all"}, {"on": "terrestrial", "select": "all"}
-    space = build_world(scenario(ground, ground_station=stations)).plan.at(0).delay_ns
-    fibre = build_world(scenario(wired, ground_station=stations)).plan.at(0).delay_ns
-    both = build_world(scenario(wired, ground_station=stations, network={"hybrid": True})).plan.at(0).delay_ns
+    space = build_world(scenario(ground, ground_station=stations)).delays.at(0).delay_ns
+    fibre = build_world(scenario(wired, ground_station=stations)).delays.at(0).delay_ns
+    both = build_world(scenario(wired, ground_station=stations, network={"hybrid": True})).delays.at(0).delay_ns
     assert (both <= fibre).all()
     assert (both <= np.where(space == UNREACHABLE, fibre, space)).all()
     assert (both < fibre).any()
@@ -159,7 +159,7 @@ def test_hybrid_is_never_slower_than_either():
 
 def test_infinite_intervals_freeze_the_plan():
     network = {"update_interval_s": inf, "reconfiguration_interval_s": inf}
-    plan = build_world(scenario({"on": "s1", "count": 4}, network=network)).plan
+    plan = build_world(scenario({"on": "s1", "count": 4}, network=network)).delays
     assert plan.constant
     assert plan.at(10**12) is plan.at(0)
 
@@ -168,7 +168,7 @@ def frozen_table(world, at_s, folder):
     """The delays of a plan as `quorbit sky --delays` writes them."""
     from quorbit.commands.sky_exports import delay_rows, write_delays
 
-    write_delays(folder / "delays.csv", delay_rows(world.plan, [at_s]))
+    write_delays(folder / "delays.csv", delay_rows(world.delays, [at_s]))
     return folder / "delays.csv"
 
 
@@ -178,8 +178,8 @@ def test_written_delays_replay_to_the_nanosecond(tmp_path):
     with file.open() as lines:
         assert next(csv.reader(lines)) == ["source", "target", "at_s", "one_way_ms", "hops", "path"]
     replayed = build_world(laboratory(11, model="matrix", file=str(file)))
-    assert np.array_equal(replayed.plan.at(0).delay_ns, world.plan.at(47 * SECOND_NS).delay_ns)
-    assert (world.plan.at(47 * SECOND_NS).delay_ns == UNREACHABLE).any()
+    assert np.array_equal(replayed.delays.at(0).delay_ns, world.delays.at(47 * SECOND_NS).delay_ns)
+    assert (world.delays.at(47 * SECOND_NS).delay_ns == UNREACHABLE).any()
 
 
 def test_targets():
@@ -219,12 +219,12 @@ def test_outages_reach_the_plan():
     outage = {"kind": "outage", "target": ["plane/s1/4", "link/sat/s1/00/00~sat/s1/00/01"], "window_s": [2, 5]}
     found = scenario({"on": "s1", "count": 12}, fault=[outage])
     world = build_world(found)
-    assert world.plan.at(1 * SECOND_NS).reachable.all()
-    during = world.plan.at(3 * SECOND_NS).reachable
+    assert world.delays.at(1 * SECOND_NS).reachable.all()
+    during = world.delays.at(3 * SECOND_NS).reachable
     assert np.flatnonzero(~during[0]).tolist() == [4]
     # The plane's lasers, and the ones to it, are acquired again before they carry: 12 s by default.
-    assert world.plan.at(17 * SECOND_NS - 1).reachable.tolist() == during.tolist()
-    assert world.plan.at(17 * SECOND_NS).reachable.all()
+    assert world.delays.at(17 * SECOND_NS - 1).reachable.tolist() == during.tolist()
+    assert world.delays.at(17 * SECOND_NS).reachable.all()
     cut = int((~during).sum())
     assert world.outage_effect(0) > cut > 0  # others go round the plane
 
@@ -233,8 +233,8 @@ def test_an_outage_of_all_links_between_two_planes():
     """Without lasers across the seam, who sits beside it is reached the long way round, over all other planes."""
     outage = {"kind": "outage", "target": "link/plane/s1/0~plane/s1/11", "window_s": [2, 5]}
     world = build_world(scenario({"on": "s1", "count": 12}, fault=[outage]))
-    assert world.plan.at(1 * SECOND_NS).hops[0, 11] == 1
-    assert world.plan.at(3 * SECOND_NS).hops[0, 11] == 11
+    assert world.delays.at(1 * SECOND_NS).hops[0, 11] == 1
+    assert world.delays.at(3 * SECOND_NS).hops[0, 11] == 11
 
 
 @pytest.mark.parametrize("begin_s", [2, 2.3])
@@ -257,7 +257,7 @@ def test_an_outage_counts_pairs_that_do_better_in_a_world_without_it():
     for number, (begin_s, _) in enumerate(windows):
         others = outages[:number] + outages[number + 1 :]
         without = build_world(scenario({"on": "s1", "count": 12}, duration_s=30, fault=others))
-        before, now = (each.plan.measured(round(begin_s * SECOND_NS)) for each in (without, world))
+        before, now = (each.delays.measured(round(begin_s * SECOND_NS)) for each in (without, world))
         changes.append(np.sum((before.delay_ns != now.delay_ns) | (before.hops != now.hops)))
     assert [world.outage_effect(number) for number in range(len(outages))] == changes
 
@@ -320,10 +320,10 @@ def test_satellites_in_no_plane_are_members_only_by_name(tmp_path):
 
     every = {"on": "x", "select": "all"}
     both = flying(every, {"on": "x", "select": ["sat/x/3"]}, models=[*bunched, *planes])
-    assert both.plan.endpoints == (*(f"sat/x/{number}" for number in range(6, 30)), "sat/x/3")
+    assert both.delays.endpoints == (*(f"sat/x/{number}" for number in range(6, 30)), "sat/x/3")
     assert both.warnings == ()
     alone = flying(every, models=bunched)
-    assert alone.plan.endpoints == tuple(f"sat/x/{number}" for number in range(1, 6))
+    assert alone.delays.endpoints == tuple(f"sat/x/{number}" for number in range(1, 6))
     assert "needs orbital planes" in alone.warnings[0]
 
 
@@ -335,7 +335,7 @@ def test_planes_of_element_sets_have_names(tmp_path):
     flying = {"name": "x", "pattern": "elements", "file": str(file)}
     fault = {"kind": "outage", "target": "plane/x/4"}
     world = build_world(scenario({"on": "x", "select": "plane:1"}, shell=[flying], fault=[fault]))
-    assert len(world.plan.endpoints) == 10
+    assert len(world.delays.endpoints) == 10
     fourth = world.target(["plane/x/4"]).endpoints
     assert fourth in ({f"sat/x/{number}" for number in range(first, first + 12)} for first in (32, 44))
     assert [
@@ -446,7 +446,7 @@ def test_routes_wait_until_somebody_needs_them(network, monkeypatch):
     """That all members reach each other, and within what time, shows without them."""
     blocks = [{"on": "s1", "count": 9}, {"on": "ground", "count": 2}]
     tables = {"ground_station": [QUITO, TOKYO], "network": network}
-    plan = build_world(scenario(*blocks, **tables)).plan
+    plan = build_world(scenario(*blocks, **tables)).delays
     assert isinstance(plan, OrbitDelays)
     detour_ns, slowest_ns = plan.detour_ns(), plan.at(0).delay_ns.max()
     assert detour_ns is not None
@@ -562,9 +562,9 @@ def test_handovers_in_a_result(monkeypatch):
 
 def test_places_can_be_moved_on_and_drawn_again():
     def places(**keys):
-        return build_world(scenario({"on": "s1", "count": 4, **keys})).plan.endpoints
+        return build_world(scenario({"on": "s1", "count": 4, **keys})).delays.endpoints
 
-    order = build_world(scenario({"on": "s1", "select": "all"})).plan.endpoints
+    order = build_world(scenario({"on": "s1", "select": "all"})).delays.endpoints
     spread, moved = places(), places(offset=3)
     assert {order[(order.index(place) + 3) % len(order)] for place in spread} == set(moved)
     assert places(offset=len(order)) == spread

@@ -150,7 +150,7 @@ def test_a_message_waits_for_the_next_contact_and_delta_covers_that(tmp_path):
     world = build_world(scenario_of(tmp_path, TWO_WINDOWS))
     assert world.network.travel_ms(np.array([40 * S]), np.array([0])).tolist() == [[0, 21_000, 21_000, 21_000]]
     assert longest_wait_s(world) == 30 + 1 + 1  # the gap, the light time, and the margin
-    assert (world.plan.at(10 * S).delay_ns[0, 1], world.plan.at(40 * S).reachable[0, 1]) == (S, False)
+    assert (world.delays.at(10 * S).delay_ns[0, 1], world.delays.at(40 * S).reachable[0, 1]) == (S, False)
 
 
 @pytest.mark.validate
@@ -176,8 +176,8 @@ def test_nodes_without_a_replica_relay_and_can_fail(tmp_path):
     text = "node_a,node_b,start,end,one_way_ms\nhub,a,0,99,5\nhub,b,0,99,7\n"
     outage = [{"kind": "outage", "target": "lab/2", "window_s": [10, 20]}]
     world = build_world(scenario_of(tmp_path, text, 2, **{"network.nodes": ["a", "b"], "fault": outage}))
-    assert (world.plan.at(0).delay_ns[0, 1], world.plan.at(0).hops[0, 1]) == (12_000_000, 2)
-    assert not world.plan.at(15 * S).reachable[0, 1]
+    assert (world.delays.at(0).delay_ns[0, 1], world.delays.at(0).hops[0, 1]) == (12_000_000, 2)
+    assert not world.delays.at(15 * S).reachable[0, 1]
 
 
 HUBS = "node_a,node_b,start,end\n" + "".join(
@@ -290,7 +290,7 @@ def test_the_ion_plan_that_sky_writes_gives_the_same_run(tmp_path):
 
 def test_a_row_of_delays_holds_until_the_next_row_of_its_pair(tmp_path):
     text = "at_s,source,target,one_way_ms\n2,a,b,100\n1,a,b,10\n1,b,a,11\n3,b,a,\n"
-    plan = build_world(scenario_of(tmp_path, text, 2, "matrix")).plan
+    plan = build_world(scenario_of(tmp_path, text, 2, "matrix")).delays
     found = [plan.at(at_s * S).delay_ns[[0, 1], [1, 0]].tolist() for at_s in (0, 2, 3)]
     assert found == [[10_000_000, 11_000_000], [100_000_000, 11_000_000], [100_000_000, -1]]
     assert plan.changes_ns(10 * S) == [2 * S, 3 * S]

@@ -160,7 +160,7 @@ def test_a_study_of_a_preset_with_a_dish_compares_the_predicted_losses():
 
 
 def test_a_laser_delay_leaves_ground_links_alone():
-    plain, slow = (build_world(with_dish(None, **{"network.isl_delay_us": us})).plan.at(0) for us in (0, 1))
+    plain, slow = (build_world(with_dish(None, **{"network.isl_delay_us": us})).delays.at(0) for us in (0, 1))
     lasers = (plain.hops - 2).clip(0)
     assert lasers.max() > 0
     assert (slow.delay_ns - plain.delay_ns == 1000 * lasers).all()

@@ -32,7 +32,7 @@ def orbit(*faults, **tables):
 
 def dark_at(world, at_s):
     """Replicas on satellites in the shadow, looked at one by one."""
-    places = np.array([world.constellation.endpoints.index(endpoint) for endpoint in world.plan.endpoints])
+    places = np.array([world.constellation.endpoints.index(endpoint) for endpoint in world.delays.endpoints])
     return set(np.flatnonzero(Shadow().holds(world.constellation, places, at_s)).tolist())
 
 
@@ -94,7 +94,7 @@ def test_lasers_sleep_too():
     """An outage also takes satellites without a replica away."""
     world = build_world(orbit({"kind": "outage", "target": "all", "during": "shadow"}))
     assert len({place for episode in world.episodes[0] for place in episode.target.endpoints}) > 7
-    start = world.plan.at(0).reachable
+    start = world.delays.at(0).reachable
     dark = sorted(dark_at(world, 0))
     assert not start[dark].any(axis=1, where=~np.eye(7, dtype=bool)[dark]).any()
 

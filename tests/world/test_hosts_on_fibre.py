@@ -19,15 +19,15 @@ SATELLITE = {"on": "orbit", "count": 1}
 
 
 def test_a_constellation_changes_no_delay_between_hosts_on_fibre():
-    alone = build_world(make_scenario(GROUND)).plan.at(0)
+    alone = build_world(make_scenario(GROUND)).delays.at(0)
     world = build_world(make_scenario(GROUND | SKY | {"committee": [HOSTS, SATELLITE]}))
     for at_s in (0, 7, 100):
-        now = world.plan.at(at_s * 10**9)
+        now = world.delays.at(at_s * 10**9)
         assert now.reachable.all()
         for matrix in ("delay_ns", "ns_per_byte", "hops"):
             assert np.array_equal(getattr(now, matrix)[:4, :4], getattr(alone, matrix))
-    london, sydney = (world.plan.endpoints.index(f"net/{city} 1") for city in ("London", "Sydney"))
-    gateways = world.plan_between(["gs/London", "gs/Sydney"]).at(0).delay_ns[0, 1]
+    london, sydney = (world.delays.endpoints.index(f"net/{city} 1") for city in ("London", "Sydney"))
+    gateways = world.delays_between(["gs/London", "gs/Sydney"]).at(0).delay_ns[0, 1]
     assert gateways < 0.7 * now.delay_ns[london, sydney], "the satellites would have been faster"
 
 
@@ -50,7 +50,7 @@ def test_a_lone_dish_goes_through_a_satellite_even_to_the_next_host():
 
     def path(**station):
         world = build_world(make_scenario(GROUND | SKY | dish | {"ground_station": [{"name": "Paris", **station}]}))
-        return world.plan.at(0).routes.path(4, 0)
+        return world.delays.at(0).routes.path(4, 0)
 
     assert path() == ("gs/Paris", "net/London 1")
     first, satellite, *rest = path(fibre=False)

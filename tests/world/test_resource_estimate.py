@@ -274,7 +274,7 @@ def test_files_that_a_container_has_read_take_no_memory_away(tmp_path: Path) -> 
     ids=" ".join,
 )
 def test_unusual_scenarios_that_can_run_are_accepted(settings):
-    assert len(build_world(make_scenario(tomllib.loads(LABORATORY), settings)).plan.endpoints) == 4
+    assert len(build_world(make_scenario(tomllib.loads(LABORATORY), settings)).delays.endpoints) == 4
 
 
 @pytest.mark.parametrize("options", [[], ["--between", "00/00", "00/01"], ["--export", "netem", "--at", "31"]])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorbit.analysis.block_propagation import arrivals, plan_from, times_ms
+from quorbit.analysis.block_propagation import arrivals, delays_from, times_ms
 from quorbit.scenario import load_scenario
 from quorbit.scenario.name_lookup import Places
 from quorbit.world.build import build_world
@@ -26,7 +26,7 @@ def test_a_block_from_london_reaches_a_thousand_hardly_later_than_light() -> Non
     """Light alone takes 65 ms to the last one."""
     world = build_world(load_scenario("million/starmind_1k"))
     for at_s in (0.0, 36_000.0):
-        (found,) = arrivals(plan_from(world, ["gs/london"]), at_s)
+        (found,) = arrivals(delays_from(world, ["gs/london"]), at_s)
         last_ms = times_ms(found.delay_ns)["t100_ms"]
         assert last_ms is not None
         assert last_ms < 90

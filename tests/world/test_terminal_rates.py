@@ -48,7 +48,7 @@ def mbps_of(one, other):
 
 
 def test_every_link_has_the_rate_of_its_terminals():
-    plan = build_world(scenario()).plan
+    plan = build_world(scenario()).delays
     for at_ns in (0, 600 * 10**9):
         mesh = plan.mesh(at_ns)
         assert {*mesh.link_class.tolist()} == {0, 1, 2, LinkClass.GSL_UP, LinkClass.GSL_DOWN}
@@ -59,7 +59,7 @@ def test_every_link_has_the_rate_of_its_terminals():
 
 def test_a_route_is_as_fast_as_its_slowest_link():
     """Also for real nodes and emulated programs, who are told the plan as a timetable."""
-    plan = build_world(scenario()).plan
+    plan = build_world(scenario()).delays
     routes = plan.at(0).routes
     slowest = [
         [
@@ -75,7 +75,7 @@ def test_a_route_is_as_fast_as_its_slowest_link():
 
 def test_a_plan_for_some_of_the_stations_keeps_theirs():
     world = build_world(scenario(committee=[{"on": "low", "count": 2}]))
-    plan = world.plan_between(["gs/half", "sat/low/00/00"])
+    plan = world.delays_between(["gs/half", "sat/low/00/00"])
     assert plan.at(0).ns_per_byte == pytest.approx(np.array([[0, 8000 / 160], [8000 / 50, 0]]))
 
 
@@ -105,12 +105,12 @@ def test_the_bound_holds_where_the_wait_for_other_traffic_differs(model):
     """A laser of 2 Gbit/s keeps messages waiting five times as long as one of 10, and both ends of a laser see it."""
     network = {"model": model, "isl_busy": 0.5, "isl_burst_mb": 0.1}
     world = build_world(scenario(network=network))
-    mesh = world.plan.mesh(0)
+    mesh = world.delays.mesh(0)
     lasers = mesh.link_class < LinkClass.GSL_UP
     expected_ns = 0.5 * 0.1e6 * mesh.ns_per_byte[lasers]
     assert mesh.waits_ns[lasers] == pytest.approx(expected_ns)
     assert set(np.rint(expected_ns).tolist()) == {200_000, 40_000}
-    idle_ns = build_world(scenario(network={"model": model})).plan.mesh(0).delay_ns
+    idle_ns = build_world(scenario(network={"model": model})).delays.mesh(0).delay_ns
     assert (mesh.delay_ns - mesh.waits_ns).tolist() == idle_ns.tolist()
     result = simulate(world.scenario, sky=world)
     assert result.ok

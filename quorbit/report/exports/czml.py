@@ -101,7 +101,7 @@ def _stations(world: World) -> Iterator[Packet]:
 
     A station may have two points: gs/NAME for its radio links and net/NAME for its fibre links.
     """
-    wired = {endpoint for endpoint in world.plan.endpoints if endpoint.startswith("net/")}
+    wired = {endpoint for endpoint in world.delays.endpoints if endpoint.startswith("net/")}
     for station in stations_of(world.scenario):
         for endpoint in (f"gs/{station.name}", f"net/{station.name}"):
             if endpoint in wired or endpoint in world.stations:

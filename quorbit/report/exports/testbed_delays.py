@@ -39,21 +39,21 @@ done <<END
 """
 
 
-def netem(plan: DelayMap, at_s: float, until_s: float) -> str:
+def netem(delays: DelayMap, at_s: float, until_s: float) -> str:
     """Return a shell script that sets the delays between nodes with `tc`, every second from `at_s` to `until_s`."""
-    names = ", ".join(f"{number} {name}" for number, name in enumerate(plan.endpoints))
-    head = _NETEM.format(count=len(plan.endpoints), names=names, until_s=until_s - at_s)
-    return "\n".join([head + "\n".join(_changes(plan, at_s, until_s)), "END", ""])
+    names = ", ".join(f"{number} {name}" for number, name in enumerate(delays.endpoints))
+    head = _NETEM.format(count=len(delays.endpoints), names=names, until_s=until_s - at_s)
+    return "\n".join([head + "\n".join(_changes(delays, at_s, until_s)), "END", ""])
 
 
-def _changes(plan: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
+def _changes(delays: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
     """Yield the lines of the netem script's schedule, such as "3 0 1 delay 4200us" (second, source, target, delay).
 
     Delays are sampled once per second. A pair of endpoints gets a new line only when its delay has changed.
     """
-    before = np.full((len(plan.endpoints),) * 2, -2)
+    before = np.full((len(delays.endpoints),) * 2, -2)
     for second in range(int(until_s - at_s) + 1):
-        snapshot = plan.at(round((at_s + second) * 1e9))
+        snapshot = delays.at(round((at_s + second) * 1e9))
         now_us = np.where(snapshot.reachable, np.rint(snapshot.delay_ns / 1e3), -1).astype(np.int64)
         np.fill_diagonal(now_us, -2)
         for source, target in np.argwhere(now_us != before).tolist():
@@ -62,14 +62,14 @@ def _changes(plan: DelayMap, at_s: float, until_s: float) -> Iterator[str]:
         before = now_us
 
 
-def shadow(plan: DelayMap, at_s: float, until_s: float) -> str:
+def shadow(delays: DelayMap, at_s: float, until_s: float) -> str:
     """Return a network graph for the Shadow simulator, with the fixed delays at `at_s`.
 
     Shadow needs an edge between every two nodes, so a pair without a route gets an edge that loses all packets.
     """
-    snapshot = plan.at(round(at_s * 1e9))
+    snapshot = delays.at(round(at_s * 1e9))
     lines = ["graph [", "  directed 1"]
-    for number, name in enumerate(plan.endpoints):
+    for number, name in enumerate(delays.endpoints):
         up, down = (_slowest_mbit(snapshot.ns_per_byte[across]) for across in (number, np.s_[:, number]))
         lines += [
             f"  node [\n    id {number}\n    label {gml_string(name)}",
@@ -92,18 +92,20 @@ def _slowest_mbit(ns_per_byte: np.ndarray[tuple[int, ...], np.dtype[np.float64]]
     return max(1, round(8e3 / slowest)) if slowest else 100_000
 
 
-def cometbft(plan: DelayMap, at_s: float, until_s: float) -> str:
+def cometbft(delays: DelayMap, at_s: float, until_s: float) -> str:
     """Return the one-way delays at `at_s` as a CSV table for CometBFT's end-to-end tests.
 
     Raises ValueError if any two endpoints have no route between them.
     """
     # Each endpoint becomes one of CometBFT's zones. The test runner reads integer milliseconds and takes 0 as no delay,
     # so delays between zones are at least 1 ms. The table cannot express a missing route.
-    snapshot = plan.at(round(at_s * 1e9))
+    snapshot = delays.at(round(at_s * 1e9))
     if not snapshot.reachable.all():
         source, target = np.argwhere(~snapshot.reachable)[0].tolist()
-        raise ValueError(f"{plan.endpoints[source]} has no route to {plan.endpoints[target]}, and cometbft needs all")
-    zones = [name.replace("/", "-") for name in plan.endpoints]
+        raise ValueError(
+            f"{delays.endpoints[source]} has no route to {delays.endpoints[target]}, and cometbft needs all"
+        )
+    zones = [name.replace("/", "-") for name in delays.endpoints]
     text = StringIO()
     delay_ms = np.maximum(1, np.rint(snapshot.delay_ns / 1e6).astype(np.int64))
     np.fill_diagonal(delay_ms, 0)

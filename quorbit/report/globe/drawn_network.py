@@ -70,22 +70,24 @@ class DrawnNetwork:
     # `relays` is True for each endpoint that forwards messages. `links` is None if there are too many links to draw.
     # `every_s` is the interval at which links were sampled, or 0 if every change is included.
     def __init__(self, world: World, until_ns: int) -> None:
-        plan = world.network.mesh()
+        source = world.network.mesh()
         self._constellation = None if world.network.orbits is None else world.constellation
         flying = () if self._constellation is None else self._constellation.endpoints
         self.satellites = len(flying)
         # An endpoint that does not relay has two graph nodes, one for sending and one for receiving.
-        ground = plan.node_names[self.satellites :]
+        ground = source.node_names[self.satellites :]
         self.names = Endpoints(flying, tuple(dict.fromkeys(ground)))
         on_ground = np.array([self.names.index(name) for name in ground], dtype=np.int64)
         self._place_of: IntArray = np.concatenate((np.arange(self.satellites), on_ground))
-        self.at: IntArray = self._place_of[plan.senders]
+        self.at: IntArray = self._place_of[source.senders]
         stations = {station.name: station for station in stations_of(world.scenario)}
         places = [stations[name.partition("/")[2]] for name in self.names[self.satellites :]]
         self._ground_km = positions_itrs_km(places)
         self.every_s = 0.0
         self.relays: BoolArray = np.arange(len(self.names)) < self.satellites
-        self.links = self._link_lifetimes(plan, world.whole_plan, until_ns) if self.satellites <= MOST_LINKED else None
+        self.links = (
+            self._link_lifetimes(source, world.all_delays, until_ns) if self.satellites <= MOST_LINKED else None
+        )
 
     def position_function(self, places: IntArray) -> Callable[[float], FloatArray]:
         """Return a function that computes where some endpoints are at a given time in seconds.
@@ -102,7 +104,7 @@ class DrawnNetwork:
         flying = self._constellation if all_of_them else self._constellation.subset(satellites)
         return lambda at_s: np.concatenate((flying.positions_itrs_km(at_s), ground_km))
 
-    def _link_lifetimes(self, plan: MeshSource, delays: DelayMap, until_ns: int) -> LinkLifetimes:
+    def _link_lifetimes(self, source: MeshSource, delays: DelayMap, until_ns: int) -> LinkLifetimes:
         """Find when each link is up until `until_ns`, by sampling the network whenever its links may change."""
         moments: list[tuple[int, _LinkSnapshot]] = []
         positions_km = self.position_function(np.arange(len(self.names)))
@@ -112,7 +114,7 @@ class DrawnNetwork:
             self.every_s = every_ns / SECOND_NS
             choices_ns = list({at_ns // every_ns: at_ns for at_ns in reversed(choices_ns)}.values())[::-1]
         for at_ns in choices_ns:
-            moment = self._moment(plan.mesh(at_ns), positions_km(at_ns / SECOND_NS))
+            moment = self._moment(source.mesh(at_ns), positions_km(at_ns / SECOND_NS))
             if not moments or not np.array_equal(moment.code, moments[-1][1].code):
                 moments.append((at_ns, moment))
         times_ns = np.array([*(at_ns for at_ns, _ in moments), until_ns])

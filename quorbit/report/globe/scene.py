@@ -206,7 +206,7 @@ def shown_s(world: World, until_s: float, proposed_ns: IntArray) -> float:
     """
     places = len(world.constellation) if world.constellation is not None else 1
     keyframes = MAX_POSITIONS // min(places, MOST_DRAWN)
-    too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.plan.endpoints)) :][:1]
+    too_late_ns = np.sort(proposed_ns)[MOST_ARRIVALS // max(1, len(world.delays.endpoints)) :][:1]
     limits_s: list[float] = (too_late_ns / SECOND_NS).tolist()
     links_s = max(LINKS_S, world.scenario.network.reconfiguration_interval_s)
     limits_s += [KEYFRAME_S * keyframes, links_s * MOST_CHOICES]

@@ -15,7 +15,7 @@ def sky_scene(world: World, until_s: float) -> Scene:
     """
     if world.constellation is None:
         raise ValueError("this scenario has no satellites, so there is no constellation to draw")
-    world = world.over(world.plan_between(world.stations))
+    world = world.over(world.delays_between(world.stations))
     none = np.zeros(0, dtype=np.int64)
     tables = {name: empty_table(name) for name in ("blocks", "arrivals", "links", "loads", "events")}
     run = SceneRun(until_s, np.zeros(0, dtype=np.bool_), **tables)

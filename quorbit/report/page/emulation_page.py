@@ -82,7 +82,7 @@ def emulation_scene(result: EmulationResult) -> Scene:
     """Build the globe scene of an emulation: endpoints, links and link loads, but no blocks."""
     world = build_world(result.scenario)
     blocks, arrivals, events = (empty_table(name) for name in ("blocks", "arrivals", "events"))
-    honest = np.ones(len(world.plan.endpoints), dtype=np.bool_)
+    honest = np.ones(len(world.delays.endpoints), dtype=np.bool_)
     run = SceneRun(result.lasted_s, honest, blocks, arrivals, result.links, result.loads, events)
     scene = SceneBuilder(world, shown_s(world, result.lasted_s, np.zeros(0, dtype=np.int64))).scene(run)
     programs = ", ".join(dict.fromkeys(program.name for program in result.programs))

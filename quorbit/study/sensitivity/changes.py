@@ -87,7 +87,7 @@ def list_alternatives(assumption: Assumption, scenario: Scenario) -> Sequence[Al
     if assumption.fitted is None:
         return assumption.alternatives
     try:
-        start = build_world(scenario, warn=False).plan.at(0)
+        start = build_world(scenario, warn=False).delays.at(0)
     except ScenarioError:  # the runs report it
         return assumption.alternatives
     slowest_ms = float(start.mean_delay_ns.max(initial=0, where=start.reachable)) / 1e6

@@ -35,9 +35,9 @@ class LinkArrays:
 
         As a side effect, all link changes up to `until_ns` are applied to the link table `wiring`.
         """
-        plan = self._plan = wiring.plan
+        delays = self._delays = wiring.delays
         self._wiring = wiring
-        self.steps_ns = np.array([0, *plan.changes_ns(until_ns), FAR_NS], np.int64)
+        self.steps_ns = np.array([0, *delays.changes_ns(until_ns), FAR_NS], np.int64)
         """Start time of each step, followed by the end of the last step."""
         self._paths: list[ShortestPaths] = []
         """The shortest paths of each distinct link graph."""
@@ -46,7 +46,7 @@ class LinkArrays:
         self._connected: dict[int, bool] = {}
         """Cache of whether all replicas can reach each other, by graph number."""
         self._scan_plan()
-        self.nodes = len(plan.node_names)
+        self.nodes = len(delays.node_names)
         self._first = np.stack([ways.graph.first_edge for ways in self._paths])
         self.tail = np.array([link.tail for link in self.links], np.int64)
         self.head = np.array([link.head for link in self.links], np.int64)
@@ -69,7 +69,7 @@ class LinkArrays:
         graphs: list[int] = []
         ways = None
         for at_ns in self.steps_ns[:-1].tolist():
-            mesh = self._plan.mesh(at_ns)
+            mesh = self._delays.mesh(at_ns)
             if mesh.ways is not ways and (ways is None or not _have_same_edges(mesh.graph, ways.graph)):
                 for link in self._wiring.change(at_ns):
                     ends_ns[alive.pop(link)] = at_ns
@@ -137,7 +137,7 @@ class LinkArrays:
                 if len(new) > len(self._delay_ns):
                     self._delay_ns = np.empty((len(new), self._delay_ns.shape[1]), np.int64)
             for each in new.tolist():
-                delay_ns = self._plan.mesh(int(self.steps_ns[each])).delay_ns
+                delay_ns = self._delays.mesh(int(self.steps_ns[each])).delay_ns
                 self._delay_ns[self._measured, : len(delay_ns)] = delay_ns
                 self._least_ns[each] = delay_ns.min(initial=FAR_NS)
                 self._row[each] = self._measured
