@@ -59,6 +59,13 @@ def protocol_names(folder: Path | None = None) -> list[str]:
     return [*BUILT_IN, *sorted({entry.name for entry in (*_entries(), *_kept_entries(folder))} - BUILT_IN.keys())]
 
 
+def built_in_base(protocol: type[Replica]) -> str | None:
+    """Return the name of the nearest built-in protocol that `protocol` is, or extends."""
+    names = {path: name for name, path in BUILT_IN.items()}
+    paths = (f"{each.__module__}:{each.__qualname__}" for each in protocol.__mro__)
+    return next((names[path] for path in paths if path in names), None)
+
+
 def hidden_entries() -> list[str]:
     """Return a warning for each installed entry point that is shadowed by a built-in protocol of the same name."""
     return [

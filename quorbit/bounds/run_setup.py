@@ -12,6 +12,8 @@ from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
+from quorbit.scenario.merge.origin import LATENESS
+from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.time_units import format_duration
 from quorbit.world.build import World, short_delta_warning
 from quorbit.world.contact_waits import (
@@ -61,10 +63,13 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
         *_warn_of_few_blocks(scenario, consensus, protocol),
     )
     warnings += tuple(_warn_of_lost_contacts(scenario, found))
+    derived: dict[KeyPath, object] = {("consensus", key): value for key, value in others.items()}
+    derived |= {("consensus", "parameters", key): value for key, value in found.items() if key not in others}
     mqtt = scenario.mqtt
     if "lateness_budget_ms" not in mqtt.model_fields_set:
         mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATENESS_DIVISOR})
-    scenario = scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt})
+        derived[LATENESS] = mqtt.lateness_budget_ms
+    scenario = scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt}).with_derived(derived)
     return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
 
 

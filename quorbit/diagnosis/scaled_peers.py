@@ -32,13 +32,13 @@ class PresetScale(NamedTuple):
 
 @cache
 def preset_scales() -> dict[str, PresetScale]:
-    """Return the sizes of each preset, by its `real_chain.name`."""
+    """Return the sizes of each preset, by its name."""
     scales = {}
     for name in chain_names():
         tables: dict[str, Any] = Example(name).tables
         real, hosts = tables["real_chain"], sum(table["count"] for table in tables["committee"])
         peers = tables["network"]["gossip"]["peers"]
-        scales[real["name"]] = PresetScale(hosts, peers, real["nodes"], real.get("mesh_peers"))
+        scales[name] = PresetScale(hosts, peers, real["nodes"], real.get("mesh_peers"))
     return scales
 
 
@@ -47,7 +47,7 @@ def find_unscaled_preset(scenario: Scenario, hosts: int) -> PresetScale | None:
     real = scenario.real_chain
     if real is None or scenario.network.dissemination != Gossip.name:
         return None
-    preset, gossip = preset_scales().get(real.name), scenario.network.rules(GossipRules)
+    preset, gossip = preset_scales().get(real.preset or ""), scenario.network.rules(GossipRules)
     if preset is None or gossip.peers_file or (gossip.peers, real.nodes) != (preset.peers, preset.nodes):
         return None
     is_similar = 1 / NOTABLE_FACTOR < hosts / preset.hosts < NOTABLE_FACTOR

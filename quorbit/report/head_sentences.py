@@ -46,8 +46,6 @@ def describe_heads(result: Result) -> Iterator[str]:
 def _describe_late_publishing(result: Result) -> Iterator[str]:
     """Name Gasper's wait before publishing if it often takes most of the time until the votes."""
     consensus = result.scenario.consensus
-    if consensus.protocol != "gasper":
-        return
     keys = ("slot_ms", "publish_ms", "publish_spread_ms")
     slot_ms, wait_ms, spread_ms = (float(str(consensus.parameters.get(key, 0))) for key in keys)
     due_ms = slot_ms / 3 or consensus.delta_ms

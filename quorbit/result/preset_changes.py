@@ -9,7 +9,6 @@ from typing import Any, Final
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.example_menu import Example
 from quorbit.scenario import Scenario, load_scenario
-from quorbit.scenario.chains import preset_name_of
 from quorbit.scenario.cities import find_city
 from quorbit.scenario.host_sites import apportion
 from quorbit.scenario.host_values import StationHost, station_hosts
@@ -27,7 +26,7 @@ _ARRAYS: Final = {"client": "clients", "follower": "followers", "shell": "satell
 def list_preset_changes(setup: Setup) -> list[str] | None:
     """Return a phrase for each change, with moves, the protocol and faults first; None without a preset."""
     scenario = setup.scenario
-    name = None if scenario.real_chain is None else preset_name_of(scenario.real_chain.name)
+    name = None if scenario.real_chain is None else scenario.real_chain.preset
     if name is None:
         return None
     preset = _load_preset(name)
@@ -53,8 +52,9 @@ def _settings(scenario: Scenario) -> dict[str, Any]:
     """Return the keys that are compared one by one."""
     apart = (*_NOT_THE_CHAIN, *_ARRAYS, "fault", "committee", "ground_station")
     tables = {key: value for key, value in scenario.resolved().items() if key not in apart}
-    for table, key in (("consensus", "protocol"), ("consensus", "protocol_folder"), ("real_chain", "validation")):
-        tables[table].pop(key, None)
+    for table, keys in (("consensus", ("protocol", "protocol_folder")), ("real_chain", ("name", "validation"))):
+        for key in keys:
+            tables[table].pop(key, None)
     return tables
 
 

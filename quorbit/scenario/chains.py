@@ -11,7 +11,7 @@ from quorbit.consensus.key_roles import Refines
 from quorbit.example_menu import Example, chain_names
 from quorbit.scenario.base import Table
 from quorbit.scenario.labels import Label
-from quorbit.scenario.quantities import Count, Sentences, Text
+from quorbit.scenario.quantities import Choice, Count, Sentences, Text
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.unused import needs
 
@@ -37,6 +37,26 @@ _CHAINS: Final = {
 _LIKE_BITCOIN: Final = ("zcash", "litecoin", "dogecoin")
 
 
+def advice_on_name(name: str) -> str:
+    """Return what to write for the name of a well-known chain or implementation; "" for any other name."""
+    key = name.lower().replace("-", "_").replace(" ", "_")
+    if key == "solana":
+        return _NO_SOLANA
+    if key in _PROTOCOLS:
+        return f'Quorbit calls this protocol "{_PROTOCOLS[key]}": write consensus.protocol = "{_PROTOCOLS[key]}"'
+    if (chain := _CHAINS.get(key, key)) in chain_names():
+        return f'for that chain with its protocol and its network, write chain = "{chain}" at the top of the scenario'
+    if key in _LIKE_BITCOIN:
+        return (
+            f'{key.capitalize()} has no preset; start from chain = "bitcoin" and set its block interval and size,'
+            " as the example papers/zcash_devnet does"
+        )
+    return ""
+
+
+ChainName = Annotated[str, Choice(chain_names(), advise=advice_on_name)]
+
+
 class RealChain(Table):
     """The public chain that the scenario stands for. A run's answer quotes this table.
 
@@ -44,7 +64,10 @@ class RealChain(Table):
     """
 
     name: Annotated[Text, Label("Real chain")]
-    """Name of the chain in sentences."""
+    """Name of the chain in sentences. Under another name, a preset's `validation` is not quoted."""
+    preset: Annotated[ChainName | None, Label("Preset")] = None
+    """The preset from which the scenario comes. Keys that still have its values count as inherited, and a run lists the
+    others. A file that leaves this out, and has a preset's `name`, comes from that preset."""
     nodes: Annotated[Count, Label("Nodes of the real chain", counts="nodes")]
     """Number of nodes that the scenario's replicas stand for."""
     mesh_peers: Annotated[
@@ -79,23 +102,6 @@ def preset_name_of(real_name: object) -> str | None:
 def _presets_by_real_name() -> dict[str, str]:
     presets: dict[str, Any] = {name: Example(name).tables for name in chain_names()}
     return {tables["real_chain"]["name"]: name for name, tables in presets.items()}
-
-
-def advice_on_name(name: str) -> str:
-    """Return what to write for the name of a well-known chain or implementation; "" for any other name."""
-    key = name.lower().replace("-", "_").replace(" ", "_")
-    if key == "solana":
-        return _NO_SOLANA
-    if key in _PROTOCOLS:
-        return f'Quorbit calls this protocol "{_PROTOCOLS[key]}": write consensus.protocol = "{_PROTOCOLS[key]}"'
-    if (chain := _CHAINS.get(key, key)) in chain_names():
-        return f'for that chain with its protocol and its network, write chain = "{chain}" at the top of the scenario'
-    if key in _LIKE_BITCOIN:
-        return (
-            f'{key.capitalize()} has no preset; start from chain = "bitcoin" and set its block interval and size,'
-            " as the example papers/zcash_devnet does"
-        )
-    return ""
 
 
 def places_of_chains() -> dict[str, Mapping[str, float]]:

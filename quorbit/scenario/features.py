@@ -299,6 +299,7 @@ DETAILS: Final = (
 ALL_ENGINES: Final = (
     _keys("", "title question expectation seed start duration_s duration_blocks times_from")
     | _keys("", "constellation ground_stations chain real_chain.name real_chain.nodes real_chain.validation")
+    | _keys("real_chain", "preset")
     | _keys("consensus", "protocol protocol_folder delta_ms timeout_ms first_leader quorum parameters")
     | _keys("consensus", "command command_files command_hash")
     | _keys("committee", "name on select keep_order cities count offset near weight")

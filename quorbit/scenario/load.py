@@ -18,7 +18,7 @@ from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
 from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import read_text
-from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protocol
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
 from quorbit.scenario.chains import advice_on_name, join_hosts_to_satellites
@@ -39,10 +39,11 @@ from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
-from quorbit.scenario.merge.layers import Layers, name_shells, table_at, tables_at, value_at
+from quorbit.scenario.merge.layers import Input, Layers, name_shells, table_at, tables_at, value_at
 from quorbit.scenario.merge.moved_hosts import keep_host_values
+from quorbit.scenario.merge.origin import DELTA, DURATION, LATENESS, TABLE, VERIFICATION, Origin, record_origin
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol, read_shared_pace
-from quorbit.scenario.merge.stored_layer import is_stored, remove_filled_in
+from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Consensus, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
@@ -95,10 +96,10 @@ def load_scenario(
         raise ScenarioError([_study_message(path)])
     if not to_run:
         tables.setdefault("committee", [])
-    settings = [*overrides, *settings_of(set or {}, seed)]
+    settings = [*_read_settings(overrides), *settings_of(set or {}, seed)]
     is_shipped = path.is_relative_to(FOLDER)
     example = path.resolve().relative_to(FOLDER.resolve()).with_suffix("").as_posix() if is_shipped else ""
-    return _build(tables, path.parent, settings, Sources(example or str(path), lines, base=example), to_run=to_run)
+    return _build(Input(tables, path.parent, settings, Sources(example or str(path), lines, base=example), to_run))
 
 
 def stored_scenario(path: Path) -> Scenario:
@@ -110,8 +111,10 @@ def stored_scenario(path: Path) -> Scenario:
         tables = parse_toml(_read_text(path))
     except ValueError:
         raise ScenarioError([f"{path}: is incomplete or damaged"]) from None
+    origin = read_record(tables)
     _fill_in_rates(tables)
     scenario = Reader(path.parent, stored=True).scenario(tables)
+    scenario._origin = origin
     bind_stored_command(scenario)
     return scenario
 
@@ -128,13 +131,15 @@ def make_scenario(
 
     Relative paths start from `folder`. The other arguments are as in `load_scenario`.
     """
-    return _build(
-        deepcopy(dict(tables)), Path(folder), [*overrides, *settings_of(set or {}, seed)], Sources("scenario")
-    )
+    settings = [*_read_settings(overrides), *settings_of(set or {}, seed)]
+    return _build(Input(deepcopy(dict(tables)), Path(folder), settings, Sources("scenario")))
 
 
 def changed_scenario(scenario: Scenario, overrides: Sequence[str | Setting]) -> Scenario:
-    """Apply `overrides` to a loaded scenario, as to its stored file. Raises ScenarioError."""
+    """Apply `overrides` to a loaded scenario, as if they had been given when it was loaded. Raises ScenarioError."""
+    given = scenario._input
+    if given is not None and _still_gives(given, scenario):
+        return _build(given._replace(settings=[*given.settings, *_read_settings(overrides)], to_run=True))
     tables = parse_toml(scenario.toml())
     changed = make_scenario(tables, overrides)
     # The text has every key, so it no longer tells which of them the user wrote.
@@ -146,18 +151,21 @@ def changed_scenario(scenario: Scenario, overrides: Sequence[str | Setting]) -> 
     return changed
 
 
-def _build(
-    tables: dict[str, object],
-    folder: Path,
-    overrides: Sequence[str | Setting],
-    sources: Sources,
-    *,
-    to_run: bool = True,
-) -> Scenario:
-    settings = [Setting.read(each) if isinstance(each, str) else each for each in overrides]
-    load_with = partial(_build, deepcopy(tables) if settings else {}, folder, sources=sources, to_run=to_run)
+def _still_gives(given: Input, scenario: Scenario) -> bool:
+    """Return False if the scenario was changed by `model_copy`, or if the files that it was loaded from were."""
+    with suppress(ScenarioError):
+        return _build(given) == scenario
+    return False
+
+
+def _read_settings(overrides: Sequence[str | Setting]) -> list[Setting]:
+    return [Setting.read(each) if isinstance(each, str) else each for each in overrides]
+
+
+def _build(given: Input) -> Scenario:
+    tables, folder = deepcopy(dict(given.tables)), given.folder
     stored_stations = tables.get("ground_station") if is_stored(tables) else None
-    layers = _merge(tables, folder, settings, sources)
+    layers, stored_origin = _merge(tables, given)
     placed = layers.overrides
     copied = copied_keys(tables, placed)
     station_tables = len(stations) if _is_list(stations := stored_stations or tables.get("ground_station")) else 0
@@ -169,15 +177,11 @@ def _build(
     command = resolve_command(tables, folder, placed)
     _locate_code(tables, folder)
     protocol = try_load_protocol(tables, folder)
-    if protocol is not None:
-        adapt_to_protocol(layers, protocol)
-    for table in (tables.get("consensus"), *tables_at(tables, "committee")):
-        convert_integer_parameters(table, protocol)
-    duration_blocks = tables.get("duration_blocks")
+    origin = _adapt(layers, protocol, stored_origin if given.settings else Origin())
     mistakes = [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
     station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
     sources = Sources(
-        name=sources.name,
+        name=given.sources.name,
         lines=layers.lines,
         overrides=placed,
         tables=station_lines,
@@ -187,13 +191,13 @@ def _build(
         base=layers.base,
         inherited=frozenset(layers.inherited),
     )
-    handed_over = keep_host_values(layers, settings, load_with)
+    handed_over = keep_host_values(layers, given.settings, lambda others: _build(given._replace(settings=others)))
     mistakes += expand_sites(tables)
     _fill_in_defaults(tables, protocol)
     _add_named_cities(tables)
     _normalise_station_names(tables)
     _complete_targets(tables)
-    reader = Reader(folder, to_run, overridden=placed)
+    reader = Reader(folder, given.to_run, overridden=placed)
     draft = reader.scenario(tables)
     command.bind(draft)
     _hide_unexpanded(draft, tables)
@@ -204,9 +208,32 @@ def _build(
     if mistakes or layers.problems:
         raise sources.error([advise_on_relays(layers, each) for each in mistakes], layers.problems)
     draft._sources = replace(sources, warnings=(*sources.warnings, *reader.warnings))
-    draft._duration_blocks = duration_blocks
+    draft._input = given
+    draft._duration_blocks = origin.duration_blocks
+    repeats_a_run = TABLE in given.tables and not given.settings
+    draft._origin = stored_origin if repeats_a_run else origin.with_derived(_filled_in(draft, layers, origin))
     draft._excused = handed_over | copied
     return draft
+
+
+def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Origin:
+    """Adapt the tables to their protocol, and record what the merge has chosen."""
+    swapped = protocol is not None and adapt_to_protocol(layers, protocol, stored)
+    for table in (layers.tables.get("consensus"), *tables_at(layers.tables, "committee")):
+        convert_integer_parameters(table, protocol)
+    name, base = str(layers.get(PROTOCOL)), protocol and built_in_base(protocol)
+    return record_origin(layers, swapped=swapped, extends={name: base} if base and base != name else {})
+
+
+def _filled_in(scenario: Scenario, layers: Layers, origin: Origin) -> dict[KeyPath, object]:
+    """Return the values that no layer has given, of those keys that can follow others."""
+    values: dict[KeyPath, object] = {
+        DELTA: scenario.consensus.delta_ms,
+        LATENESS: scenario.mqtt.lateness_budget_ms,
+        VERIFICATION: scenario.compute.verification,
+    }
+    values = {path: value for path, value in values.items() if not layers.is_given(path)}
+    return values if origin.duration_blocks is None else values | {DURATION: scenario.duration_s}
 
 
 def _locate_code(tables: dict[str, object], folder: Path) -> None:
@@ -227,20 +254,20 @@ def _hide_unexpanded(draft: Scenario, tables: dict[str, object]) -> None:
         draft.__dict__.pop("committee", None)
 
 
-def _merge(tables: dict[str, object], folder: Path, settings: Sequence[Setting], sources: Sources) -> Layers:
+def _merge(tables: dict[str, object], given: Input) -> tuple[Layers, Origin]:
     stored = is_stored(tables)
-    if stored:
-        # A user's protocol is not run here, because an override may replace it.
-        protocol = try_load_protocol(tables, folder) if str(value_at(tables, PROTOCOL)) in BUILT_IN else None
-        remove_filled_in(tables, protocol, partial(_fill_in_defaults, protocol=protocol), settings)
-    layers = Layers.stack(tables, sources.lines, settings, sources.base)
+    # A user's protocol is not run here, because an override may replace it.
+    is_known = stored and str(value_at(tables, PROTOCOL)) in BUILT_IN
+    protocol = try_load_protocol(tables, given.folder) if is_known else None
+    origin, inherited = reopen(tables, protocol, partial(_fill_in_defaults, protocol=protocol), given.settings)
+    layers = Layers.stack(tables, given.settings, given.sources, inherited)
     settle_conflicts(layers)
     if stored and tables.get("ground_station") and "ground_stations" in tables:
         # A stored scenario does not say which of its stations once came from that key.
         layers.warnings.append(
             "ground_stations adds to the stored stations; to replace them, add --set 'ground_station=[]'"
         )
-    return layers
+    return layers, origin
 
 
 def _fill_in_defaults(tables: dict[str, object], protocol: type[Replica] | None) -> None:

@@ -1,20 +1,27 @@
-"""Law 1: a change means the same in a file, by --set, in a study, from Python and on a stored scenario."""
+"""Law 1: a change means the same in a file, by --set, in a study and from Python.
+
+It also does on a scenario that was changed before, and then stored, loaded, renamed or given a subclass.
+"""
 
 import re
 from copy import deepcopy
+from itertools import islice
+from uuid import uuid4
 
 import pytest
 import tomli_w
 
 from quorbit import ScenarioError, load_scenario
+from quorbit.bounds.run_setup import setup_of
 from quorbit.example_menu import FOLDER, Example, chain_names
 from quorbit.node.protocol_registry import BUILT_IN
-from quorbit.scenario.checks.protocol import parameters_of
-from quorbit.scenario.load import load_warnings
+from quorbit.scenario.checks.protocol import load_scenario_protocol, parameters_of
+from quorbit.scenario.load import changed_scenario, load_warnings, stored_scenario
 from quorbit.study.study_file import read_study
 from quorbit.study.study_options import MergedStudy
+from quorbit.world.build import build_world
 from tests.cases import sized
-from tests.laws.harness import BASES, Case, Tally, as_options, draw_change, rng_for
+from tests.laws.harness import BASES, Case, Tally, as_options, draw_change, draw_key, rng_for
 
 NAMES = [base.name for base in BASES]
 COMPOSED = (
@@ -134,3 +141,125 @@ def test_many_changes_mean_the_same_however_they_are_made(name, tmp_path):
             for each in changes
         ]
     compare_ways(name, changes, tmp_path)
+
+
+SLOT = "consensus.parameters.slot_ms"
+INTERVAL = "consensus.parameters.block_interval_s"
+PROTOCOL = "consensus.protocol"
+CRASH = {"fault": [{"kind": "crash", "target": "replica/1", "window_s": [600, 700]}]}
+PAIRS = [
+    ("ethereum", {SLOT: 6000, "committee.0.count": 12}, {SLOT: 3000}),
+    ("ethereum", {"consensus.parameters.publish_ms": 1280}, {SLOT: 3000}),
+    ("ethereum", {SLOT: 6000}, {PROTOCOL: "hotstuff"}),
+    ("ethereum", {PROTOCOL: "simplex"}, {"consensus.parameters.block_interval_ms": 1000}),
+    ("ethereum", {PROTOCOL: "simplex"}, CRASH),
+    ("cosmos_hub", {"committee.0.count": 20}, {"committee.0.count": 30}),
+    ("cosmos_hub", {PROTOCOL: "hotstuff"}, {PROTOCOL: "mysticeti"}),
+    ("cosmos_hub", {PROTOCOL: "hotstuff"}, {"consensus.delta_ms": 300}),
+    ("cosmos_hub", {PROTOCOL: "hotstuff", "consensus.timeout_ms": 14_000}, {"consensus.delta_ms": 300}),
+    ("cosmos_hub", {"duration_s": 40}, {PROTOCOL: "hotstuff"}),
+    ("cardano", {"duration_blocks": 25}, {INTERVAL: 10}),
+    ("cardano", {INTERVAL: 10}, {INTERVAL: 40}),
+    ("cardano", {PROTOCOL: "tendermint"}, {PROTOCOL: "jolteon"}),
+    ("bitcoin", {"committee.0.count": 6}, {"committee.0.count": 8, "committee.1.count": 0}),
+    ("smoke", {"seed": 2}, {PROTOCOL: "pbft"}),
+]
+WITH_CONTACTS = [
+    ("five_satellites", {"seed": 2}, {PROTOCOL: "streamlet"}),
+    ("five_satellites", {"seed": 2}, {"ground_station.0.latitude_deg": 70}),
+]
+
+
+def as_run(scenario):
+    """Return the scenario as a run stores it, with the times that follow from its contacts."""
+    if not scenario.network.store_and_forward:
+        return scenario
+    return setup_of(build_world(scenario), load_scenario_protocol(scenario)).scenario
+
+
+def store(scenario, file):
+    file.write_text(scenario.toml())
+    return file
+
+
+def write_subclass(protocol, folder):
+    """Write an empty subclass of a built-in protocol, and return the keys that choose it."""
+    module, _, name = BUILT_IN[protocol].partition(":")
+    own = f"unchanged_{uuid4().hex}"
+    (folder / f"{own}.py").write_text(f"from {module} import {name}\n\nclass Unchanged({name}):\n    pass\n")
+    return {PROTOCOL: f"{own}:Unchanged", "consensus.protocol_folder": str(folder)}
+
+
+def ways_to_change_twice(name, first, second, folder):
+    once = load_scenario(name, set=first)
+    stored = store(as_run(once), folder / "stored.toml")
+    later = as_options(second)
+    ways = {
+        "stored": lambda: load_scenario(stored, later),
+        "stored before the run": lambda: load_scenario(store(once, folder / "early.toml"), later),
+        "stored twice": lambda: load_scenario(store(load_scenario(stored), folder / "twice.toml"), later),
+        "loaded": lambda: changed_scenario(once, later),
+        "read from a run": lambda: changed_scenario(stored_scenario(stored), later),
+    }
+    if name in chain_names():
+        copy = Example(name).tables
+        copy["real_chain"]["name"] = "My chain"
+        (folder / "renamed.toml").write_text(tomli_w.dumps(copy))
+        subclass = as_options(write_subclass(once.consensus.protocol, folder))
+        subclassed = store(load_scenario(name, [*as_options(first), *subclass]), folder / "subclassed.toml")
+        ways |= {
+            "copied and renamed": lambda: load_scenario(folder / "renamed.toml", [*as_options(first), *later]),
+            "stored and renamed": lambda: load_scenario(stored, ["real_chain.name=Mine", *later]),
+            "subclassed": lambda: load_scenario(name, [*as_options(first), *subclass, *later]),
+            "subclassed and stored": lambda: load_scenario(subclassed, later),
+        }
+    return ways
+
+
+def without_names(scenario):
+    """Return all that decides the run. A subclass counts as the protocol that it extends."""
+    tables = as_run(scenario).resolved()
+    for key in ("title", "question", "expectation"):
+        del tables[key]
+    for key in ("name", "validation"):
+        tables.get("real_chain", {}).pop(key, None)
+    tables["consensus"].pop("protocol_folder", None)
+    tables["consensus"]["protocol"] = load_scenario_protocol(scenario).facts.name
+    return tables
+
+
+def compare_two_changes(name, first, second, folder):
+    expected = without_names(load_scenario(name, [*as_options(first), *as_options(second)]))
+    for way, load in ways_to_change_twice(name, first, second, folder).items():
+        assert without_names(load()) == expected, f"{way}, in {folder}: {Case(name, first)}, then {second}"
+
+
+def draw_two_changes(name):
+    """Yield valid changes without end, but none that names another base, or a station that loading adds."""
+    rng, scenario = rng_for("two changes", name), load_scenario(name)
+    while True:
+        first = draw_key(rng, scenario)
+        if (once := Case(name, first).try_load()) is not None:
+            second = draw_change(rng, once)
+            is_apart = any(key.startswith(("chain", "ground_station.", "real_chain.preset")) for key in first | second)
+            if not is_apart and Case(name, first).changed(second).try_load() is not None:
+                yield first, second
+
+
+@pytest.mark.parametrize(("name", "first", "second"), [*PAIRS[:1], *PAIRS[5:7]])
+def test_a_few_second_changes_mean_the_same_whatever_came_between(name, first, second, tmp_path):
+    compare_two_changes(name, first, second, tmp_path)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("name", "first", "second"), [*PAIRS[1:5], *PAIRS[7:], *WITH_CONTACTS])
+def test_many_second_changes_mean_the_same_whatever_came_between(name, first, second, tmp_path):
+    compare_two_changes(name, first, second, tmp_path)
+
+
+@pytest.mark.validate
+@pytest.mark.seeded
+@pytest.mark.parametrize("name", chain_names())
+def test_drawn_second_changes_mean_the_same_whatever_came_between(name, tmp_path):
+    for first, second in islice(draw_two_changes(name), sized(3, 30)):
+        compare_two_changes(name, first, second, tmp_path)

@@ -30,7 +30,7 @@ def median_ms(case):
 def small_and_large(name):
     small = Case(name, {"expect.progress": False, **FEW_BLOCKS[name]})
     scenario = small.load()
-    scale = preset_scales()[scenario.real_chain.name]
+    scale = preset_scales()[scenario.real_chain.preset]
     hosts = min(10 * scale.hosts, scale.nodes)
     last = scenario.committee[-1]
     grown = {f"committee.{last.name}.count": last.count + hosts - scale.hosts}

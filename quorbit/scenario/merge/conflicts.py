@@ -158,7 +158,7 @@ def _fit_weights(layers: Layers, path: KeyPath) -> None:
     if count == len(weights) or count > MOST_SITES:
         return
     cumulative = np.interp(np.linspace(0, len(weights), count + 1), range(len(weights) + 1), np.cumsum([0, *weights]))
-    table["weight"] = [float(f"{weight:.4g}") for weight in np.diff(cumulative)]
+    layers.adapt((*path, "weight"), [float(f"{weight:.4g}") for weight in np.diff(cumulative)])
     largest = max(table["weight"]) / sum_in_order(weights)
     layers.warnings.append(
         f"the {len(weights)} inherited values of {key_text((*path, 'weight'))} are spread over {count:,} replicas, of"

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field
-from typing import Any, Final
+from pathlib import Path
+from typing import Any, Final, NamedTuple
 
 from quorbit.example_menu import Example, chain_names
-from quorbit.scenario.chains import expand_chain, keys_replaced_by_chain, preset_name_of
+from quorbit.scenario.chains import expand_chain, keys_replaced_by_chain
 from quorbit.scenario.constellations import expand_constellation
-from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.mistakes import Sources, key_text
 from quorbit.scenario.overrides import Setting, apply_override
 from quorbit.scenario.toml_line_numbers import KeyPath, line_of
 
@@ -20,6 +21,16 @@ FILE: Final = 1
 _EXPANSIONS: Final = {"chain": expand_chain, "constellation": expand_constellation}
 """The keys that name a bundle of other keys."""
 _NO_LINE: Final = 0
+
+
+class Input(NamedTuple):
+    """All that a scenario is built from."""
+
+    tables: Mapping[str, Any]
+    folder: Path
+    settings: Sequence[Setting]
+    sources: Sources
+    to_run: bool = True
 
 
 @dataclass
@@ -34,6 +45,8 @@ class Layers:
     """The text of each override, by its key."""
     inherited: set[KeyPath] = field(default_factory=set)
     """The keys that have the value of `base`, and that the user has not set."""
+    unadapted: dict[KeyPath, Any] = field(default_factory=dict)
+    """The values that inherited keys had before `adapt`."""
     consensus_by_rank: list[dict[str, Any]] = field(default_factory=list)
     """The `[consensus]` table after each layer. It tells for which protocol a parameter was meant."""
     problems: list[str] = field(default_factory=list)
@@ -43,12 +56,15 @@ class Layers:
 
     @classmethod
     def stack(
-        cls, tables: dict[str, Any], lines: Mapping[KeyPath, int], settings: Sequence[Setting], example: str
+        cls, tables: dict[str, Any], settings: Sequence[Setting], sources: Sources, unchanged: Collection[KeyPath]
     ) -> Layers:
-        """Put a preset under the `tables` of a file, and `settings` over them. `example` names a shipped file."""
-        layers = cls(tables, example)
+        """Put a preset under the `tables` of a file, and `settings` over them.
+
+        `unchanged` are the keys that the file itself has inherited, because it is a copy or was stored.
+        """
+        layers = cls(tables, sources.base)
         # Names come before the other overrides, which may then refer to `shell.s1`.
-        layers._expand_names(dict(lines), [each for each in settings if each.key in _EXPANSIONS])
+        layers._expand_names(dict(sources.lines), [each for each in settings if each.key in _EXPANSIONS], unchanged)
         name_shells(tables)
         for setting in settings:
             if setting.is_quiet:  # Quorbit numbers the tables as in the loaded scenario
@@ -73,6 +89,10 @@ class Layers:
         """Return True if the user has written this key."""
         return path in self._ranks and path not in self.inherited
 
+    def is_given(self, path: KeyPath) -> bool:
+        """Return True if any layer has this key."""
+        return path in self._ranks or path in self.inherited
+
     def is_quiet(self, path: KeyPath) -> bool:
         return self.rank(path) in self._quiet_ranks
 
@@ -80,6 +100,17 @@ class Layers:
         if isinstance(table := self.get(path[:-1]), dict):
             for each, _ in walk(table.pop(path[-1], None), path):
                 self._ranks.pop(each, None)
+
+    def adapt(self, path: KeyPath, value: object) -> None:
+        """Change an inherited value. A stored scenario keeps the old one, from which a later change starts again."""
+        if value != self.get(path):
+            self.unadapted[path] = self.get(path)
+            table_at(self.tables, *path[:-1])[str(path[-1])] = value
+
+    def inherit(self, path: KeyPath, value: object) -> None:
+        """Set a key that takes the place of an inherited one."""
+        table_at(self.tables, *path[:-1])[str(path[-1])] = value
+        self.inherited.add(path)
 
     def displace(self, paths: Sequence[KeyPath], by: KeyPath) -> None:
         """Drop those of `paths` that come from an earlier layer than the key `by`, and name the user's own."""
@@ -99,7 +130,9 @@ class Layers:
         tables = {path[:length] for path in keys for length in range(len(path))}
         return frozenset(filter(self.is_own, keys - tables))
 
-    def _expand_names(self, lines: dict[KeyPath, int], settings: Sequence[Setting]) -> None:
+    def _expand_names(
+        self, lines: dict[KeyPath, int], settings: Sequence[Setting], unchanged: Collection[KeyPath]
+    ) -> None:
         tables = self.tables
         is_shipped = bool(self.base)
         chosen = {key: tables[key] for key in _EXPANSIONS if key in tables}
@@ -111,7 +144,6 @@ class Layers:
             if "chain" not in tables:
                 own = self._make_room_for(str(chain), own)
             self.base = self.base if is_shipped and "chain" in tables else str(chain)
-        unchanged = keys_of_preset(tables)
         for key, expand in _EXPANSIONS.items():
             if key in chosen:
                 own = expand(tables, chosen[key], own)
@@ -183,9 +215,9 @@ def _without_table(by_key: Mapping[KeyPath, Any], index: int) -> dict[KeyPath, A
 
 
 def find_preset(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the preset that a scenario's `[real_chain]` names, or an empty table."""
-    name = preset_name_of(value_at(tables, ("real_chain", "name")))
-    return Example(name).tables if name else {}
+    """Return the preset from which a scenario comes, or an empty table."""
+    name = value_at(tables, ("real_chain", "preset"))
+    return Example(name).tables if name in chain_names() else {}
 
 
 def keys_of_preset(tables: Mapping[str, Any]) -> set[KeyPath]:

@@ -9,10 +9,11 @@ from typing import Any, Final, NamedTuple
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.consensus.pace import USUAL_NAMES, Pace, pace_keys, units_per_s
 from quorbit.consensus.replica import Replica
-from quorbit.node.protocol_registry import BUILT_IN, load_protocol
+from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protocol
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, PARAMETERS, try_read_pace
 from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
-from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at
+from quorbit.scenario.merge.layers import FILE, Layers, table_at, tables_at
+from quorbit.scenario.merge.origin import TIMEOUT, Origin
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.shared_parameters import common_values
@@ -20,8 +21,7 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.time_units import format_duration
 
 _PROGRAM: Final = "the program"
-_TIMEOUT: Final = ("consensus", "timeout_ms")
-_DURATION: Final = ("duration_s",)
+_VALIDATION: Final = ("real_chain", "validation")
 
 
 class _Leftover(NamedTuple):
@@ -33,16 +33,19 @@ class _Leftover(NamedTuple):
     """The block interval, if the parameter sets that of all replicas."""
 
 
-def adapt_to_protocol(layers: Layers, protocol: type[Replica]) -> None:
-    """Drop the parameters of replaced protocols. A real chain keeps its pace, and its inherited times follow that."""
-    leftovers = _find_leftovers(layers, protocol)
+def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -> bool:
+    """Drop the parameters of replaced protocols. A real chain keeps its pace, and its inherited times follow that.
+
+    `origin` is that of a stored file. Return True if a real chain has another protocol than its own.
+    """
+    leftovers = _find_leftovers(layers, protocol, origin)
     paces = [each for each in leftovers if each.interval_s is not None]
     old_pace = max(paces, key=lambda each: (layers.rank(each.path), each.interval_s), default=None)
     if "real_chain" not in layers.tables:
         for each in leftovers:
             _report(layers, each, _advise_pace(layers, protocol, each))
             layers.drop(each.path)
-        return
+        return False
     own = [each for each in leftovers if layers.is_own(each.path)]
     for each in leftovers:
         layers.drop(each.path)
@@ -51,15 +54,17 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica]) -> None:
         if each is not carried and each.interval_s != 0:
             _report(layers, each)
     if (pace := read_shared_pace(layers.tables, protocol)) is None:
-        return
-    was_swapped = _undo_stored_swap(layers)
-    if not was_swapped and _name_in(layers.consensus_by_rank[0]) == _name_in(layers.tables["consensus"]):
+        return False
+    first, last = _name_in(layers.consensus_by_rank[0]), _name_in(layers.tables["consensus"])
+    if first != last and layers.rank(_VALIDATION) < _swap_rank(layers):  # it is about another protocol
+        layers.drop(_VALIDATION)
+    is_same = first == last or origin.extends.get(first, first) == built_in_base(protocol)
+    if is_same and not origin.swapped and old_pace is None:
         _scale_with_pace(layers, protocol, pace)
-        return
-    if layers.rank(("real_chain", "validation")) < _swap_rank(layers):  # it is about another protocol
-        layers.drop(("real_chain", "validation"))
+        return False
     _extend_timeout(layers, protocol, pace)
     _fit_duration(layers, pace)
+    return True
 
 
 def read_shared_pace(tables: Mapping[str, Any], protocol: type[Replica]) -> Pace | None:
@@ -85,21 +90,21 @@ def _name_in(consensus: Mapping[str, Any]) -> str:
     return str(consensus.get("protocol", _PROGRAM if "command" in consensus else Consensus.model_construct().protocol))
 
 
-def _find_leftovers(layers: Layers, protocol: type[Replica]) -> list[_Leftover]:
+def _find_leftovers(layers: Layers, protocol: type[Replica], origin: Origin) -> list[_Leftover]:
     swap_rank = _swap_rank(layers)
     groups = range(len(tables_at(layers.tables, "committee")))
     tables: list[KeyPath] = [PARAMETERS, *(("committee", index, "parameters") for index in groups)]
     paths = [(*table, key) for table in tables for key in table_at(layers.tables, *table)]
-    found = (_as_leftover(layers, path, protocol, swap_rank) for path in paths if layers.rank(path) < swap_rank)
+    found = (_as_leftover(layers, path, protocol, origin) for path in paths if layers.rank(path) < swap_rank)
     return [each for each in found if each is not None]
 
 
-def _as_leftover(layers: Layers, path: KeyPath, protocol: type[Replica], swap_rank: int) -> _Leftover | None:
+def _as_leftover(layers: Layers, path: KeyPath, protocol: type[Replica], origin: Origin) -> _Leftover | None:
     """Return None if the parameter means the same to `protocol`, or if no protocol has it, which validation reports."""
     key = str(path[-1])
-    names = [_name_in(each) for each in layers.consensus_by_rank[layers.rank(path) : swap_rank]]
+    names = [_name_in(each) for each in layers.consensus_by_rank[layers.rank(path) : _swap_rank(layers)]]
     if key in protocol.Parameters.__struct_fields__:
-        first = _load_known(names[0], in_file=True)
+        first = _load_known(origin.extends.get(names[0], names[0]), in_file=True)
         # The same name means the same, unless the two protocols give it different roles.
         roles = {
             each.role
@@ -119,7 +124,8 @@ def _as_leftover(layers: Layers, path: KeyPath, protocol: type[Replica], swap_ra
             has_key = key in owner.Parameters.__struct_fields__
         if has_key:
             value = layers.get(path)
-            is_pace = path[:2] == PARAMETERS and key in (pace_keys(owner) if owner else USUAL_NAMES)
+            known = owner or _load_known(origin.extends.get(name, name), in_file=True)
+            is_pace = path[:2] == PARAMETERS and key in (pace_keys(known) if known else USUAL_NAMES)
             is_time = isinstance(value, int | float) and 0 <= value < 1e18
             return _Leftover(path, name, value / units_per_s(key) if is_pace and is_time else None)
     return None
@@ -153,7 +159,7 @@ def _carry_pace(layers: Layers, protocol: type[Replica], interval_s: float) -> b
     """Give the new protocol the old one's block interval. Return False if it has its own, or cannot have any."""
     key = _unset_pace_key(layers, protocol)
     if key is not None and interval_s:
-        layers.get(PARAMETERS)[key] = _rounded(interval_s * units_per_s(key))
+        layers.inherit((*PARAMETERS, key), _rounded(interval_s * units_per_s(key)))
     elif interval_s and not pace_keys(protocol):
         layers.warnings.append(
             f"the paces differ: the chain has a block every {format_duration(interval_s)}, but"
@@ -172,33 +178,14 @@ def _scale_with_pace(layers: Layers, protocol: type[Replica], pace: Pace) -> Non
                 layers.get(PARAMETERS)[key] = _rounded(layers.get(path) * pace.interval_s / before.interval_s)
 
 
-def _undo_stored_swap(layers: Layers) -> bool:
-    """Take back the times that a swap gave a stored preset, if overrides change its consensus. Return True if so."""
-    preset = find_preset(layers.tables)
-    stored = layers.consensus_by_rank[0]
-    if not preset or stored == layers.consensus_by_rank[-1] or _name_in(stored) == _name_in(preset["consensus"]):
-        return False
-    protocol = _load_known(_name_in(stored), in_file=True)
-    if protocol is None or (pace := try_read_pace(stored, protocol)) is None:
-        return False
-    if stored.get("timeout_ms") != _paced_timeout_ms(stored, protocol, pace):
-        return False  # the user has chosen the times
-    if layers.rank(_TIMEOUT) == FILE:
-        layers.drop(_TIMEOUT)
-    is_fitted = layers.get(_DURATION) == _rounded(pace.least_blocks * pace.interval_s)
-    if is_fitted and layers.rank(_DURATION) == FILE and "duration_s" in preset:
-        layers.tables["duration_s"] = preset["duration_s"]
-        layers.inherited.add(_DURATION)
-    return True
-
-
 def _extend_timeout(layers: Layers, protocol: type[Replica], pace: Pace) -> None:
     consensus = layers.tables["consensus"]
-    if not layers.is_own(_TIMEOUT) and (timeout_ms := _paced_timeout_ms(consensus, protocol, pace)) is not None:
+    if not layers.is_own(TIMEOUT) and (timeout_ms := paced_timeout_ms(consensus, protocol, pace)) is not None:
         consensus["timeout_ms"] = timeout_ms
+        layers.inherited.discard(TIMEOUT)
 
 
-def _paced_timeout_ms(consensus: Mapping[str, Any], protocol: type[Replica], pace: Pace) -> float | None:
+def paced_timeout_ms(consensus: Mapping[str, Any], protocol: type[Replica], pace: Pace) -> float | None:
     """Add two block intervals to the usual timeout: a leader's view can span its own wait and the next leader's."""
     facts = protocol.facts
     if not (pace.interval_s and facts.timeout_deltas) or facts.timeout_follows_pace:
@@ -212,7 +199,7 @@ def _fit_duration(layers: Layers, pace: Pace) -> None:
     least = {"duration_blocks": pace.least_blocks, "duration_s": _rounded(pace.least_blocks * pace.interval_s)}
     for key, value in least.items():
         if key in layers.tables and (key,) in layers.inherited:
-            layers.tables[key] = max(layers.tables[key], value)
+            layers.adapt((key,), max(layers.tables[key], value))
 
 
 def _rounded(value: float) -> float:

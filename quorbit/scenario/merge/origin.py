@@ -1,0 +1,102 @@
+"""The table `[origin]` of a stored scenario, which says which of its values Quorbit chose, and not the user.
+
+It has only the keys whose values can follow other keys. A value that no longer matches was edited, and is the user's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from quorbit.scenario.merge.layers import Layers, table_at, tables_at, value_at
+from quorbit.scenario.mistakes import key_text
+from quorbit.scenario.toml_line_numbers import KeyPath
+
+TABLE: Final = "origin"
+DURATION: Final = ("duration_s",)
+BLOCKS: Final = ("duration_blocks",)
+DELTA: Final = ("consensus", "delta_ms")
+TIMEOUT: Final = ("consensus", "timeout_ms")
+LATENESS: Final = ("mqtt", "lateness_budget_ms")
+VERIFICATION: Final = ("compute", "verification")
+_SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION)
+
+
+class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The dictionaries of values have keys such as "committee[0].weight"."""
+
+    duration_blocks: float | None = None
+    """The number from which `duration_s` was computed."""
+    swapped: bool = False
+    """True if a real chain runs with another protocol than its own."""
+    extends: dict[str, str] = {}
+    """The built-in base class of a user's protocol, so that its code need not run if an override replaces it."""
+    inherited: dict[str, Any] = {}
+    """The values that come from a preset or an example."""
+    unadapted: dict[str, Any] = {}
+    """What some of those were before they were adapted to other keys."""
+    derived: dict[str, Any] = {}
+    """The values that were left out, and computed from other keys or taken from a default."""
+
+    def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
+        return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})
+
+    def as_table(self) -> dict[str, Any]:
+        table: dict[str, Any] = msgspec.to_builtins(self)
+        return table
+
+
+def take_origin(tables: dict[str, Any]) -> Origin | None:
+    """Remove `[origin]` from a parsed file, and return it. An invalid one stays, as an unknown key."""
+    try:
+        origin = msgspec.convert(tables.get(TABLE), Origin)
+    except msgspec.ValidationError:
+        return None
+    del tables[TABLE]
+    return origin
+
+
+def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:
+    """Return the keys of `tables` whose values can follow other keys."""
+    weights = [("committee", index, "weight") for index in range(len(tables_at(tables, "committee")))]
+    return [
+        *(path for path in _SINGLE_KEYS if value_at(tables, path) is not None),
+        *(("consensus", "parameters", key) for key in table_at(tables, "consensus", "parameters")),
+        *(path for path in weights if isinstance(value_at(tables, path), list)),
+    ]
+
+
+def record_origin(layers: Layers, *, swapped: bool, extends: Mapping[str, str]) -> Origin:
+    """Record the values that the merge has chosen. Call it before `duration_blocks` is converted."""
+    chosen = [path for path in following_keys(layers.tables) if not layers.is_own(path)]
+    return Origin(
+        duration_blocks=layers.get(BLOCKS),
+        swapped=swapped,
+        extends=dict(extends),
+        inherited={key_text(path): layers.get(path) for path in chosen if path in layers.inherited},
+        unadapted={key_text(path): value for path, value in layers.unadapted.items()},
+        derived={key_text(path): layers.get(path) for path in chosen if path not in layers.inherited},
+    )
+
+
+def find_unedited(tables: Mapping[str, Any], recorded: Mapping[str, Any]) -> list[KeyPath]:
+    """Return the keys that still have the values in `recorded`, which is one of the dictionaries of an `Origin`."""
+    return [path for path in following_keys(tables) if value_at(tables, path) == recorded.get(key_text(path))]
+
+
+def undo_choices(tables: dict[str, Any], origin: Origin, overridden: Iterable[str]) -> set[KeyPath]:
+    """Take back what Quorbit chose, so that it chooses anew under the `overridden` keys. Return the inherited keys."""
+    for path in find_unedited(tables, origin.derived):
+        del table_at(tables, *path[:-1])[str(path[-1])]
+        if path == DURATION and origin.duration_blocks is not None:
+            tables.setdefault("duration_blocks", origin.duration_blocks)
+    inherited = find_unedited(tables, origin.inherited)
+    # An override of one entry means the list as it is stored.
+    edits_a_weight = any(".weight." in key or ".weight[" in key for key in overridden)
+    for path in inherited:
+        if key_text(path) in origin.unadapted and not (edits_a_weight and path[-1] == "weight"):
+            table_at(tables, *path[:-1])[str(path[-1])] = origin.unadapted[key_text(path)]
+    return set(inherited)
