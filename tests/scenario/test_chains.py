@@ -14,6 +14,8 @@ from quorbit.world.build import build_world
 
 SKY = {"constellation": "iridium", "ground_stations": ["London", "Sydney"]}
 
+DESCRIPTIONS = ("title", "question", "expect", "name", "validation")
+
 
 def without_description(scenario):
     return scenario.model_copy(update={"question": "", "expectation": ""})
@@ -36,7 +38,7 @@ def test_every_value_says_whether_it_is_sourced_assumed_or_fitted(name):
     lines, table, values = Example(name).file.read_text(encoding="utf-8").splitlines(), "", 0
     for number, line in enumerate(lines):
         table = line if line.startswith("[") else table
-        if re.match(r'[\w" ]+ = ', line) and not line.startswith(("title", "question", "expect", "name", "validation")):
+        if re.match(r'[\w" ]+ = ', line) and not (line.startswith(DESCRIPTIONS) or line == f'preset = "{name}"'):
             above = " ".join(each for each in lines[number - 2 : number] if each.startswith("#"))
             assert re.search("# (sourced|assumed|fitted)", f"{line} {above} {table}"), line
             values += 1
