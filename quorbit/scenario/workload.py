@@ -52,6 +52,17 @@ class Workload(Table):
     block_bytes: Annotated[Count | None, Label("Block size"), Varied("Block size")] = None
     """Exact size in bytes of every block's transactions, in place of `transactions_per_s` and `block_max_bytes`. Each
     proposer fills its block with new transactions, so none waits, and no transaction latency is reported."""
+    block_bytes_of: Annotated[
+        Literal["block", "round", "replica"] | None,
+        Choice(),
+        Label("Scope of the block size"),
+        Refines("Block size"),
+        needs.FULL_BLOCKS,
+    ] = None
+    """What `block_bytes` is the size of. block: each block. round: all blocks of one round together, so that replicas
+    which propose at once, as in mysticeti, share it. replica: each replica's part of a round, so that a single proposer
+    has that of all. When left out, it is "block", unless a real chain's protocol is swapped: then it is the value that
+    keeps the chain's load."""
     mempool_max_bytes: Annotated[Count | None, Label("Mempool size"), Refines("Block size")] = None
     """Size in bytes of a replica's mempool, which keeps transactions from its clients until they are committed.
     Transactions that arrive when it is full are dropped. When left out, there is no limit, or one of 64 MB with an
@@ -64,14 +75,23 @@ class Workload(Table):
         Milliseconds,
         Label("Sharing interval"),
         Refines("Broadcasts"),
+        needs.CLIENTS,
         needs.ONE_PROPOSER,
         needs.choice("workload.share", "all"),
     ] = 50.0
     """share = "all": Time in ms for which a replica collects transactions before it passes them on together. The
-    default is that of Diem's shared mempool."""
+    default is that of Diem's shared mempool. A value that is inherited from a preset follows the block interval."""
     batches: Annotated[Batches | None, Refines("Broadcasts")] = None
     """Settings for broadcasting transactions in batches, separately from blocks. When left out, blocks carry their
     transactions."""
+
+    def block_limit_bytes(self, replicas: int, *, all_propose: bool) -> int:
+        """Return the maximum size of one block's transactions, which with `block_bytes` is their exact size."""
+        if self.block_bytes is not None and self.block_bytes_of == "round" and all_propose:
+            return max(1, round(self.block_bytes / replicas))
+        if self.block_bytes is not None and self.block_bytes_of == "replica" and not all_propose:
+            return self.block_bytes * replicas
+        return self.block_max_bytes
 
 
 class Client(Table):

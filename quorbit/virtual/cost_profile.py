@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.node.signal_handlers import handling
+from quorbit.node.transactions.client_intake import BATCH, TRANSACTION
+from quorbit.scenario import Scenario
 
 SAMPLE_S: Final = 0.02
 LEAST_SHARE: Final = 1 / 3
@@ -39,6 +41,26 @@ PARTS: Final = (
     Part("the replicas' messages", "committee.count", ("consensus", "node.host", "virtual.batched")),
 )
 """A sample counts for the innermost call that belongs to a part, and there for the first part that matches."""
+
+
+_NOT_FOR_MESSAGES: Final = (ROUTES.key, "application", "compute.signatures")
+"""The keys of the parts whose cost does not follow from the number of messages."""
+
+
+def describe_cause(part: Part | None, share: float, messages: Counter[str], scenario: Scenario) -> str:
+    """Return a clause that names what costs most, given the costliest part and the run's messages by kind."""
+    shared, submitted = messages[BATCH], messages[TRANSACTION]
+    if part and part.key not in _NOT_FOR_MESSAGES and 2 * (shared + submitted) > messages.total():
+        # The part that moves these messages is only their means.
+        keys = f"{'client' if scenario.client else 'workload'}.transactions_per_s"
+        if shared > submitted:
+            keys += f", workload.{'batches.max_delay_ms' if scenario.workload.batches else 'share_interval_ms'}"
+        return f"{_percent((shared + submitted) / messages.total())} of the messages so far carry transactions ({keys})"
+    return f"{_percent(share)} of the time so far was for {part.name} ({part.key})" if part else ""
+
+
+def _percent(share: float) -> str:
+    return f"{100 * round(share, 1):.0f} %"
 
 
 class CostProfile:

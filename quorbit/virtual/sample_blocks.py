@@ -131,7 +131,7 @@ def _sampled_world(world: World, result: Result, least_s: float, most_s: float =
     if workload.block_bytes is None:
         size_bytes = round(np.mean(result.blocks["payload_bytes"].to_numpy()))
         sizes = {"block_bytes": size_bytes, "block_max_bytes": size_bytes} if size_bytes else {}
-        workload = workload.model_copy(update={"transactions_per_s": 0.0, **sizes})
+        workload = workload.model_copy(update={"transactions_per_s": 0.0, "block_bytes_of": None, **sizes})
     # Faults and listed contacts or delays belong to the run's own period.
     timed = (
         any(not fault.of_dish for fault in scenario.active_faults) or scenario.network.file or scenario.network.bookings

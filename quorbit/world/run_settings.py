@@ -16,7 +16,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.forecast import NO_FORECAST
 from quorbit.consensus.pace import Pace, pace_of
 from quorbit.consensus.pacemaker import epoch_ns
-from quorbit.consensus.replica import Lockstep, ProtocolFacts, Replica, Term
+from quorbit.consensus.replica import Dag, Lockstep, ProtocolFacts, Replica, Term
 from quorbit.consensus.types import Committee, Planes, ReplicaId
 from quorbit.network.delivery.channel_stack import ChannelConfig
 from quorbit.network.delivery.faults import NETWORK_FAULTS, Blackhole, FaultSpec, Strike
@@ -146,6 +146,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
     timeout_ms, folder = scenario.consensus.timeout_ms, scenario.consensus.protocol_folder
     crashes = any(FAULTS[fault.kind].stops_nodes for fault in scenario.active_faults)
     committee = committee_of(world, protocol)
+    all_propose = isinstance(protocol.facts.shape, Dag)
     return RunConfig(
         protocol=str(scenario.consensus.protocol),
         command=command_of(scenario.consensus.protocol),
@@ -161,7 +162,7 @@ def run_config_of(world: World, protocol: type[Replica]) -> RunConfig:
         duration_ns=seconds(scenario.duration_s),
         transactions_per_s=scenario.workload.transactions_per_s or 0.0,
         transaction_bytes=scenario.workload.transaction_bytes,
-        block_max_bytes=scenario.workload.block_max_bytes,
+        block_max_bytes=scenario.workload.block_limit_bytes(committee.n, all_propose=all_propose),
         full_blocks=scenario.workload.block_bytes is not None,
         signatures=scenario.compute.signatures,
         cpu=cpu_of(scenario),

@@ -1,18 +1,21 @@
-"""A move changes only places: each host keeps its stake, uplink, processor, parameters and table."""
+"""A move changes only places: each host keeps its stake, uplink, processor, parameters and table.
+
+A swap changes only the protocol: a chain keeps its load.
+"""
 
 from collections import Counter
 
 import pytest
 import tomli_w
 
-from quorbit import load_scenario
-from quorbit.node.protocol_registry import load_protocol
+from quorbit import load_scenario, make_scenario, simulate
+from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.study.worlds.host_moves import MOVED, move_hosts
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
 from quorbit.world.run_settings import run_config_of
-from tests.cases import sample
+from tests.cases import quickly, sample
 from tests.laws.harness import SMALL_PRESETS, Case, rng_for
 
 SATELLITES = {"constellation": "iridium"}
@@ -72,3 +75,42 @@ def test_a_move_changes_only_places(number, tmp_path):
     split, places = hosts_of(move_hosts(below_satellites, 0.3))
     assert (Counter(split), places) == (Counter(before), {"sat", "net"}), case
     assert hosts_of(move_hosts(ground, 0.3)) == (split, {"net"}), case
+
+
+def ordered_bytes_per_s(scenario):
+    """Return the bytes in final blocks per second of proposing, without the first and the last moment of that."""
+    blocks = simulate(scenario).blocks.to_pylist()
+    final = [(each["proposed_ns"] / 1e9, each["payload_bytes"]) for each in blocks if each["finality_ns"] is not None]
+    first_s, last_s = min(final)[0] + 0.5, max(final)[0] - 0.5
+    return sum(size for at_s, size in final if first_s <= at_s < last_s) / (last_s - first_s)
+
+
+@pytest.mark.parametrize(
+    ("own", "other"),
+    quickly(
+        [(own, other) for own in ("tendermint", "mysticeti") for other in BUILT_IN if other != own],
+        lambda case: case in (("tendermint", "autobahn"), ("mysticeti", "pbft")),
+    ),
+)
+@pytest.mark.ci_covers("own", "other")
+def test_a_swap_keeps_the_bytes_per_second(own, other):
+    pace = {"timeout_commit_ms" if own == "tendermint" else "round_interval_ms": 1000}
+    chain = {
+        "duration_s": {"gasper": 200, "longest_chain": 600}.get(other, 30),
+        "real_chain": {"name": "Mine", "nodes": 6},
+        "consensus": {"protocol": own, "delta_ms": 100, "parameters": pace},
+        "committee": [{"on": "laboratory", "count": 6}],
+        "network": {"model": "fixed", "delay_ms": 1},
+        "workload": {"block_bytes": 6000, "transaction_bytes": 2000},  # a sixth of a block is under one transaction
+        "compute": {"signatures": "modelled"},
+    }
+    swapped = make_scenario(chain, [f"consensus.protocol={other}"])
+    assert ordered_bytes_per_s(swapped) == pytest.approx(6000 if own == "tendermint" else 36_000, rel=0.1)
+
+
+@pytest.mark.parametrize("case", SMALL_PRESETS, ids=lambda case: case.name)
+def test_the_proposers_of_a_swapped_preset_share_its_block(case):
+    change = {"consensus.protocol": "mysticeti", "workload.block_bytes": 70_000, "committee.1.count": 0}
+    change = {key: value for key, value in change.items() if case.name == "bitcoin" or key != "committee.1.count"}
+    config = run_config_of(build_world(case.changed(change).load()), load_protocol("mysticeti"))
+    assert config.block_max_bytes * config.committee.n == 70_000

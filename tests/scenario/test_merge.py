@@ -1,19 +1,23 @@
 """What gives way when a later layer changes a scenario, and what a preset keeps under another protocol."""
 
 import re
+import tomllib
 
 import pytest
+import tomli_w
 
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.example_menu import Example, chain_names, example_names
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
-from quorbit.scenario.load import load_warnings
+from quorbit.scenario.load import changed_scenario, load_warnings
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.study.paces import note_paces
 from quorbit.world.run_settings import scenario_pace
 from tests.cases import quickly
 
 LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
+PBFT = "consensus.protocol=pbft"
+SHARING = "workload.share_interval_ms"
 PACES_S = {"bitcoin": 600, "cardano": 19.5, "cosmos_hub": 5, "ethereum": 12}
 
 
@@ -173,6 +177,99 @@ def test_a_study_does_not_warn_of_a_pace_that_it_varies():
     assert not note_paces(scenarios, varied=[key])
 
 
+CRASH = 'fault=[{kind="crash",target="replica/1",window_s=[600,700]}]'
+
+
+@pytest.mark.parametrize(
+    ("settings", "duration_s"),
+    [
+        ([], 7 * 12),
+        (["consensus.parameters.block_interval_ms=0"], 7 * 2 * 2),
+        (['client=[{at="net/Tokyo 1",transactions_per_s=0.1}]'], 7 * 12 + 300),
+        ([CRASH], 1540),
+    ],
+)
+def test_another_protocol_shortens_a_preset_to_what_the_run_needs(settings, duration_s):
+    assert load_scenario("ethereum", ["consensus.protocol=pbft", *settings]).duration_s == duration_s
+
+
+@pytest.mark.parametrize(
+    ("chain", "settings", "share_interval_ms"),
+    [
+        ("bitcoin", ["consensus.parameters.block_interval_s=60"], 3000),
+        ("bitcoin", ["consensus.parameters.confirmations=1"], 5000),
+        ("bitcoin", ["workload.share_interval_ms=30000", "consensus.parameters.block_interval_s=60"], 30_000),
+        ("ethereum", ["consensus.protocol=pbft"], 100),
+        ("cardano", ['client=[{at="net/Tokyo 1",transactions_per_s=1}]', "workload.batches={}", PBFT], 50),
+        ("cardano", ["consensus.parameters.slot_ms=0", "consensus.parameters.block_interval_s=0.1"], 50),
+    ],
+)
+def test_an_inherited_sharing_interval_follows_the_pace(chain, settings, share_interval_ms):
+    assert load_scenario(chain, settings).workload.share_interval_ms == share_interval_ms
+
+
+@pytest.mark.parametrize("chain", ["bitcoin", "cardano", "ethereum"])
+def test_an_unchanged_preset_has_the_sharing_interval_of_its_file(chain):
+    assert load_scenario(chain).workload.share_interval_ms == Example(chain).tables["workload"]["share_interval_ms"]
+
+
 @pytest.mark.validate
-def test_another_protocol_does_not_shorten_the_run_of_a_preset():
-    assert load_scenario("ethereum", ["consensus.protocol=pbft"]).duration_s == load_scenario("ethereum").duration_s
+def test_sharing_in_batches_saves_messages_and_hardly_lengthens_the_wait():
+    client = 'client=[{at="net/Frankfurt 1",transactions_per_s=4}]'
+    small = [
+        "committee.0.count=4",
+        "network.gossip.peers=3",
+        "workload.block_max_bytes=9000000",
+        "duration_blocks=25",
+        client,
+    ]
+    batched, alone = (simulate(load_scenario("cardano", [*small, *more])) for more in ([], [f"{SHARING}=50"]))
+    assert batched.network.by_kind["batch"].messages < alone.network.by_kind["batch"].messages / 3
+    assert batched.workload.confirmation_ms.mean == pytest.approx(alone.workload.confirmation_ms.mean, rel=0.02)
+
+
+def test_an_edited_value_of_a_stored_scenario_is_the_users(tmp_path):
+    file = stored(load_scenario("ethereum", ["committee.0.count=4"]), tmp_path)
+    file.write_text(file.read_text().replace("\npublish_ms = 1280", "\npublish_ms = 900"))
+    assert load_scenario(file, ["consensus.parameters.slot_ms=3000"]).consensus.parameters["publish_ms"] == 900
+
+
+def test_a_stored_scenario_repeats_its_times_unless_it_is_changed(tmp_path):
+    file = stored(load_scenario("cosmos_hub", ["committee.0.count=4", "consensus.protocol=hotstuff"]), tmp_path)
+    usual_ms = load_scenario(file).consensus.timeout_ms
+    file.write_text(file.read_text().replace(f"{usual_ms:.0f}", "77777"))  # as if another release had chosen it
+    assert load_scenario(file).consensus.timeout_ms == 77777
+    assert load_scenario(file, seed=2).consensus.timeout_ms == usual_ms
+
+
+def as_in_1_2(scenario, folder):
+    tables = tomllib.loads(scenario.toml())
+    del tables["origin"], tables["real_chain"]["preset"]
+    (folder / "old.toml").write_text(tomli_w.dumps(tables))
+    return folder / "old.toml"
+
+
+@pytest.mark.parametrize(
+    ("chain", "first", "second"),
+    [
+        ("cosmos_hub", [], "committee.0.count=6"),
+        ("cosmos_hub", ["consensus.protocol=hotstuff"], "consensus.parameters.block_interval_ms=30000"),
+        ("cardano", ["committee.0.count=4"], "consensus.parameters.block_interval_s=5"),
+    ],
+)
+def test_a_file_without_the_records_can_still_be_changed(chain, first, second, tmp_path):
+    old = as_in_1_2(load_scenario(chain, first), tmp_path)
+    assert load_scenario(old, [second]) == load_scenario(chain, [*first, second])
+
+
+def test_a_loaded_scenario_can_be_changed_after_its_files_are_gone(tmp_path):
+    (tmp_path / "hosts.csv").write_text("name,latitude,longitude\n" + "".join(f"h{n},{n + 1},9\n" for n in range(4)))
+    keys = {"ground_stations": "hosts.csv", "committee": [{"on": "terrestrial", "select": "all"}]}
+    scenario = make_scenario(keys, folder=tmp_path)
+    (tmp_path / "hosts.csv").unlink()
+    assert changed_scenario(scenario, ["seed=7"]) == scenario.model_copy(update={"seed": 7})
+
+
+def test_a_change_by_model_copy_outlasts_a_later_one():
+    copy = load_scenario("smoke").model_copy(update={"duration_s": 3.0})
+    assert changed_scenario(copy, ["seed=7"]).duration_s == 3

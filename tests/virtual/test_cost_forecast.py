@@ -4,6 +4,7 @@ import json
 import shlex
 import signal
 import sys
+from collections import Counter
 from io import StringIO
 from itertools import count
 from pathlib import Path
@@ -20,8 +21,9 @@ from quorbit.study.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
 from quorbit.virtual.cost_advice import short_runs
 from quorbit.virtual.cost_meter import CostMeter, Deferred, Memory
-from quorbit.virtual.cost_profile import ROUTES, CostProfile
+from quorbit.virtual.cost_profile import PARTS, ROUTES, CostProfile, describe_cause
 
+TRANSPORT = next(part for part in PARTS if part.key == "network.transport.kind")
 GB = 1e9
 LABORATORY = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 5}}
 
@@ -252,3 +254,15 @@ def test_a_cause_is_named_only_if_it_takes_a_third_of_the_time(routes_s, named):
     profile = CostProfile()
     profile._spent_s.update({ROUTES: routes_s, None: 10 - routes_s})
     assert profile.costliest() == named
+
+
+@pytest.mark.parametrize(
+    ("part", "messages", "cause"),
+    [
+        (TRANSPORT, {"batch": 85, "transaction": 5, "block": 10}, "90 % of the messages so far carry transactions"),
+        (TRANSPORT, {"batch": 40, "block": 60}, "50 % of the time so far was for the transport"),
+        (ROUTES, {"batch": 90, "block": 10}, "50 % of the time so far was for links and routes"),
+    ],
+)
+def test_the_load_is_named_if_most_messages_carry_it(part, messages, cause):
+    assert describe_cause(part, 0.5, Counter(messages), make_scenario(LABORATORY)).startswith(cause)

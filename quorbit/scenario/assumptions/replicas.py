@@ -15,6 +15,8 @@ from quorbit.scenario.compute import Compute, preset_times
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, shells_of
 
+_HOLDERS: Final[dict[str | None, str]] = {"round": "Each round orders", "replica": "In each round, each replica adds"}
+
 
 def placement(scenario: Scenario) -> Assumption | None:
     rules = {"spread": "evenly spaced in the order of their endpoints", "first": "at the first endpoints"}
@@ -101,7 +103,8 @@ def block_size(scenario: Scenario) -> Assumption:
     limit = label_of("workload.block_max_bytes").value(workload.block_max_bytes)
     if workload.block_bytes is not None:
         larger = Alternative("ten times the block size", [f"workload.block_bytes={10 * workload.block_bytes}"], source)
-        return Assumption(f"Every block holds {limit} of transactions.", "workload.block_bytes", [larger])
+        holder = _HOLDERS.get(workload.block_bytes_of, "Every block holds")
+        return Assumption(f"{holder} {limit} of transactions.", "workload.block_bytes", [larger])
     rates = {f"client.{index}": client.transactions_per_s for index, client in enumerate(scenario.client)}
     rates["workload"] = workload.transactions_per_s
     settings = [f"{name}.transactions_per_s={10 * rate:.10g}" for name, rate in rates.items() if rate]

@@ -13,7 +13,7 @@ from quorbit.scenario.quantities import did_you_mean
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Client, Workload
 
-_CLIENT_ONLY_KEYS = ("mempool_max_bytes", "share", "share_interval_ms")
+_CLIENT_ONLY_KEYS = ("mempool_max_bytes", "share")
 
 
 def check_client(places: Places, client: Client, path: KeyPath) -> Iterator[Mistake]:

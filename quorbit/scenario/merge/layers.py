@@ -222,7 +222,12 @@ def find_preset(tables: Mapping[str, Any]) -> dict[str, Any]:
 
 def keys_of_preset(tables: Mapping[str, Any]) -> set[KeyPath]:
     """Return the keys in which a copied or stored preset still has the preset's values."""
-    return {path for path, value in walk(find_preset(tables)) if path and value_at(tables, path) == value}
+    preset = find_preset(tables)
+    return {path for path, value in walk(preset) if _as_stored(value_at(tables, path)) == _as_stored(value)}
+
+
+def _as_stored(value: object) -> object:
+    return " ".join(value.split()) if isinstance(value, str) else value
 
 
 def name_shells(tables: Mapping[str, Any]) -> list[dict[str, Any]]:

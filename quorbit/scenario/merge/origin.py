@@ -22,7 +22,9 @@ DELTA: Final = ("consensus", "delta_ms")
 TIMEOUT: Final = ("consensus", "timeout_ms")
 LATENESS: Final = ("mqtt", "lateness_budget_ms")
 VERIFICATION: Final = ("compute", "verification")
-_SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION)
+SIZE_SCOPE: Final = ("workload", "block_bytes_of")
+SHARING: Final = ("workload", "share_interval_ms")
+_SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION, SIZE_SCOPE, SHARING)
 
 
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):

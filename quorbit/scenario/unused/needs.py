@@ -130,6 +130,8 @@ TABLE_WEIGHTS: Final = Needs(
 TRANSACTIONS: Final = Needs(
     lambda _, used: used.transactions, "while blocks are empty; set workload.transactions_per_s above 0"
 )
+CLIENTS: Final = Needs(lambda _, used: bool(used.scenario.client or used.scenario.application), "without a [[client]]")
+FULL_BLOCKS: Final = Needs(lambda workload, _: workload.block_bytes is not None, "without workload.block_bytes")
 LEADERS: Final = Needs(
     lambda _, used: used.facts is None or used.facts.has_leaders,
     "in a protocol whose leaders do not take turns; change the seed instead",

@@ -69,7 +69,7 @@ def with_load(scenario: Scenario, rate: float | None, duration_s: float) -> Scen
         return scenario.model_copy(update={"client": clients, "duration_s": duration_s})
     workload = scenario.workload
     full_bytes = workload.block_max_bytes - workload.block_max_bytes % workload.transaction_bytes
-    load = {"transactions_per_s": rate, "block_bytes": None}
+    load = {"transactions_per_s": rate, "block_bytes": None, "block_bytes_of": None}
     if rate is None:
         load |= {"block_bytes": full_bytes, "block_max_bytes": full_bytes}
     return scenario.model_copy(update={"workload": workload.model_copy(update=load), "duration_s": duration_s})

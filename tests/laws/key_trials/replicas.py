@@ -119,7 +119,11 @@ LOADS = [
     *trials(
         LAB, {"workload.transactions_per_s": 200, "workload.transaction_bytes": 500, "workload.block_max_bytes": 500}
     ),
-    *trials(LAB, {"workload.block_bytes": 2000}, given={"workload": {"block_bytes": 1000}}),
+    *trials(
+        LAB,
+        {"workload.block_bytes": 2000, "workload.block_bytes_of": "replica"},
+        given={"workload": {"block_bytes": 1000}},
+    ),
     *trials(
         LAB,
         {
