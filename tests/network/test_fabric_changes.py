@@ -247,7 +247,7 @@ class World(random.Random):
 def misfortunes(seed: int, fabric: type[Fabric] = Fabric) -> tuple[Net, set[int]]:
     """A run, and by how many copies the account was wrong at the moments at which somebody looked."""
     world = World(seed)
-    net = Net(world.delays(), fabric, **world.settings())
+    net = Net(world.plan(), fabric, **world.settings())
     world.load(net)
     wrong = set()
     for now_ns in (*sorted(world.sample(range(1, 9000), 12)), END_NS):

@@ -41,7 +41,7 @@ class Served:
 
     @property
     def address(self) -> BrokerAddress:
-        return BrokerAddress(LOOPBACK, self.port, user=self.counters.user, password=self.counters.password)
+        return BrokerAddress(LOOPBACK, self.port, user=self.account.user, password=self.account.password)
 
     def processes(self) -> list[int]:
         group = self.cleanup.process_group
@@ -319,7 +319,7 @@ async def test_its_will_is_published_when_it_has_gone_without_a_word(served: Ser
         child = subprocess.Popen([sys.executable, "-c", WITH_WILL, str(served.port)], stdin=subprocess.PIPE, text=True)
         try:
             assert child.stdin is not None
-            child.stdin.write(f"{served.counters.password}\n")
+            child.stdin.write(f"{served.account.password}\n")
             child.stdin.close()
             await heard.count(1)
         finally:

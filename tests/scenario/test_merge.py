@@ -225,7 +225,8 @@ def test_sharing_in_batches_saves_messages_and_hardly_lengthens_the_wait():
     ]
     batched, alone = (simulate(load_scenario("cardano", [*small, *more])) for more in ([], [f"{SHARING}=50"]))
     assert batched.network.by_kind["batch"].messages < alone.network.by_kind["batch"].messages / 3
-    assert batched.workload.confirmation_ms.mean == pytest.approx(alone.workload.confirmation_ms.mean, rel=0.02)
+    waits_ms = [each.running.transaction_latency_ms.mean for each in (batched, alone)]
+    assert waits_ms[0] == pytest.approx(waits_ms[1], rel=0.02)
 
 
 def test_an_edited_value_of_a_stored_scenario_is_the_users(tmp_path):
