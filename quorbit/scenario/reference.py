@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
+from quorbit.scenario.merge.origin import TABLE
 from quorbit.scenario.models import Scenario
 
 JsonSchema: TypeAlias = dict[str, Any]
 """A JSON Schema, or a part of one: keywords and their values."""
+_ORIGIN: Final = "The values that Quorbit, and not the user, has chosen. Only a stored scenario has this table."
 
 
 def scenario_schema() -> JsonSchema:
     """Return the JSON Schema of a scenario file, with each key's meaning, type, range and default."""
     schema: JsonSchema = _simplify_schema(Scenario.model_json_schema())
+    schema["properties"][TABLE] = {"type": "object", "description": _ORIGIN}
     return {"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}
 
 

@@ -73,7 +73,7 @@ INHERITING = {
     "network.gossip": "peers peers_file push lazy announcement_bytes request_bytes heartbeat_ms retry_ms rounds"
     " round_ms sleep_ms flush_ms replace_ms",
     "network.shreds": "data parity fanout header_bytes whole_below_bytes",
-    "real_chain": "name nodes validation",
+    "real_chain": "name preset nodes validation",
     "workload.batches": "max_bytes max_delay_ms acknowledged_by",
 }
 """The keys for which the role of their table is right."""
