@@ -11,13 +11,10 @@ from typing import Any, Final
 
 import numpy as np
 
-from quorbit.measure.running_chain import warm_up_s_of
-from quorbit.scenario import Scenario
-from quorbit.scenario.checks.protocol import facts_of, reverts
 from quorbit.study.caveats import Caveats, Runs, find_caveats, is_open
 from quorbit.study.design import Design
 from quorbit.study.findings import Point
-from quorbit.study.metric import PREDICTED, RUNNING_FINALITY, Metric
+from quorbit.study.metric import PREDICTED, Metric
 from quorbit.study.ranking import (
     NEGLIGIBLE,
     SIGNIFICANCE_LEVEL,
@@ -36,38 +33,6 @@ from quorbit.study.success import estimate_success, widen_ratio
 LEAST_IN_GRID: Final = 6
 """The number of variants from which a study of several varied keys adds `row` and `column` to its JSON and CSV."""
 _UNTIL_STEPS: Final = (20, 15, 10, 7, 5, 3, 2, 1, 0.5, 0.2, 0.1)
-
-
-def default_metric(*, mined: bool, warms_up: bool = False) -> str:
-    """Return the default metric of a study: the stale-block rate if blocks are `mined`, otherwise median finality."""
-    if mined:
-        return "consensus.stale_rate.value"
-    return RUNNING_FINALITY if warms_up else "consensus.finality_ms.p50"
-
-
-def has_warm_up(scenario: Scenario) -> bool:
-    """Return True if a run's summary leaves out its first blocks. This may import the protocol."""
-    facts = facts_of(scenario.consensus.protocol)
-    return facts is not None and warm_up_s_of(facts.shape, scenario.consensus.delta_ms) > 0
-
-
-def metric_for(scenarios: Iterable[Scenario]) -> str:
-    """Return the default metric for scenarios that are about to run. This may import their protocols."""
-    scenarios = list(scenarios)
-    mined = all(reverts(scenario.consensus.protocol) for scenario in scenarios)
-    has_faults = any(not fault.of_dish for scenario in scenarios for fault in scenario.fault)
-    if not mined or has_faults or any(scenario.real_chain is None for scenario in scenarios):
-        return default_metric(mined=mined, warms_up=any(map(has_warm_up, scenarios)))
-    # A real chain's stale blocks are too rare to count. The question is about the table that the user has added.
-    first, *others = (_added_miners(scenario) for scenario in scenarios)
-    table = f"by_committee.{first}." if first and all(first == other for other in others) else ""
-    return f"consensus.{table}stale_rate.predicted"
-
-
-def _added_miners(scenario: Scenario) -> str:
-    """Return the name or number of the last table that mines, or "" if that is the first."""
-    number = max(number for number, table in enumerate(scenario.committee) if any(table.weights))
-    return scenario.committee[number].name or str(number) if number else ""
 
 
 @dataclass(frozen=True)

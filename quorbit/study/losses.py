@@ -9,8 +9,8 @@ from quorbit.report.number_format import format_percent
 from quorbit.study.design import Design
 from quorbit.study.findings import Measure
 from quorbit.study.metric import Metric
+from quorbit.study.metrics.defaults import COUNTED_STALE, WRONG_VOTES
 from quorbit.study.row import Row
-from quorbit.study.sentences.orbit_verdict import COUNTED_STALE, WRONG_VOTES
 
 NOTABLE_LOSS: Final = 0.05
 """The verdict names a loss of the fastest variant that exceeds another variant's by this share."""

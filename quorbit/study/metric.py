@@ -28,7 +28,6 @@ PREDICTED: Final = {
     "consensus.byzantine_revenue_total.value": "consensus.byzantine_revenue_total.predicted",
 }
 """For each metric with a theoretical value, the result key that holds that value."""
-RUNNING_FINALITY: Final = "running.finality_ms.p50"
 USUAL: Final = (".p50", ".value")
 """Suffixes of the statistics that are suggested first when a user names a metric without a statistic."""
 SUCCESS: Final = "success_rate"

@@ -8,9 +8,10 @@ from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
 from quorbit.study.findings import Caveat
+from quorbit.study.metrics.defaults import PROPAGATION
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Row
-from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, PROPAGATION, STILL
+from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, STILL
 from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.study.worlds.orbit_study import check_movable, note_move

@@ -8,7 +8,7 @@ from quorbit.network.delivery.faults import Phases, Strike
 from quorbit.network.routes.orbit_delays import OrbitDelays
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.network import nearest_dish_warnings, starlink_model
-from quorbit.study.comparison import metric_for
+from quorbit.study.metrics.defaults import choose_metrics
 from quorbit.world.build import build_world
 from tests.laboratory import constant, run_matrix
 
@@ -154,9 +154,9 @@ def test_a_study_of_a_preset_with_a_dish_compares_the_predicted_losses():
         "ground_station": [{"name": "Sydney"}, {"name": "Perth", "dish": "starlink"}],
         "committee": [{"name": "mine", "on": "ground", "select": ["gs/Perth"]}],
     }
-    assert metric_for([make_scenario(tables)]) == "consensus.by_committee.mine.stale_rate.predicted"
+    assert choose_metrics([make_scenario(tables)])[0] == "consensus.by_committee.mine.stale_rate.predicted"
     crashed = make_scenario(tables | {"fault": [{"kind": "crash", "target": "replica/1"}]})
-    assert metric_for([crashed]) == "consensus.stale_rate.value"
+    assert choose_metrics([crashed])[0] == "consensus.stale_rate.value"
 
 
 def test_a_laser_delay_leaves_ground_links_alone():

@@ -16,7 +16,6 @@ from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
 from quorbit.scenario.labels import Label
 from quorbit.scenario.unused.keys import excuse, unused_keys
-from quorbit.study.comparison import has_warm_up
 from quorbit.study.design import Design, Factor, Level
 from quorbit.study.findings import Caveat, Change
 from quorbit.study.metric import Metric
@@ -108,17 +107,6 @@ def _load_changed(
         except ScenarioError as error:
             return {}, error.reasons[0].removeprefix("with ")
     return changed, ""
-
-
-def default_metric_of(scenario: Scenario) -> str:
-    """Return the metric in the headline of a run with clients; "" for a scenario without any."""
-    if not scenario.client:
-        return ""
-    replies = scenario.consensus.epochs or scenario.network.store_and_forward
-    confirmed = replies or any(station.customer for station in scenario.ground_station)
-    if has_warm_up(scenario):
-        return "running.confirmation_ms.p50" if confirmed else "running.transaction_latency_ms.p50"
-    return "workload.confirmation_ms.p50" if confirmed else "consensus.transaction_latency_ms.p50"
 
 
 def shorten_runs(

@@ -21,11 +21,6 @@ MOVE, STILL = "move", "still"
 """The kinds of the caveats that say how the hosts were moved, and that the satellites stood still."""
 STILL_BIAS: Final = 0.05
 """Still satellites acquire no lasers, which lowered the presets' propagation by 4 to 5 % on the filed model."""
-PROPAGATION: Final = "propagation.pooled_ms.p50"
-FINALITY: Final = "consensus.finality_ms.p50"
-PREDICTED_STALE: Final = "consensus.stale_rate.predicted"
-COUNTED_STALE: Final = "consensus.stale_rate.value"
-WRONG_VOTES: Final = "consensus.heads.wrong_vote_share"
 _TABLES: Final = "consensus.by_committee."
 _LOSSES: Final = {
     "heads.wrong_vote_share": "cast {} of their votes wrongly",

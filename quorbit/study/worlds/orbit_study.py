@@ -9,29 +9,15 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from quorbit.consensus.replica import Checkpoints
 from quorbit.network.spreading.gossip import GossipRules
-from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.data_files import read_rtts
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design import join_words
 from quorbit.study.findings import Caveat
-from quorbit.study.metric import RUNNING_FINALITY
-from quorbit.study.sentences.orbit_verdict import (
-    COUNTED_STALE,
-    FILED,
-    FINALITY,
-    FLOWN,
-    MOVE,
-    ON_GROUND,
-    PREDICTED_STALE,
-    PROPAGATION,
-    STILL,
-    STILL_BIAS,
-    WRONG_VOTES,
-)
+from quorbit.study.metrics.defaults import Question, choose_metrics
+from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, STILL, STILL_BIAS
 from quorbit.study.study_file import Study
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.variants import Variant
@@ -99,20 +85,9 @@ def with_defaults(study: Study, scenario: Scenario, *, has_repeat: bool) -> Stud
     return replace(
         study,
         question=study.question or f"Would {name} be faster {where}?",
-        metrics=study.metrics if has_metrics else _choose_metrics(scenario),
+        metrics=study.metrics if has_metrics else choose_metrics([scenario], Question.NETWORK),
         repeat=study.repeat if has_repeat else ORBIT_REPEAT,
     )
-
-
-def _choose_metrics(scenario: Scenario) -> tuple[str, ...]:
-    """Return the metrics to show. The first decides, which finality cannot where the clock sets it."""
-    facts = load_protocol(scenario.consensus.protocol).facts
-    if facts.reverts:
-        is_predicted = any(table.name for table in scenario.committee) and not scenario.active_faults
-        return (PROPAGATION, PREDICTED_STALE if is_predicted else COUNTED_STALE, FINALITY)
-    if isinstance(facts.shape, Checkpoints):
-        return (PROPAGATION, COUNTED_STALE, WRONG_VOTES, RUNNING_FINALITY)
-    return (FINALITY, PROPAGATION, COUNTED_STALE)
 
 
 def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
