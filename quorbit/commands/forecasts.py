@@ -1,6 +1,7 @@
 """The line that says what a long run or study will cost. It is said again only if the forecast has grown a lot."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorbit.commands.progress import ProgressLine
@@ -75,13 +76,23 @@ def advise_standing_still(world: "World", progress: "Progress") -> str:
 
 
 def suggest_sensitivity(
-    result: "Result", sweep: str, cpu_s: float, *, may_shorten: bool, cheaper: str
+    result: "Result", file: Path, settings: Sequence[str], cpu_s: float, cheaper: str
 ) -> Iterator[str]:
-    """Yield the lines that suggest the command `sweep` after a run that took `cpu_s`, with the clause `cheaper`."""
-    from quorbit.virtual.sensitivity_cost import estimate_runs
+    """Yield the lines that suggest a study after a run of `file` that took `cpu_s`, with the clause `cheaper`."""
+    from quorbit.study.metrics.defaults import Question, choose_metrics, clock_sets_finality
+    from quorbit.virtual.sensitivity_cost import duration_for_propagation_s, estimate_runs
 
+    scenario, subject, options = result.scenario, "it", ["--sensitivity"]
+    may_shorten = not any(each.startswith("duration_") for each in settings)
+    if clock_sets_finality(scenario):  # no assumption would change it
+        subject, options = "its propagation", [*options, "--metric", choose_metrics([scenario], Question.NETWORK)[0]]
+        if may_shorten and (duration_s := duration_for_propagation_s(scenario)) < scenario.duration_s:
+            settings = [*settings, f"duration_s={duration_s:g}", "expect.progress=false"]
+            cpu_s *= duration_s / scenario.duration_s
+        may_shorten = False
+    sweep = command_line("quorbit", "sweep", file, *options, *(("--set", *settings) if settings else ()))
     cost = _name_cost(cpu_s * estimate_runs(result, may_shorten=may_shorten))
-    yield f"which assumptions decide it{cost}: {sweep}"
+    yield f"which assumptions decide {subject}{cost}: {sweep}"
     if cost and cheaper:
         yield f"  {cheaper}"
 

@@ -133,6 +133,9 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     chain and up to its height, so that they show even while nothing becomes final."""
     heads: HeadMetrics | None = None
     """Wrong votes for the head, reorganisations and splits; only with `main_chain`."""
+    round_interval_ms: Annotated[Summary | None, Unit("ms"), LESS] = None
+    """Time between the proposals of a replica's consecutive final blocks; only for protocols in which all replicas
+    propose at once."""
 
 
 class PlaceCoverage(ReportPart, frozen=True, kw_only=True):
@@ -424,6 +427,12 @@ class BlockMetrics:
         quorums = np.minimum(quorum, (base * np.array(stakes)).sum(axis=1)).tolist()
         at_ns = [int(reached_at(each, votes, stakes)) for each, votes in zip(since_ns, quorums, strict=True)]
         return np.array(at_ns, dtype=np.int64)
+
+    def round_interval_ms(self) -> Summary | None:
+        proposed_ns, proposers = self.ledger.proposed_ns[self.chain.rows], self.proposing_hosts
+        order = np.lexsort((proposed_ns, proposers))
+        is_same_host = np.diff(proposers[order]) == 0
+        return summary(np.diff(proposed_ns[order])[is_same_host] / MS)
 
     def consensus(
         self,

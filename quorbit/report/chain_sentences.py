@@ -7,7 +7,13 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from quorbit.report.number_format import counted, describe_interval, format_percent, rate_parts, time_text
+from quorbit.report.number_format import (
+    counted,
+    describe_interval,
+    describe_pace,
+    format_percent,
+    rate_parts,
+)
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -94,8 +100,8 @@ def describe_real_chain(result: Result) -> Iterator[str]:
     if real is None or result.invalid:
         return
     has_own_figure = consensus.reversals is not None or consensus.heads is not None or result.scenario.client
-    if not has_own_figure and consensus.block_interval_ms is not None:
-        yield f"A block comes every {time_text(consensus.block_interval_ms.p50)}."
+    if not has_own_figure and (pace := describe_pace(consensus)):
+        yield f"A{pace[1:]}."
     if changes := result.preset_changes:
         more = f", and {len(changes) - MOST_CHANGES} more" if changes[MOST_CHANGES:] else ""
         yield f"Changed from the preset: {', '.join(changes[:MOST_CHANGES])}{more}."

@@ -152,6 +152,15 @@ def rate_parts(found: Rate, of: str) -> tuple[str, str, str]:
     return f"{value} %", counts, f"95 % interval {low} to {high} %"
 
 
+def describe_pace(consensus: ConsensusMetrics) -> str:
+    """Return the mean time between final blocks, or between a DAG's rounds, as a clause; "" with too few blocks."""
+    if consensus.round_interval_ms is not None:
+        return f"a round comes every {time_text(consensus.round_interval_ms.mean)} on average"
+    if consensus.block_interval_ms is not None:
+        return f"a block comes every {time_text(consensus.block_interval_ms.mean)} on average"
+    return ""
+
+
 def describe_interval(consensus: ConsensusMetrics) -> str:
     """Return the clause that must go with a longest chain's fork rate or stale rate: ", at a block interval of 2 s"."""
     if consensus.mining_interval_ms is not None:

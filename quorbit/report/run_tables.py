@@ -125,6 +125,7 @@ def times_table(result: Result) -> Table:
         "Final at the last replica": consensus.finality_last_ms,
         "Speculative finality": consensus.speculative_finality_ms,
         "Block interval": consensus.block_interval_ms,
+        "Round interval": consensus.round_interval_ms,
     }
     spread = {
         "Propagation to 50 %": propagation.t50_ms,

@@ -20,7 +20,7 @@ def has_own_parameters(scenario: Scenario) -> bool:
 def keys_of_parameter(scenario: Scenario, name: str) -> list[str]:
     """Return the keys that must be set to change a shared parameter."""
     if name in _in_every_table(scenario):
-        return [f"committee.{number}.parameters.{name}" for number in range(len(scenario.committee))]
+        return [f"{scenario.committee_key(number)}.parameters.{name}" for number in range(len(scenario.committee))]
     return [f"consensus.parameters.{name}"]
 
 

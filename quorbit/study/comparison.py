@@ -62,7 +62,7 @@ class Comparison:
             runs[row.variant].append(row)
         repetitions = sorted({row.repetition for row in rows})
         chosen = Metric(metric)
-        found = {(row.variant, row.repetition): chosen.value(row.numbers, ok=row.ok) for row in rows}
+        found = {(row.variant, row.repetition): chosen.value(row.numbers, ok=row.counts_for(chosen)) for row in rows}
         values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
         unranked = cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design), ())
         return replace(unranked, standings=unranked.rank(list(runs)))
@@ -223,7 +223,7 @@ class Comparison:
         if self.metric.counts_forks and values and not any(values) and all(map(_cannot_fork, self.runs[name])):
             return Estimate(0.0, 0.0, 0.0, len(values))
         keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]
-        found = [[row.numbers.get(key, 0.0) for key in keys] for row in self.runs[name] if row.ok]
+        found = [[row.numbers.get(key, 0.0) for key in keys] for row in self.runs[name] if row.counts_for(self.metric)]
         hits, of = np.array([counts for counts in found if counts[1]], dtype=np.float64).reshape(-1, 2).T
         return pool_rate(hits, of) if len(of) else estimate(np.array(values, dtype=np.float64))
 
@@ -232,7 +232,8 @@ class Comparison:
         metric, found = self.metric, contender.estimate
         if not math.isfinite(found.half):
             return contender
-        limits = [metric.most(row.numbers) for row in self.runs[contender.name] if row.ok and metric.key in row.numbers]
+        counted = (row for row in self.runs[contender.name] if row.counts_for(metric) and metric.key in row.numbers)
+        limits = [metric.most(row.numbers) for row in counted]
         known = [limit for limit in limits if limit is not None]
         most = fmean(known) if known and len(known) == len(limits) else math.inf
         least = -math.inf if metric.least is None else metric.least

@@ -141,6 +141,13 @@ class Metric:
     def is_success(self) -> bool:
         return self.key == SUCCESS
 
+    @cached_property
+    def needs_finality(self) -> bool:
+        """False if a run measures this before any block is final. Only a chain with a head then has a stale rate."""
+        if _is_formula(self.key):
+            return any(part.needs_finality for part in self._formula[1].values())
+        return not re.match(r"propagation\.|consensus\.(.+\.)?(heads\.|(stale|fork)_rate\.value$)", self.key)
+
     def value(self, numbers: Numbers, *, ok: bool) -> float | None:
         """Return a run's value, given its metrics. A run that failed a check counts only for the success rate."""
         if not (ok and _is_formula(self.key)):

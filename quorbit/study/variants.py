@@ -24,6 +24,7 @@ NamedVariants = Mapping[str, Mapping[str, Sequence[str]]]
 """Sets of named variants, as {heading: {variant name: settings}}. Settings are written as after `--set`."""
 _IDENTIFIERS: Final = ("seed", "first_leader", "offset")
 """Keys whose numeric values are identifiers, and are therefore treated as unordered categories."""
+_TABLE_NOUNS: Final = {"committee": "table", "follower": "table"} | {key: key for key in ("client", "shell", "fault")}
 
 
 class Variant(NamedTuple):
@@ -97,6 +98,8 @@ def design_of(
             if key in keys
             else (Factor.of_names(key, texts), texts)
         )
+        if key not in labels and (table := _name_table(key, scenarios)):
+            factor = _of_one_table(factor, table)
         factors.append(factor)
         orders.append(order)
     indices = {
@@ -115,6 +118,27 @@ def _label_key(key: str, own_label: str | None, scenarios: Collection[Scenario])
         things = " or ".join(sorted(drawn)) or "replicas"
         label = Label(f"Faulty {things}", counts=f"faulty {things}")
     return replace(label, text=own_label) if own_label else label
+
+
+def _name_table(key: str, scenarios: Collection[Scenario]) -> str:
+    """Name the table that has `key`, if it is one of several that a label could stand for; else return ""."""
+    found = re.match(r"(\w+)[.\[](\w+)]?\.", key)
+    if found is None or found[1] not in _TABLE_NOUNS:
+        return ""
+    array, chosen = found.groups()
+    tables = max((getattr(scenario, array) for scenario in scenarios), key=len, default=())
+    if sum(not getattr(table, "of_dish", False) for table in tables) < 2:
+        return ""
+    if array == "committee" and chosen.isdecimal():  # dropped tables count, so the number may not be the position
+        names = {each.number_of(at): one.name for each in scenarios for at, one in enumerate(each.committee)}
+        chosen = names.get(int(chosen)) or chosen
+    return f"{_TABLE_NOUNS[array]} {chosen}" if chosen.isdecimal() else f'"{chosen}"'
+
+
+def _of_one_table(factor: Factor, table: str) -> Factor:
+    where = f"{'in' if factor.label.counts else 'for'} {table}"
+    levels = [Level(each.text, f"{each.phrase} {where}", each.number) for each in factor.levels]
+    return Factor(factor.key, replace(factor.label, text=f"{factor.label.text} of {table}"), levels, factor.numeric)
 
 
 def _make_factor(key: str, texts: Sequence[str], label: Label) -> tuple[Factor, list[str]]:

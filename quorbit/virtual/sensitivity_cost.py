@@ -5,11 +5,15 @@ from typing import Final
 from quorbit.result.model import Result
 from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions import list_assumptions
+from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.world.run_settings import scenario_pace
 
 REPEAT: Final = 5
 """The default number of repetitions, unless a study file is given."""
 LEAST_BLOCKS, LEAST_MINED, LEAST_LATENCIES = 20, 200, 6
 """A shortened run has this many final blocks, or mined ones, and lasts this many times its median latency."""
+PROPAGATION_BLOCKS: Final = 16
+"""Each block gives an arrival at every host, so few are enough for the median propagation time."""
 
 
 def is_steady(scenario: Scenario) -> bool:
@@ -18,6 +22,12 @@ def is_steady(scenario: Scenario) -> bool:
     cold = network.transport.kind != "none" and not network.transport.warm
     timed = scenario.fault or scenario.consensus.epochs or any(client.trace for client in scenario.client)
     return not (cold or timed or network.store_and_forward or network.file)
+
+
+def duration_for_propagation_s(scenario: Scenario) -> float:
+    """Return how long runs must be for their propagation alone, in a protocol that has a pace."""
+    interval_s = scenario_pace(scenario, load_scenario_protocol(scenario)).interval_s
+    return PROPAGATION_BLOCKS * interval_s if is_steady(scenario) else scenario.duration_s
 
 
 def estimate_runs(result: Result, *, may_shorten: bool) -> float:

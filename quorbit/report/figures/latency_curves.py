@@ -44,6 +44,8 @@ MOST_STEPS: Final = 120
 """Maximum number of steps in a curve; more would not be visible."""
 MIN_SEPARATION: Final = 0.03
 """The first or last replica gets its own curve if it differs from the median by this share of the axis."""
+LONG_TAIL_RATIO: Final = 10
+"""The axis of propagation is logarithmic if the slow blocks take this many times the median, as after a partition."""
 BOUND_SAMPLE_BLOCKS: Final = 12
 """Number of blocks, spread over the run, for which the pure propagation delay is computed."""
 MAX_BOUND_REPLICAS: Final = 400
@@ -135,7 +137,8 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
     figure, axes = new_figure(width_in, 2.5)
     curves = propagation_curves(result)
     light = propagation_delay_curves(result)
-    unit = unit_of(max(float(curve[-1, 3]) for curve in curves.values()))
+    typical_ms, slow_ms = (max(float(curve[-1, column]) for curve in curves.values()) for column in (2, 3))
+    unit = unit_of(slow_ms)
     scale = unit.ms
     lines: list[Line2D] = []
     for colour, (place, curve) in zip((HELD, VOTE, OTHER), curves.items(), strict=False):
@@ -148,9 +151,13 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
             dashed = axes.plot(way / scale, share, drawstyle="steps-post", color=DIM, lw=1.1, ls=DASHES)
             dashed[0].set_label("propagation delay only" if result.network.storage is None else "contacts only")
             lines += dashed if len(lines) == 1 else []  # one label is enough
-    format_axis_ticks(axes.xaxis, unit)
-    axes.set_xlim(0, None)
-    _label_percent_axes(axes, "Replicas reached (%)", f"Time since proposal ({unit.name})")
+    medians_ms = np.concatenate([curve[:, 2] for curve in (*curves.values(), *light.values())])
+    if 0 < LONG_TAIL_RATIO * typical_ms < slow_ms:
+        set_time_range(axes, medians_ms[medians_ms > 0].min() / scale, typical_ms / scale, slow_ms / scale, unit)
+    else:
+        format_axis_ticks(axes.xaxis, unit)
+        axes.set_xlim(0, None)
+    _label_percent_axes(axes, "Replicas reached (%)", with_unit(axes.xaxis, unit, "Time since proposal"))
     label_lines(axes, lines)
     return figure
 

@@ -78,7 +78,7 @@ def block_checks(scenario: Scenario) -> Assumption:
 def _check_signatures(scenario: Scenario) -> Alternative:
     tables: dict[str, Compute] = {"compute": scenario.compute}
     tables |= {
-        f"committee.{at}.compute": each
+        f"{scenario.committee_key(at)}.compute": each
         for at, each in enumerate(scenario.group_computes)
         if scenario.committee[at].compute
     }

@@ -25,10 +25,11 @@ def hosts(scenario: Scenario) -> Assumption | None:
         return None
     largest = max(counts, key=counts.__getitem__)
     total, added = sum(counts.values()), counts[largest] // 2
-    settings = [f"committee.{largest}.count={counts[largest] + added}"]
+    table = scenario.committee_key(largest)
+    settings = [f"{table}.count={counts[largest] + added}"]
     weight = scenario.committee[largest].weight
     if isinstance(weight, float) and weight:
-        settings.append(f"committee.{largest}.weight={weight * counts[largest] / (counts[largest] + added):.6g}")
+        settings.append(f"{table}.weight={weight * counts[largest] / (counts[largest] + added):.6g}")
     if scenario.network.dissemination == "gossip":
         gossip, power = scenario.network.rules(GossipRules), log(total + added) / log(total)
         settings += [f"network.gossip.{key}={round(getattr(gossip, key) ** power)}" for key in ("peers", "push")]
@@ -42,7 +43,7 @@ def stakes(scenario: Scenario) -> Assumption | None:
     if not staking or scenario.consensus.epochs:
         return None
     at = max(staking, key=staking.__getitem__)
-    count, weights, key = staking[at], scenario.committee[at].weights, f"committee.{at}.weight"
+    count, weights, key = staking[at], scenario.committee[at].weights, f"{scenario.committee_key(at)}.weight"
     if len(set(weights)) > 1:
         equal = Alternative(
             "equal stakes", [f"{key}={sum_in_order(weights) / count:.6g}"], "Only the largest stakes are known."
@@ -60,8 +61,8 @@ def host_cities(scenario: Scenario) -> Assumption | None:
         return None
     own = Counter(host.station.city_name for each in sites.values() for host in each)
     world = ", ".join(f"{city}=1" for city in list(cities())[::4])
-    settings = [f"committee.{at}.cities={{{world}}}" for at in sites]
-    settings += [f"committee.{at}.count={len(each)}" for at, each in sites.items()]
+    settings = [f"{scenario.committee_key(at)}.cities={{{world}}}" for at in sites]
+    settings += [f"{scenario.committee_key(at)}.count={len(each)}" for at, each in sites.items()]
     spread = Alternative(
         "hosts on all continents", settings, "Crawlers find only some nodes, and only their countries."
     )

@@ -47,6 +47,8 @@ class Layers:
     """The keys that have the value of `base`, and that the user has not set."""
     unadapted: dict[KeyPath, Any] = field(default_factory=dict)
     """The values that inherited keys had before `adapt`."""
+    dropped_tables: list[int] = field(default_factory=list)
+    """The numbers of the committee tables with count = 0, in ascending order."""
     consensus_by_rank: list[dict[str, Any]] = field(default_factory=list)
     """The `[consensus]` table after each layer. It tells for which protocol a parameter was meant."""
     problems: list[str] = field(default_factory=list)
@@ -67,8 +69,6 @@ class Layers:
         layers._expand_names(dict(sources.lines), [each for each in settings if each.key in _EXPANSIONS], unchanged)
         name_shells(tables)
         for setting in settings:
-            if setting.is_quiet:  # Quorbit numbers the tables as in the loaded scenario
-                layers._drop_empty_tables()
             if setting.key not in _EXPANSIONS:
                 layers._override(setting)
         layers._drop_empty_tables()
@@ -175,6 +175,7 @@ class Layers:
             unused = [path for path in inside if path[2] != "count"]
             self.report(unused, "count = 0 drops that table; overrides still count it when they number tables")
             del self.tables["committee"][index]
+            self.dropped_tables.insert(0, index)
             self.lines = _without_table(self.lines, index)
             self.overrides = _without_table(self.overrides, index)
             self.inherited = set(_without_table(dict.fromkeys(self.inherited), index))

@@ -70,7 +70,7 @@ STATION_IN_USE: Final = Needs(
     lambda station, used: station.name in used.stations or used.picks_stations,
     lambda used: (
         "on a run, because no replica, client or route is there; for a replica at each, give a [[committee]] table"
-        ' on = "terrestrial" and select = "all"'
+        f' on = "{"ground" if used.satellites else "terrestrial"}" and select = "all"'
         + (", or make them gateways with network.hybrid = true" if used.has_shells else "")
     ),
 )

@@ -126,7 +126,12 @@ def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
             continue
         every = [row for rows in runs.values() for row in rows]
         text = _describe_outcome(writer, kind, list(runs), every)
-        planned = _expect_no_progress(every) and all(writer.estimates[name].count for name in runs)
+        has_values = all(writer.estimates[name].count for name in runs)
+        if has_values and kind == UNDECIDED and not writer.metric.needs_finality and not _has_finality(every):
+            clause = f"the runs are too short for finality, which {writer.noun} does not need"
+            following.append(Sentence(Importance.DETAIL, writer.design.qualify(writer.design.describe(runs), clause)))
+            continue
+        planned = _expect_no_progress(every) and has_values
         usual = kind == UNSAFE or any(2 * len(rows) >= writer.comparison.repetitions for rows in runs.values())
         # Without forks, a lost block is a leader's lost turn, which any crash of the next leader can cause.
         minor = kind == UNEVEN and not (writer.metric.counts_forks or any(map(_has_forks, every)))
@@ -144,6 +149,10 @@ def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
             (following if opening else opening).append(Sentence(Importance.ESSENTIAL, text))
             writer.named.append(caveat)
     return opening, following
+
+
+def _has_finality(rows: Sequence[Row]) -> bool:
+    return any("outcome.at_s" in row.numbers for row in rows)
 
 
 def _has_forks(row: Row) -> bool:

@@ -139,9 +139,10 @@ def _describe_changing_lead(writer: Writer, factor: int, rankings: Sequence[Sequ
     margin = writer.describe_margin([each.leaders for each in verdicts], "the leaders")
     leads = Counter(design.label(leaders[0].name, [factor]) for _, leaders in verdicts if not leaders[1:])
     noun = design.factors[factor].label.noun
+    behind = _describe_never_ahead(writer, factor, rankings)
     if not leads:
         nowhere = f"no {noun} leads significantly in {writer.noun} at any of {len(rankings)} points"
-        return design.qualify("", nowhere + margin)
+        return design.qualify("", nowhere + margin + behind)
     (name, count), *others = leads.most_common()
     clause = f"{name} {_describe_lead(writer)} at {count} of {len(rankings)} points"
     if len(others) > 1:
@@ -155,7 +156,22 @@ def _describe_changing_lead(writer: Writer, factor: int, rankings: Sequence[Sequ
         clause += f", and {rival} at {times}" + ("" if places is None else f" ({places})")
     if level := len(rankings) - leads.total():
         clause += f"; at {level} there is no significant lead{margin}"
-    return design.qualify("", clause)
+    return design.qualify("", clause + behind)
+
+
+def _describe_never_ahead(writer: Writer, factor: int, rankings: Sequence[Sequence[Contender]]) -> str:
+    """Return a clause on the values of `factor` that are first nowhere, and clearly behind at half of the points."""
+
+    def label(contender: Contender) -> str:
+        return writer.design.label(contender.name, [factor])
+
+    firsts = {label(ranking[0]) for ranking in rankings}
+    losses = Counter(label(each) for _, *others in rankings for each in others if not each.ties)
+    behind = {name for name, count in losses.items() if 2 * count >= len(rankings)} - firsts
+    kept = [[first, *(each for each in others if label(each) in behind)] for first, *others in rankings]
+    clause = _describe_rivals(writer, kept, [factor], firsts.pop() if len(firsts) == 1 else "each point's leader")
+    where = "" if all(losses[name] == len(rankings) for name in behind) else ", where the difference is significant"
+    return f"; {clause}{where}" if clause else ""
 
 
 def _describe_leader(
@@ -189,13 +205,15 @@ def _describe_lead(writer: Writer) -> str:
     return f"has the {'highest' if writer.metric.more_is_better else 'lowest'} {writer.noun}"
 
 
-def _describe_rivals(writer: Writer, rankings: Sequence[Sequence[Contender]], factors: Sequence[int] | None) -> str:
+def _describe_rivals(
+    writer: Writer, rankings: Sequence[Sequence[Contender]], factors: Sequence[int] | None, reference: str = ""
+) -> str:
     """Describe the variants behind the first place: a few by name, and more by their range."""
     untested, behind = writer.comparison.repetitions < 2, dict[str, list[Contender]]()
     for each in (each for _, *others in rankings for each in others if each.estimate.count and not each.ties):
         if factors or not untested:
             behind.setdefault(writer.design.label(each.name, factors), []).append(each)
-    reference = _name_reference(writer, rankings, factors)
+    reference = reference or _name_reference(writer, rankings, factors)
     if len(behind) <= MOST_RIVALS:
         return ", and ".join(_describe_behind(writer, name, some, reference) for name, some in behind.items())
     ratios = [each.ratio for some in behind.values() for each in some]
