@@ -12,6 +12,7 @@ from quorbit.consensus.pace import pace_keys
 from quorbit.consensus.replica import Replica
 from quorbit.network.arrays import SECOND_NS
 from quorbit.network.model import DAY_NS
+from quorbit.scenario.load import with_derived
 from quorbit.scenario.merge.origin import LATENESS
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.time_units import format_duration
@@ -69,7 +70,7 @@ def setup_of(world: World, protocol: type[Replica]) -> Setup:
     if "lateness_budget_ms" not in mqtt.model_fields_set:
         mqtt = mqtt.model_copy(update={"lateness_budget_ms": consensus.delta_ms / LATENESS_DIVISOR})
         derived[LATENESS] = mqtt.lateness_budget_ms
-    scenario = scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt}).with_derived(derived)
+    scenario = with_derived(scenario.model_copy(update={"consensus": consensus, "mqtt": mqtt}), derived)
     return Setup(replace(world, scenario=scenario, warnings=warnings), protocol)
 
 

@@ -222,7 +222,7 @@ def _adapt(layers: Layers, protocol: type[Replica] | None, stored: Origin) -> Or
     swapped = protocol is not None and adapt_to_protocol(layers, protocol, stored)
     for table in (layers.tables.get("consensus"), *tables_at(layers.tables, "committee")):
         convert_integer_parameters(table, protocol)
-    name, base = str(layers.get(PROTOCOL)), protocol and built_in_base(protocol)
+    name, base = str(layers.get(PROTOCOL)), None if protocol is None else built_in_base(protocol)
     return record_origin(layers, swapped=swapped, extends={name: base} if base and base != name else {})
 
 
@@ -290,6 +290,13 @@ def with_cities(scenario: Scenario, names: Sequence[str]) -> Scenario:
     added = cities_among(endpoints, (station.name for station in scenario.ground_station))
     stations = (*scenario.ground_station, *map(GroundStationTable.model_validate, added))
     return scenario.model_copy(update={"ground_station": stations}) if added else scenario
+
+
+def with_derived(scenario: Scenario, values: Mapping[KeyPath, object]) -> Scenario:
+    """Return a copy which records that Quorbit, and not the user, has chosen these of the scenario's values."""
+    copy = scenario.model_copy()
+    copy._origin = None if scenario._origin is None else scenario._origin.with_derived(values)
+    return copy
 
 
 def load_warnings(scenario: Scenario) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from quorbit.scenario.models import Scenario
+from quorbit.scenario.overrides import committee_key
 
 
 def shared_parameters(scenario: Scenario) -> dict[str, Any]:
@@ -20,7 +21,7 @@ def has_own_parameters(scenario: Scenario) -> bool:
 def keys_of_parameter(scenario: Scenario, name: str) -> list[str]:
     """Return the keys that must be set to change a shared parameter."""
     if name in _in_every_table(scenario):
-        return [f"{scenario.committee_key(number)}.parameters.{name}" for number in range(len(scenario.committee))]
+        return [f"{committee_key(scenario, number)}.parameters.{name}" for number in range(len(scenario.committee))]
     return [f"consensus.parameters.{name}"]
 
 

@@ -59,7 +59,7 @@ class Caveats:
 def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
     """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network."""
     # If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
-    valid = {name: [row for row in rows if row.ok] for name, rows in runs.items()}
+    valid = {name: [row for row in rows if row.counts_for(metric)] for name, rows in runs.items()}
     stopped = dict(_find_stopped(valid)) if metric.among else {}
     unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
     if len(unranked) == len(runs):  # none has an advantage from stopping

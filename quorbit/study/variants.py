@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from quorbit.scenario.labels import Label
 from quorbit.scenario.models import Scenario, label_of
-from quorbit.scenario.overrides import Setting, parse_value
+from quorbit.scenario.overrides import Setting, parse_value, table_number
 from quorbit.scenario.value_lists import values_of
 from quorbit.study.design import Design, Factor, Level, name_value
 from quorbit.study.units import rescale_label
@@ -130,7 +130,7 @@ def _name_table(key: str, scenarios: Collection[Scenario]) -> str:
     if sum(not getattr(table, "of_dish", False) for table in tables) < 2:
         return ""
     if array == "committee" and chosen.isdecimal():  # dropped tables count, so the number may not be the position
-        names = {each.number_of(at): one.name for each in scenarios for at, one in enumerate(each.committee)}
+        names = {table_number(each, at): one.name for each in scenarios for at, one in enumerate(each.committee)}
         chosen = names.get(int(chosen)) or chosen
     return f"{_TABLE_NOUNS[array]} {chosen}" if chosen.isdecimal() else f'"{chosen}"'
 

@@ -170,7 +170,8 @@ def test_a_copy_is_the_example_with_all_that_it_reads(
         return
     copied, shipped = load_scenario(f"{name}.toml").toml(), load_scenario(FOLDER / f"{name}.toml").toml()
     assert str(FOLDER) not in copied, "the copy reads a table that was not copied"
-    assert copied.replace(str(tmp_path), str(FOLDER)) == shipped
+    # The values of a copy are the user's own, and so only their origin differs.
+    assert copied.replace(str(tmp_path), str(FOLDER)).partition("[origin")[0] == shipped.partition("[origin")[0]
 
 
 @pytest.mark.quick_cases(1)

@@ -208,7 +208,7 @@ def test_a_parameter_in_every_table_instead_of_once(protocol):
 
 
 def test_sensitivity_varies_a_pace_that_stands_in_every_table():
-    keys = [f"committee.{table}.parameters.block_interval_ms" for table in (0, 1)]
+    keys = [f"committee.{table.name}.parameters.block_interval_ms" for table in laboratory("hotstuff").load().committee]
     [alternative] = pacing(laboratory("hotstuff").changed(dict.fromkeys(keys, 100)).load()).alternatives
     assert list(alternative.settings) == [f"{key}=0" for key in keys]
 

@@ -113,7 +113,9 @@ def test_a_longest_chain_answers_with_its_stale_blocks() -> None:
 
 def test_nothing_was_final() -> None:
     result = run_matrix("pbft", constant(4, 10), 0.01, expect={"progress": False})
-    assert answer(result).text == "In 0.01 s no block became final."
+    assert (
+        answer(result).text == "In 0.01 s no block became final. The median propagation time of its 1 block was 10 ms."
+    )
 
 
 def test_a_fault_that_stops_nobody_is_no_pause() -> None:

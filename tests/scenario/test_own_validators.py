@@ -5,6 +5,7 @@ import pytest
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.report.stake_rows import stake_rows
 from quorbit.scenario.cities import suggest_city
+from quorbit.scenario.overrides import committee_key
 from quorbit.scenario.reference import scenario_schema
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
@@ -132,7 +133,7 @@ def test_a_count_of_0_drops_a_table_and_later_tables_keep_their_lines(tmp_path):
         load_scenario(file)
     assert [table.name for table in load_scenario(file, ["committee.own.weight=1"]).committee] == ["producers", "own"]
     assert load_scenario(file, ["committee.own.weight=1", "committee.relays.count=3"]).committee[1].count == 3
-    assert load_scenario(file, ["committee.own.weight=1"]).committee_key(1) == "committee.own"
+    assert committee_key(load_scenario(file, ["committee.own.weight=1"]), 1) == "committee.own"
 
 
 def test_the_schema_allows_a_count_of_0():

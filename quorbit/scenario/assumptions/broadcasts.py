@@ -8,6 +8,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
 from quorbit.scenario.compute import Compute, preset_times
 from quorbit.scenario.models import Scenario, label_of
+from quorbit.scenario.overrides import committee_key
 
 _DISSEMINATIONS: Final = {
     "unicast": "The sender sends a separate copy to each replica",
@@ -78,7 +79,7 @@ def block_checks(scenario: Scenario) -> Assumption:
 def _check_signatures(scenario: Scenario) -> Alternative:
     tables: dict[str, Compute] = {"compute": scenario.compute}
     tables |= {
-        f"{scenario.committee_key(at)}.compute": each
+        f"{committee_key(scenario, at)}.compute": each
         for at, each in enumerate(scenario.group_computes)
         if scenario.committee[at].compute
     }

@@ -28,6 +28,7 @@ from quorbit.scenario.dishes import GOOD, OTHER_LOSS, POOR, SLOT_S
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.network_keys import Elements, Walker, WalkerDelta
+from quorbit.scenario.overrides import committee_key
 
 _FIBRE_RATE: Final = "network.terrestrial_rate_gbps"
 _UPLINK: Final = "committee.uplink_mbps"
@@ -116,7 +117,7 @@ def _host_rates(scenario: Scenario) -> tuple[list[str], list[Alternative]]:
     network = scenario.network
     if not network.limits_hosts:
         return [], []
-    given = {scenario.committee_key(at): each.uplink_mbps for at, each in enumerate(scenario.committee)}
+    given = {committee_key(scenario, at): each.uplink_mbps for at, each in enumerate(scenario.committee)}
     given |= {f"ground_station.{at}": each.uplink_mbps for at, each in enumerate(scenario.ground_station)}
     uplinks = {f"{table}.uplink_mbps": mbps for table, mbps in given.items() if mbps}
     mbps, usual_mbps = scenario.own_uplinks_mbps, 1e3 * network.terrestrial_rate_gbps
@@ -125,7 +126,7 @@ def _host_rates(scenario: Scenario) -> tuple[list[str], list[Alternative]]:
         phrases.append(f"each connection {_format_range(_UPLINK, [usual_mbps])}")
         others += _scale_rates("the rate per connection", {_FIBRE_RATE: network.terrestrial_rate_gbps})
         if not uplinks:
-            settings = [f"{scenario.committee_key(at)}.uplink_mbps=100" for at in range(len(scenario.committee))]
+            settings = [f"{committee_key(scenario, at)}.uplink_mbps=100" for at in range(len(scenario.committee))]
             others.append(Alternative("uplinks of 100 Mbit/s", settings, "The rate that the preset cardano assumes."))
     elif network.terrestrial_rate_of == "host" and not all(table.uplink_mbps for table in scenario.committee):
         uplinks = {_FIBRE_RATE: network.terrestrial_rate_gbps, **uplinks}

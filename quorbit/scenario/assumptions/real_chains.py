@@ -13,6 +13,7 @@ from quorbit.scenario.cities import GATEWAYS, cities
 from quorbit.scenario.host_values import station_hosts
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import TERRESTRIAL
+from quorbit.scenario.overrides import committee_key
 from quorbit.scenario.place_names import city_key
 from quorbit.scenario.quantities import in_short
 
@@ -25,7 +26,7 @@ def hosts(scenario: Scenario) -> Assumption | None:
         return None
     largest = max(counts, key=counts.__getitem__)
     total, added = sum(counts.values()), counts[largest] // 2
-    table = scenario.committee_key(largest)
+    table = committee_key(scenario, largest)
     settings = [f"{table}.count={counts[largest] + added}"]
     weight = scenario.committee[largest].weight
     if isinstance(weight, float) and weight:
@@ -43,7 +44,7 @@ def stakes(scenario: Scenario) -> Assumption | None:
     if not staking or scenario.consensus.epochs:
         return None
     at = max(staking, key=staking.__getitem__)
-    count, weights, key = staking[at], scenario.committee[at].weights, f"{scenario.committee_key(at)}.weight"
+    count, weights, key = staking[at], scenario.committee[at].weights, f"{committee_key(scenario, at)}.weight"
     if len(set(weights)) > 1:
         equal = Alternative(
             "equal stakes", [f"{key}={sum_in_order(weights) / count:.6g}"], "Only the largest stakes are known."
@@ -61,8 +62,8 @@ def host_cities(scenario: Scenario) -> Assumption | None:
         return None
     own = Counter(host.station.city_name for each in sites.values() for host in each)
     world = ", ".join(f"{city}=1" for city in list(cities())[::4])
-    settings = [f"{scenario.committee_key(at)}.cities={{{world}}}" for at in sites]
-    settings += [f"{scenario.committee_key(at)}.count={len(each)}" for at, each in sites.items()]
+    settings = [f"{committee_key(scenario, at)}.cities={{{world}}}" for at in sites]
+    settings += [f"{committee_key(scenario, at)}.count={len(each)}" for at, each in sites.items()]
     spread = Alternative(
         "hosts on all continents", settings, "Crawlers find only some nodes, and only their countries."
     )

@@ -14,6 +14,7 @@ from quorbit.scenario.cities import cities
 from quorbit.scenario.compute import Compute, preset_times
 from quorbit.scenario.models import Scenario, label_of
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, shells_of
+from quorbit.scenario.overrides import committee_key
 
 _HOLDERS: Final[dict[str | None, str]] = {"round": "Each round orders", "replica": "In each round, each replica adds"}
 
@@ -26,7 +27,7 @@ def placement(scenario: Scenario) -> Assumption | None:
         return None
     source = "Which endpoints host replicas is seldom known in advance."
     others = [
-        Alternative(f"{rule} placement", [f"{scenario.committee_key(at)}.select={rule}" for at in chosen], source)
+        Alternative(f"{rule} placement", [f"{committee_key(scenario, at)}.select={rule}" for at in chosen], source)
         for rule in ("stratified", "random")
         if set(chosen.values()) != {rule}
     ]
@@ -48,8 +49,8 @@ def places(scenario: Scenario) -> Assumption | None:
     # New sites would lack the fibre of a gateway, and the rows of a file.
     for name, shares in places_of_chains().items() if network.terrestrial == "fibre" and not network.hybrid else ():
         table = ",".join(f'"{city}"={share:g}' for city, share in shares.items())
-        settings = [f"{scenario.committee_key(at)}.cities={{{table}}}" for at in counts]
-        settings += [f"{scenario.committee_key(at)}.count={count}" for at, count in counts.items()]
+        settings = [f"{committee_key(scenario, at)}.cities={{{table}}}" for at in counts]
+        settings += [f"{committee_key(scenario, at)}.count={count}" for at, count in counts.items()]
         others.append(
             Alternative(f"the places of {name}", settings, f"The countries of its nodes, as in the preset of {name}.")
         )
@@ -76,7 +77,9 @@ def _processors_by_group(scenario: Scenario) -> Assumption:
     preset = "radiation_hardened" if soft else "server"
     changed = soft or [at for at in groups if groups[at].preset != preset]
     name, source = _PROCESSORS[preset]
-    other = Alternative(name, [f'{scenario.committee_key(at)}.compute={{preset="{preset}"}}' for at in changed], source)
+    other = Alternative(
+        name, [f'{committee_key(scenario, at)}.compute={{preset="{preset}"}}' for at in changed], source
+    )
     return Assumption(text, "committee.compute", [other] if changed else [])
 
 

@@ -127,7 +127,7 @@ def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
         every = [row for rows in runs.values() for row in rows]
         text = _describe_outcome(writer, kind, list(runs), every)
         has_values = all(writer.estimates[name].count for name in runs)
-        if has_values and kind == UNDECIDED and not writer.metric.needs_finality and not _has_finality(every):
+        if kind == UNDECIDED and has_values and all(not row.ok and row.counts_for(writer.metric) for row in every):
             clause = f"the runs are too short for finality, which {writer.noun} does not need"
             following.append(Sentence(Importance.DETAIL, writer.design.qualify(writer.design.describe(runs), clause)))
             continue
@@ -149,10 +149,6 @@ def describe_outcomes(writer: Writer) -> tuple[list[Sentence], list[Sentence]]:
             (following if opening else opening).append(Sentence(Importance.ESSENTIAL, text))
             writer.named.append(caveat)
     return opening, following
-
-
-def _has_finality(rows: Sequence[Row]) -> bool:
-    return any("outcome.at_s" in row.numbers for row in rows)
 
 
 def _has_forks(row: Row) -> bool:
