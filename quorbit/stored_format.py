@@ -17,6 +17,11 @@ Migration = Callable[[dict[str, Any]], dict[str, Any]]
 """A function that converts a file's content from one format version to the next."""
 
 
+def unchanged(found: dict[str, Any]) -> dict[str, Any]:
+    """Migrate to a version that only adds optional keys."""
+    return found
+
+
 @cache
 def installed_version() -> str:
     """Return the version of Quorbit, which is recorded in every file that it stores."""
@@ -44,7 +49,8 @@ class StoredFormat:
 
     kind: str
     number: int
-    """The current format version, which new files are written in."""
+    """The current format version, which new files are written in. It must rise whenever the previous release would
+    misread a new file, or drop a part of it. `tests/releases/test_format_numbers.py` tries that."""
     migrations: Mapping[int, Migration] = field(default_factory=dict)
     """For each earlier version, the function that converts it to the next version."""
     unnamed: Callable[[Mapping[str, Any]], int] = lambda _: 1

@@ -13,7 +13,7 @@ from quorbit.measure.result_structs import ReportPart, Unit, plain
 from quorbit.result.model import FaultReport, LatenessPercentiles
 from quorbit.result.stored_run import RunFiles, TabledReport, decode_attributes
 from quorbit.scenario import Scenario
-from quorbit.stored_format import StoredFormat
+from quorbit.stored_format import StoredFormat, unchanged
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -26,10 +26,10 @@ RUNNING_FILE: Final = "running.json"
 """The file that lists the members of a running emulation. It also serves as the folder's lock."""
 _TABLES: Final = ("links", "loads", "log_events")
 _FORMAT: Final = StoredFormat(
-    "emulation", 3, {1: lambda found: found, 2: lambda found: {**found, "log_events": log_events_table(())}}
+    "emulation", 4, {1: unchanged, 2: lambda found: {**found, "log_events": log_events_table(())}, 3: unchanged}
 )
 """The stored format and its migrations. Version 2 added a digest that detects another run's tables; 3 added
-log events."""
+log events, and 4 new keys of the scenario."""
 _FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
 
 

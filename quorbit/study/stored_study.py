@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from quorbit.atomic_files import atomic_folder
-from quorbit.stored_format import NewerFormatError, StoredFormat, installed_version
+from quorbit.stored_format import NewerFormatError, StoredFormat, installed_version, unchanged
 from quorbit.study.design import VARIANT
 from quorbit.study.findings import Caveat, Findings
 from quorbit.study.metric import Metric
@@ -95,17 +95,18 @@ def _with_directions(found: dict[str, Any]) -> dict[str, Any]:
 
 STUDY: Final = StoredFormat(
     "study",
-    5,
+    6,
     {
         1: _with_ends,
         2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
         3: _with_design,
         4: _with_directions,
+        5: unchanged,
     },
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )
-"""The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, and 4
-that of 0.3.0 and 1.0.0. New content needs a new version, or earlier releases replace a study as damaged."""
+"""The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
+that of 0.3.0 and 1.0.0, and 5 that of 1.1.0 and 1.2.0."""
 
 
 def read_stored_study(folder: Path) -> Findings | None:

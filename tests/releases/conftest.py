@@ -1,3 +1,22 @@
 """The folders of releases hold programs and tests of users, which pytest must not find: the tests here run them."""
 
+import subprocess
+
+import pytest
+
+from benchmarks.trees import check_out, last_release
+
 collect_ignore_glob = ["*/*"]
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    """Check out a commit, by default the last release. Skips the test in a shallow clone or a source archive."""
+
+    def checked_out(commit=None):
+        try:
+            return check_out(commit or last_release(), tmp_path_factory.mktemp("release"))
+        except (OSError, subprocess.CalledProcessError):
+            pytest.skip("needs the project's git history")
+
+    return checked_out

@@ -1,12 +1,11 @@
 """Honest scenarios get as far as they did with the last release. This notices a new guard that holds them back."""
 
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from benchmarks.trees import ROOT, WORKING, check_out, last_release
+from benchmarks.trees import ROOT, WORKING
 from tests.cases import SEED, sized
 from tests.releases.honest_scenarios import draw
 
@@ -14,17 +13,6 @@ INTENDED = {}
 """Changes that may set a run back: for a phrase in the changelog, a function that says which scenarios it affects."""
 
 pytestmark = pytest.mark.validate
-
-
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
-    def checked_out(commit=None):
-        try:
-            return check_out(commit or last_release(), tmp_path_factory.mktemp("release"))
-        except (OSError, subprocess.CalledProcessError):
-            pytest.skip("needs the project's git history")
-
-    return checked_out
 
 
 def progress(tree, scenarios, folder):
