@@ -34,7 +34,7 @@ from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells
 from quorbit.scenario.dishes import expand_dishes
 from quorbit.scenario.files.contact_files import read_contacts
-from quorbit.scenario.files.data_files import read_stations
+from quorbit.scenario.files.station_files import read_stations
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader

@@ -13,9 +13,9 @@ from quorbit.scenario.files.data_files import (
     read_peers,
     read_regions,
     read_rtts,
-    read_stations,
     read_transactions,
 )
+from quorbit.scenario.files.station_files import read_stations
 from quorbit.world.build import build_world
 
 

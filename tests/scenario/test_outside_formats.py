@@ -13,7 +13,8 @@ from quorbit.report.exports.ion_plan import ion_commands
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.files.contact_files import read_contacts
-from quorbit.scenario.files.data_files import read_delays, read_stations, read_transactions
+from quorbit.scenario.files.data_files import read_delays, read_transactions
+from quorbit.scenario.files.station_files import read_stations
 from quorbit.scenario.files.time_windows import unix_ns
 from quorbit.scenario.place_names import PlaceNames
 from quorbit.world.bookings import bookings_of

@@ -15,9 +15,9 @@ from quorbit.scenario.files.data_files import (
     read_peers,
     read_region_table,
     read_rtts,
-    read_stations,
     read_transactions,
 )
+from quorbit.scenario.files.station_files import read_stations
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 

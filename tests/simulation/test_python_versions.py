@@ -8,7 +8,7 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.scenario.files.data_files import read_stations
+from quorbit.scenario.files.station_files import read_stations
 from quorbit.study.plan import plan_study
 from tests.laws.harness import BASES, Case
 
