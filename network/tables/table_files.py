@@ -134,6 +134,15 @@ class TableFile:
             return [(1, [key]) for key in self._converted.outer_keys]
         return list(takewhile(lambda row: _is_comment(row[1]), self.rows(comments=True)))
 
+    def comments_below(self, header: Header) -> Iterator[Row]:
+        """Yield the comment rows below `header`, each without its #."""
+        if self._converted is not None or "#" not in self._text:
+            return
+        for line, cells in self.rows(comments=True):
+            if line > header.line and _is_comment(cells):
+                is_apart = self._separator == " " and cells[0] == "#"
+                yield line, cells[1:] if is_apart else [cells[0].lstrip("# "), *cells[1:]]
+
     def _split(self, separator: str, *, comments: bool = False, check_quotes: bool = False) -> Iterator[Row]:
         line = 0
         try:

@@ -16,7 +16,6 @@ from quorbit.consensus.replica import Replica
 from quorbit.escaping import command_line
 from quorbit.example_menu import FOLDER, Example, example_names, shipped_study
 from quorbit.network.tables.json_and_toml import NestingError, parse_toml
-from quorbit.network.tables.table_files import TableError
 from quorbit.network.tables.text_files import read_text
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protocol
 from quorbit.scenario.access_presets import fill_in_access
@@ -34,7 +33,6 @@ from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells
 from quorbit.scenario.dishes import expand_dishes
 from quorbit.scenario.files.contact_files import read_contacts
-from quorbit.scenario.files.station_files import read_stations
 from quorbit.scenario.files.time_windows import datetime_of
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
@@ -47,11 +45,12 @@ from quorbit.scenario.merge.stored_layer import is_stored, read_record, reopen
 from quorbit.scenario.mistakes import Mistake, ScenarioError, Sources
 from quorbit.scenario.models import DEFAULT_START, Consensus, Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
-from quorbit.scenario.network_keys import LABORATORY_MODELS, GroundStationTable
+from quorbit.scenario.network_keys import GroundStationTable
 from quorbit.scenario.overrides import Setting, settings_of
 from quorbit.scenario.place_names import PlaceNames, city_key, without_number
 from quorbit.scenario.programs import expand_scenario_folder
 from quorbit.scenario.quantities import MAX_TIME_S, MAX_TIME_TEXT, Horizon, did_you_mean, existing_file
+from quorbit.scenario.station_table import expand_station_table
 from quorbit.scenario.toml_line_numbers import KeyPath, index_lines
 from quorbit.scenario.unused.keys import SHORTHANDS, copied_keys
 
@@ -179,13 +178,13 @@ def _build(given: Input) -> Scenario:
     protocol = try_load_protocol(tables, folder)
     origin = _adapt(layers, protocol, stored_origin if given.settings else Origin())
     mistakes = [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
-    station_lines, warnings, table_mistakes = _read_station_table(tables, folder)
+    station_table = expand_station_table(tables, folder, protocol)
     sources = Sources(
         name=given.sources.name,
         lines=layers.lines,
         overrides=placed,
-        tables=station_lines,
-        warnings=(*warnings, *command.warnings, *layers.warnings),
+        tables=station_table.lines,
+        warnings=(*station_table.warnings, *command.warnings, *layers.warnings),
         station_tables=station_tables,
         written=layers.written(),
         base=layers.base,
@@ -203,12 +202,14 @@ def _build(given: Input) -> Scenario:
     command.bind(draft)
     _hide_unexpanded(draft, tables)
     # The tables that an unknown chain would have filled in are not reported as well.
-    mistakes += table_mistakes
+    mistakes += station_table.mistakes
     mistakes += [each for each in reader.mistakes if "chain" not in tables or each.path[0] != "committee"]
     mistakes += cross_check(draft)
     if mistakes or layers.problems:
-        raise sources.error([advise_on_relays(layers, each) for each in mistakes], layers.problems)
-    draft._sources = replace(sources, warnings=(*sources.warnings, *reader.warnings))
+        sentences = [*layers.problems, *station_table.explain(mistakes)]
+        raise sources.error([advise_on_relays(layers, each) for each in mistakes], sentences)
+    untidy = station_table.untidy_warning(draft, from_file=bool(sources.lines))
+    draft._sources = replace(sources, warnings=(*untidy, *sources.warnings, *reader.warnings))
     draft._input = given
     draft._duration_blocks = origin.duration_blocks
     repeats_a_run = TABLE in given.tables and not given.settings
@@ -333,41 +334,6 @@ def _fill_in_contact_defaults(tables: dict[str, object], folder: Path) -> None:
             plan = read_contacts(existing_file(Path(file), {"folder": folder}))
             if plan.absolute:
                 tables["start"] = datetime_of(min(each.begin_ns for each in plan.contacts))
-
-
-def _read_station_table(
-    tables: dict[str, object], folder: Path
-) -> tuple[dict[KeyPath, tuple[Path, int]], tuple[str, ...], list[Mistake]]:
-    """Replace the key `ground_stations`, which names a file, by that file's stations in the parsed `tables`.
-
-    Returns (each station's file and line number, warnings, mistakes). An invalid file leaves `tables` unchanged.
-    """
-    file = tables.get("ground_stations")
-    stations = tables.get("ground_station", [])
-    if not isinstance(file, str) or not isinstance(stations, list):
-        return {}, (), []  # `Reader` reports the wrong type
-    try:
-        read = read_stations(existing_file(Path(file), {"folder": folder}), _unused_station_columns(tables))
-    except TableError as error:
-        return {}, (), [Mistake(("ground_stations",), f"line {error.line} {error.text}", file)]
-    except ValueError:
-        return {}, (), []  # `Reader` reports the missing file
-    del tables["ground_stations"]
-    lines: dict[KeyPath, tuple[Path, int]] = {
-        ("ground_station", len(stations) + index): (folder / file, line) for index, (line, _) in enumerate(read.tables)
-    }
-    tables["ground_station"] = [*stations, *(table for _, table in read.tables)]
-    return lines, read.warnings, []
-
-
-def _unused_station_columns(tables: dict[str, object]) -> tuple[str, ...]:
-    """Return the columns of a station file that do not apply to the scenario's network."""
-    # Several scenarios may share one file, so these columns get a warning where the keys would be refused.
-    network = tables.get("network")
-    network = network if isinstance(network, dict) else {}
-    if not tables.get("shell") or network.get("model") in LABORATORY_MODELS:
-        return "antennas", "setup_s"
-    return () if network.get("store_and_forward") else ("setup_s",)
 
 
 def _fill_in_masks(tables: dict[str, object]) -> None:

@@ -164,10 +164,10 @@ def test_a_broken_element_set_is_named_by_its_line(tmp_path):
 
 def test_the_rows_of_a_station_table_are_checked_like_stations_of_the_scenario(tmp_path):
     table = tmp_path / "cities.csv"
-    table.write_text("name,latitude_deg,longitude_deg,altitude_m\noslo,95,10.75,\nkiruna,67,x,\n")
+    table.write_text("name,latitude_deg,longitude_deg,altitude_m\noslo,95,10.75,\nkiruna,67,2x,\n")
     assert problems(tmp_path, 'ground_stations = "cities.csv"\n' + ORBIT) == (
         f"{table}:2: ground_station[1].latitude_deg = 95: must be between -90 and 90 degrees",
-        f'{table}:3: ground_station[2].longitude_deg = "x": must be a number, between -180 and 360 degrees',
+        f'{table}:3: ground_station[2].longitude_deg = "2x": must be a number, between -180 and 360 degrees',
         f'{table}:3: ground_station[2].name = "kiruna": is taken; each needs its own',
     )
 

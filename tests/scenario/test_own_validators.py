@@ -36,15 +36,16 @@ def test_a_table_of_validators_becomes_the_hosts_of_a_preset(tmp_path, text, nam
 
 
 def test_a_column_gives_each_host_its_uplink(tmp_path):
-    world = world_of(tmp_path, "lat,lon,Uplink (Gbit/s)\n1,2,0.015\n3,4,1")
+    world = world_of(tmp_path, "lat,lon,stake,Uplink (Gbit/s)\n1,2,1,0.015\n3,4,1,1")
     assert (uplinks_gbps(world), world.warnings) == ([0.015, 1], ())
     assert world.scenario.ground_station[0].gsl_rate_mbps.up == 15
 
 
 @pytest.mark.parametrize(("chain", "other", "why"), [("cosmos_hub", 5, "only a miner"), ("cardano", 0, "ever mined")])
 def test_a_relay_needs_a_chain_with_miners(tmp_path, chain, other, why):
+    by_name = {"committee.0.select": ["net/host 1", "net/host 2"]}
     with pytest.raises(ScenarioError, match=f"hosts.csv:2.*{why}"):
-        world_of(tmp_path, f"lat,lon,stake\n1,2,0\n3,4,{other}", chain)
+        world_of(tmp_path, f"lat,lon,stake\n1,2,0\n3,4,{other}", chain, **by_name)
 
 
 def test_a_station_of_the_scenario_is_a_city():

@@ -148,9 +148,9 @@ def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Itera
         yield Mistake(path, "must be more than 0 for some replica, or no block is ever mined", block.weight)
 
 
-def _check_station_weights(places: Places, block: CommitteeTable, _: KeyPath) -> Iterator[Mistake]:
+def _check_station_weights(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     protocol, stations = places.draft.consensus.protocol, places.draft.ground_station
-    if block.on not in (GROUND, TERRESTRIAL) or facts_of(protocol) is None:
+    if block.on not in (GROUND, TERRESTRIAL) or facts_of(protocol) is None or path[0] == "follower":
         return
     own = _stations_of(places, block)
     relays = [at for at in own if stations[at].weight == 0]

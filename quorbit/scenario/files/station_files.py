@@ -3,10 +3,10 @@
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 from quorbit.network.tables.table_columns import (
     ALTITUDE,
@@ -17,11 +17,14 @@ from quorbit.network.tables.table_columns import (
     MILLISECONDS,
     SECONDS,
     Column,
+    Header,
     Layout,
 )
 from quorbit.network.tables.table_files import TableError, TableFile, is_error
 from quorbit.network.tables.written_numbers import UnclearNumberError
 from quorbit.scenario.files.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
+from quorbit.scenario.files.stake_columns import STAKE, hint_at_stakes, is_weight, read_stakes, with_stake_column
+from quorbit.scenario.files.untidy_rows import Flaw, StationRow
 from quorbit.scenario.place_names import SUMMARY_LABELS, place_key
 
 
@@ -60,11 +63,7 @@ _STATION_COLUMNS: Final = (
     Column("access_delay_ms", units=MILLISECONDS),
     Column("access_jitter_ms", units=MILLISECONDS),
     *(rate_column(direction) for direction in RATES.values()),
-    Column(
-        "weight",
-        fallbacks=("stake", "voting power", "stake weight", "active stake", "activated stake"),
-        perhaps=("votes",),
-    ),
+    STAKE,
     Column("city"),
     Column("operator", fallbacks=("Betreiber", "opérateur"), perhaps=("owner", "company", "provider")),
     Column("id", fallbacks=("uuid",)),
@@ -76,58 +75,193 @@ _STATION_LAYOUTS: Final = tuple(
 """The two column layouts of Hypatia's `ground_stations.txt`: without and with Cartesian coordinates."""
 
 
+_PLACEHOLDER: Final = re.compile(r"[-–—/~?. ]*|NaN|nan|(?i:n[/.]?a\.?|null|none|unknown)")
+"""Matches what people and programs write for "no value"."""
+
+
+@dataclass(frozen=True)
+class StationUse:
+    """What a scenario does with the stations of a file. That decides which columns and rows it can use."""
+
+    satellites: bool = True
+    store_and_forward: bool = True
+    host_rates: bool = False
+    """True if stations have replicas, whose own lines can have a rate."""
+    voters: bool = False
+    """True if any station may be selected as a replica that needs a stake."""
+    epochs: bool = False
+
+    @property
+    def columns(self) -> list[Column]:
+        # Several scenarios may share one file, so unused columns get a warning where the keys would be refused.
+        is_used = {"antennas": self.satellites, "setup_s": self.satellites and self.store_and_forward}
+        return [column for column in _STATION_COLUMNS if is_used.get(column.name, True)]
+
+
+_ANY_USE: Final = StationUse()
+
+
 @dataclass(frozen=True)
 class StationRows:
-    """The stations of a file: for each its line number and its `[[ground_station]]` table."""
+    """The rows of a station file, and the warnings about everything but their flaws."""
 
-    tables: list[tuple[int, dict[str, object]]]
+    rows: list[StationRow]
     warnings: tuple[str, ...]
 
+    @property
+    def tables(self) -> list[tuple[int, dict[str, object]]]:
+        """The line number and the `[[ground_station]]` table of each row that is used."""
+        return [(row.line, row.keys) for row in self.rows if row.is_used]
 
-def read_stations(path: Path, unused: Collection[str] = ()) -> StationRows:
+
+_Cells: TypeAlias = dict[str, str]
+"""The cells of a row that have a value, by their column."""
+
+
+def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     """Read a file of ground stations with the columns latitude_deg, longitude_deg and optional others.
 
-    Values are not validated here. Columns named in `unused` are skipped with a warning.
+    Values are not validated here. Raises TableError, also if most rows have no position.
     """
     table = TableFile(path)
-    header = table.header([column for column in _STATION_COLUMNS if column.name not in unused], _STATION_LAYOUTS)
+    header = _find_header(table, use)
+    cells = [(line, _filled_cells(header, row)) for line, row in table.below(header)]
+    if not cells:
+        raise TableError(path, header.line, "has no rows under its header")
+    rows = _read_rows(table, header, cells)
+    if _is_total(rows, has_name="name" in cells[-1][1]):
+        table.warnings.append(f"{path}:{rows.pop().line}: summarises the rows above it, and is not read as a station")
+        cells.pop()
+    placed = [row for row in rows if row.is_used]
+    if 2 * len(placed) < len(rows):
+        first = next(row for row in rows if not row.is_used)
+        like = f", like {len(rows) - len(placed):,} of the {len(rows):,} rows" if rows[1:] else ""
+        raise TableError(path, first.line, f"has no position{like}; fill in latitudes and longitudes, or delete rows")
+    _note_empty_cells(table, header, [each for each, row in zip(cells, rows, strict=True) if row.is_used])
+    comments = _commented_stations(table, header)
+    rows += [StationRow(line, {}, [Flaw.COMMENT]) for line, _ in comments]
+    _add_stakes(table, header, rows, [filled for _, filled in (*cells, *comments)], use)
+    _add_host_uplinks(table, header, placed, use)
+    for row in placed:
+        if row.is_used and row.keys["latitude_deg"] == row.keys["longitude_deg"] == 0:
+            row.flaws.append(Flaw.AT_ZERO)
+    table.warnings += _name_stations(path, placed)
+    if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
+        table.unread.clear()  # Hypatia's x, y and z repeat the position
+    return StationRows(rows, table.all_warnings())
+
+
+def _find_header(table: TableFile, use: StationUse) -> Header:
+    header = with_stake_column(table.header(use.columns, _STATION_LAYOUTS))
     if (place := header.places.get("antennas")) is not None:
         # A station list may describe its antennas under this name instead of counting them.
         cells = ["".join(cells[place : place + 1]) for line, cells in table.rows() if line > header.line]
         header = header if any(map(table.is_number, cells)) else header.only(header.places.keys() - {"antennas"})
     if header.places.get("city") == header.places.get("name"):
-        header = header.only(header.places.keys() - {"city"})
-    rows = [
-        (line, {name: cells[place] for name, place in header.places.items() if place < len(cells) and cells[place]})
-        for line, cells in table.below(header)
-    ]
+        return header.only(header.places.keys() - {"city"})
+    if "city" in header.matches:  # a second such column may name the same city differently
+        return replace(header, matches={**header.matches, "city": header.matches["city"][:1]})
+    return header
+
+
+def _filled_cells(header: Header, cells: Sequence[str]) -> _Cells:
+    found = {name: cells[place] for name, place in header.places.items() if place < len(cells)}
+    return {name: cell for name, cell in found.items() if _has_value(name, cell)}
+
+
+def _has_value(column: str, cell: str) -> bool:
+    if column in COORDINATE_FORMATS:
+        return any(map(str.isdigit, cell)) and not is_error(cell)
+    if column == "id":
+        return bool(cell)
+    if column in ("name", "operator"):  # a validator may call itself "Unknown"
+        return bool(cell.strip("-/~ "))
+    return not (_PLACEHOLDER.fullmatch(cell) or (column == "city" and is_error(cell)))
+
+
+def _read_rows(table: TableFile, header: Header, cells: Sequence[tuple[int, _Cells]]) -> list[StationRow]:
+    """Convert all cells but the stakes. Of a row without a position, only the name is kept."""
     signs = {
-        column: hemisphere_signs(column, (filled.get(column, "") for _, filled in rows))
+        column: hemisphere_signs(column, (filled.get(column, "") for _, filled in cells))
         for column in COORDINATE_FORMATS
     }
-    stations: list[tuple[int, dict[str, object]]] = []
-    for line, filled in rows:
-        found = {
+    rows: list[StationRow] = []
+    for line, filled in cells:
+        if not filled.keys() >= COORDINATE_FORMATS.keys():
+            rows.append(StationRow(line, {"name": filled.get("name", "")}, [Flaw.NO_POSITION]))
+            continue
+        keys: dict[str, object] = {
             name: _station_value(table, line, header.columns[name], cell, signs.get(name, {}))
             for name, cell in filled.items()
+            if name != STAKE.name
         }
-        rates = {RATES[name]: found.pop(name) for name in RATES if name in found}
-        if "up" in rates and "uplink" in header.names[header.places["up_mbps"]].lower():
-            found["uplink_mbps"] = rates["up"]  # the word means a host's line as well as a link to a satellite
-        found.setdefault("name", found.get("city") or f"host {len(stations) + 1}")
-        stations.append((line, {**found, "gsl_rate_mbps": rates} if rates else {**found}))
-    if not stations:
-        raise TableError(path, header.line, "has no rows under its header")
-    if _is_total(stations, has_name="name" in rows[-1][1]):
-        table.warnings.append(f"{path}:{stations.pop()[0]}: summarises the rows above it, and is not read as a station")
-    for line, filled in rows[: len(stations)]:
+        if rates := {RATES[name]: keys.pop(name) for name in RATES if name in keys}:
+            keys["gsl_rate_mbps"] = rates
+        keys.setdefault("name", keys.get("city") or f"host {len(rows) + 1}")
+        rows.append(StationRow(line, keys))
+    return rows
+
+
+def _note_empty_cells(table: TableFile, header: Header, cells: Sequence[tuple[int, _Cells]]) -> None:
+    for line, filled in cells:
         for name, place in header.places.items():
-            if name not in filled:
+            if name not in filled and name != STAKE.name:
                 table.note_empty(line, header.names[place], _default_of(name))
-    table.warnings += _number_duplicate_names(path, stations)
-    if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
-        table.unread.clear()  # Hypatia's x, y and z repeat the position
-    return StationRows(stations, table.all_warnings())
+
+
+def _commented_stations(table: TableFile, header: Header) -> list[tuple[int, _Cells]]:
+    """Return the comments that have a position, as stations do. Their # may be a part of a name."""
+
+    def is_coordinate(cell: str) -> bool:
+        return table.is_quantity(cell, DEGREES) or parse_degrees(cell, dict.fromkeys("NSEWO", 1)) is not None
+
+    found = [(line, _filled_cells(header, cells)) for line, cells in table.comments_below(header)]
+    return [each for each in found if all(is_coordinate(each[1].get(name, "")) for name in COORDINATE_FORMATS)]
+
+
+def _add_stakes(
+    table: TableFile, header: Header, rows: Sequence[StationRow], cells: Sequence[_Cells], use: StationUse
+) -> None:
+    """Give the rows their stakes, and mark those that have none."""
+    if STAKE.name not in header.places:
+        hint_at_stakes(table)
+        return
+    latitudes = (each.get("latitude_deg", "") for each in cells)
+    stakes = read_stakes(table, [each.get(STAKE.name, "") for each in cells], latitudes)
+    own = [stake for stake, row in zip(stakes, rows, strict=True) if row.is_used]
+    heading = header.names[header.places[STAKE.name]]
+    if use.epochs and not is_weight(header):
+        table.unread[heading] = "each voter of an epoch has one vote"
+    elif not any(own) and (use.voters or 0 not in own):
+        table.unread[heading] = "it has no number above 0"
+    else:
+        for row, stake in zip(rows, stakes, strict=True):
+            if stake is not None:
+                row.keys[STAKE.name] = stake
+            if row.is_used and stake is None:
+                row.flaws.append(Flaw.NO_STAKE)
+            elif row.is_used and stake == 0 and use.voters:
+                row.flaws.append(Flaw.ZERO_STAKE)
+
+
+def _add_host_uplinks(table: TableFile, header: Header, rows: Sequence[StationRow], use: StationUse) -> None:
+    """Let a column `uplink` limit each host's own line too, unless the table is one of radios."""
+    up, down = (header.names[header.places[name]] if name in header.places else "" for name in RATES)
+    if "uplink" not in up.lower():
+        return
+    has_stakes = STAKE.name in header.places
+    if down and not has_stakes:
+        taken = f'only the rate to a satellite, because it stands beside "{down}"'
+        remedy = f'to limit each host\'s own line too, remove "{down}"'
+    else:
+        taken = "also the rate of each host's own line, and not only that to a satellite"
+        remedy = 'if it is only the latter, write "up" for "uplink"'
+        for row in rows:
+            if isinstance(rates := row.keys.get("gsl_rate_mbps"), dict) and "up" in rates:
+                row.keys["uplink_mbps"] = rates["up"]
+    is_of_validators = has_stakes and not (down or use.satellites)
+    if use.host_rates and not is_of_validators:
+        table.warnings.append(f'{table.file}: "{up}" is {taken}; {remedy}')
 
 
 def _default_of(column: str) -> str:
@@ -139,35 +273,38 @@ def _default_of(column: str) -> str:
     return f"the default of ground_station.{f'gsl_rate_mbps.{RATES[column]}' if column in RATES else column} applies"
 
 
-def _number_duplicate_names(path: Path, stations: Sequence[tuple[int, dict[str, object]]]) -> Iterator[str]:
+def _name_stations(path: Path, rows: Sequence[StationRow]) -> Iterator[str]:
     """Rename stations that share a name: the second "Paris" becomes "Paris-2". Yield one warning with the new names."""
-    taken = {place_key(str(station["name"])) for _, station in stations}
+    taken = {place_key(str(row.keys["name"])) for row in rows}
     numbers = Counter[str]()
     renamed = []
-    for line, station in stations:
-        name = str(station["name"])
+    for row in rows:
+        name = str(row.keys["name"])
         key = place_key(name)
         numbers[key] += 1
-        if name and numbers[key] > 1:
+        if numbers[key] > 1:
             while f"{key}-{numbers[key]}" in taken:
                 numbers[key] += 1
-            station["name"] = f"{name}-{numbers[key]}"
-            renamed.append(f"that on line {line} is called {station['name']}")
+            row.keys["name"] = f"{name}-{numbers[key]}"
+            renamed.append(f"that on line {row.line} is called {row.keys['name']}")
     if renamed:
         more = f", and {len(renamed) - 3} more are numbered" if len(renamed) > 3 else ""
         yield f"{path}: several stations have the same name: {', '.join(renamed[:3])}{more}"
 
 
-def _is_total(stations: Sequence[tuple[int, dict[str, object]]], *, has_name: bool) -> bool:
+def _is_total(rows: Sequence[StationRow], *, has_name: bool) -> bool:
     """Return True if the last row is a spreadsheet's total or average of the other rows."""
+    named = place_key(str(rows[-1].keys["name"])) in SUMMARY_LABELS
+    if not rows[-1].is_used:
+        return named and len(rows) > 1
+    stations = [row.keys for row in rows if row.is_used]
 
     def repeats(key: str, summarise: Callable[[list[float]], float]) -> bool:
-        numbers = [value for _, station in stations if isinstance(value := station.get(key), float)]
+        numbers = [value for station in stations if isinstance(value := station.get(key), float)]
         return len(numbers) == len(stations) > 2 and math.isclose(numbers[-1], summarise(numbers[:-1]), abs_tol=1e-6)
 
     if not has_name:  # an average could be one more host in the same place
         return repeats("latitude_deg", sum) and repeats("longitude_deg", sum)
-    named = place_key(str(stations[-1][1]["name"])) in SUMMARY_LABELS
     return named and (repeats("latitude_deg", sum) or repeats("latitude_deg", lambda above: sum(above) / len(above)))
 
 
