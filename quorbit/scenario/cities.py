@@ -1,14 +1,16 @@
 """Cities by name: ground stations whose coordinates come from the table that ships with Quorbit."""
 
 import csv
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from quorbit.example_menu import FOLDER
+from quorbit.network.space.ground import GroundStation
+from quorbit.network.space.terrestrial import great_circle_km
 from quorbit.scenario.mistakes import Mistake
-from quorbit.scenario.place_names import city_key
+from quorbit.scenario.place_names import city_key, without_number
 from quorbit.scenario.quantities import did_you_mean
 from quorbit.scenario.toml_line_numbers import KeyPath
 
@@ -18,6 +20,8 @@ GATEWAYS: Final = ("New York", "San Francisco", "Frankfurt", "Singapore", "Tokyo
 """The gateways that studies assume: one in each region in which the presets have hosts."""
 _MISSPELT: Final = 0.8
 """The likeness from which a name counts as misspelt, as Tokio does. Names of different cities often reach 0.7."""
+_CITY_KM: Final = 50.0
+"""The distance up to which two stations may be in one city."""
 _NAMED_ONLY: Final = {
     "amsterdam": {"latitude_deg": 52.37, "longitude_deg": 4.90},
     "berlin": {"latitude_deg": 52.52, "longitude_deg": 13.405, "altitude_m": 35.0},
@@ -97,6 +101,31 @@ def cities_among(endpoints: Iterable[object], stations: Iterable[str]) -> list[d
             known.add(city_key(name))
             added.append({"name": " ".join(name.split()), **city})
     return added
+
+
+def separate_cities(stations: Sequence[dict[str, Any]]) -> None:
+    """Make a station its own city if the number in its name would put it into that of a station far away.
+
+    "Oslo 2" is in Oslo, but the region "West US 2" is not in "West US".
+    """
+    named = [(str(each.get("name")), each) for each in stations]
+    numbered = [(name, each) for name, each in named if "city" not in each and without_number(name) != name]
+    first = {city_key(name): each for name, each in reversed(named)} if numbered else {}
+    for name, station in numbered:
+        namesake = first.get(city_key(without_number(name)))
+        if namesake is not None and _distance_km(station, namesake) > _CITY_KM:
+            station["city"] = name
+
+
+def _distance_km(*stations: Mapping[str, Any]) -> float:
+    """Return the distance between two `[[ground_station]]` tables, or 0 if a position is invalid."""
+    try:
+        places = [
+            GroundStation("", each["latitude_deg"], (each["longitude_deg"] + 180) % 360 - 180) for each in stations
+        ]
+        return float(great_circle_km(places)[0, 1])
+    except (KeyError, TypeError, ValueError):
+        return 0.0
 
 
 def _lacks_position(station: Mapping[str, object]) -> bool:

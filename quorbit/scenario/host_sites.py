@@ -10,7 +10,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario.cities import find_city, suggest_city
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
-from quorbit.scenario.place_names import city_key
+from quorbit.scenario.place_names import city_key, place_key
 from quorbit.scenario.quantities import CityShares, Count
 from quorbit.scenario.toml_line_numbers import KeyPath
 
@@ -65,11 +65,14 @@ def _add_sites(table: dict[str, Any], path: KeyPath, stations: list[Any], number
         yield Mistake(path, f"can place at most {MOST_SITES:,} replicas, not {count:,}; give a smaller count")
         return
     kind, keys = _SITES[table["on"]]
+    taken = {place_key(str(each.get("name"))) for each in stations if isinstance(each, dict)}
     del table["cities"]
     table["select"] = []
     for city in apportion(shares, count):
         numbers[city] += 1
-        name = f"{city} {numbers[city]}"
+        while place_key(name := f"{city} {numbers[city]}") in taken:
+            numbers[city] += 1
+        taken.add(place_key(name))
         stations.append({"name": name, **(positions[city] or {"latitude_deg": 0.0, "longitude_deg": 0.0}), **keys})
         table["select"].append(f"{kind}/{name}")
 

@@ -27,7 +27,7 @@ from quorbit.scenario.checks.protocol import (
     fill_in_code_folders,
     try_load_protocol,
 )
-from quorbit.scenario.cities import cities_among, expand_cities
+from quorbit.scenario.cities import cities_among, expand_cities, separate_cities
 from quorbit.scenario.command_keys import bind_stored_command, resolve_command
 from quorbit.scenario.compute import fill_in_compute
 from quorbit.scenario.constellations import expand_all_shells
@@ -178,6 +178,8 @@ def _build(given: Input) -> Scenario:
     protocol = try_load_protocol(tables, folder)
     origin = _adapt(layers, protocol, stored_origin if given.settings else Origin())
     mistakes = [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
+    if stored_stations is None:  # a stored scenario already names these cities, or must repeat an older run
+        separate_cities(tables_at(tables, "ground_station"))
     station_table = expand_station_table(tables, folder, protocol)
     sources = Sources(
         name=given.sources.name,

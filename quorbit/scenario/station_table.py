@@ -6,6 +6,7 @@ from pathlib import Path
 
 from quorbit.consensus.replica import Lottery, Replica
 from quorbit.network.tables.table_files import TableError
+from quorbit.scenario.cities import separate_cities
 from quorbit.scenario.files.station_files import StationUse, read_stations
 from quorbit.scenario.files.untidy_rows import MOST_NAMED, Flaw, StationRow, describe_flaws, describe_share
 from quorbit.scenario.host_values import station_hosts
@@ -80,6 +81,7 @@ def expand_station_table(tables: dict[str, object], folder: Path, protocol: type
     except ValueError:
         return StationTable()  # `Reader` reports the missing file
     del tables["ground_stations"]
+    separate_cities([table for _, table in read.tables])
     lines: dict[KeyPath, tuple[Path, int]] = {
         ("ground_station", len(stations) + index): (folder / file, line) for index, (line, _) in enumerate(read.tables)
     }

@@ -84,6 +84,10 @@ def test_the_share_of_a_row_without_stake_is_that_of_the_weight_that_it_gets(loa
     assert "1 row with 50 % of" in warning
 
 
+def test_a_tiny_share_has_no_exponent(load):
+    assert "1 row with under 0.01 % of" in warnings_of(load(TIDY + "e,,,1e-9"))[0]
+
+
 def test_a_table_without_stakes_counts_only_rows(load):
     (warning,) = warnings_of(load("lat,lon\n1,2\n,3\n4,5\n6,7\n8,9"))
     assert warning == "4 of 5 rows are used; left out for lack of a position: 1 row (line 3)"

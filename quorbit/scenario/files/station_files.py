@@ -25,7 +25,7 @@ from quorbit.network.tables.written_numbers import UnclearNumberError
 from quorbit.scenario.files.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
 from quorbit.scenario.files.stake_columns import STAKE, hint_at_stakes, is_weight, read_stakes, with_stake_column
 from quorbit.scenario.files.untidy_rows import Flaw, StationRow
-from quorbit.scenario.place_names import SUMMARY_LABELS, place_key
+from quorbit.scenario.place_names import SUMMARY_LABELS, place_key, without_number
 
 
 def rate_column(direction: str, *, needed: bool = False) -> Column:
@@ -275,13 +275,15 @@ def _default_of(column: str) -> str:
 
 def _name_stations(path: Path, rows: Sequence[StationRow]) -> Iterator[str]:
     """Rename stations that share a name: the second "Paris" becomes "Paris-2". Yield one warning with the new names."""
-    taken = {place_key(str(row.keys["name"])) for row in rows}
+    taken = Counter(place_key(str(row.keys["name"])) for row in rows)
     numbers = Counter[str]()
     renamed = []
     for row in rows:
         name = str(row.keys["name"])
         key = place_key(name)
         numbers[key] += 1
+        if numbers[key] > 1 or (taken[key] > 1 and without_number(name) != name):
+            row.keys.setdefault("city", name)  # rows that repeat a name are one city
         if numbers[key] > 1:
             while f"{key}-{numbers[key]}" in taken:
                 numbers[key] += 1

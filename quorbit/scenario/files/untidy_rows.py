@@ -61,4 +61,5 @@ def describe_share(part: Sequence[float], stakes: Sequence[float], whole: str) -
     """Return " with 36 % of `whole`", or "" if `part` has no stake."""
     if not any(part):
         return ""
-    return f" with {100 * sum_in_order(part) / sum_in_order(stakes):.3g} % of {whole}"
+    percent = 100 * sum_in_order(part) / sum_in_order(stakes)
+    return f" with {percent:.3g} % of {whole}" if percent >= 0.01 else f" with under 0.01 % of {whole}"
