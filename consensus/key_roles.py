@@ -60,6 +60,8 @@ class Needs:
     """Gets the table that has the key, and the scenario's `UsedParts`. For an array of tables it gets each entry."""
     otherwise: str | Callable[[Any], str]
     """The words after "KEY has no effect", with the remedy; or a function that makes them from the `UsedParts`."""
+    outranked: bool = False
+    """True if other keys take this one's place. Then an override loses something even if it sets the default."""
 
 
 class Parameter(NamedTuple):

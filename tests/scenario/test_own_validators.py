@@ -156,3 +156,22 @@ def test_advice_works_after_a_table_was_dropped():
     assert load_scenario("miner_with_relay", [*settings, advice]).committee[1].weight == 0.01
     with pytest.raises(ScenarioError, match=r"no block is ever mined$"):
         load_scenario("bitcoin", ["committee.producers.count=0"])
+
+
+@pytest.mark.parametrize(
+    ("key", "value"), [("weight", 1), ("weight", 2), ("uplink_mbps", 10)], ids=["default", "stake", "uplink"]
+)
+def test_an_override_that_loses_to_a_column_is_reported(tmp_path, key, value):
+    text, setting = "lat,lon,stake,uplink_mbps\n1,2,5,50\n3,4,6,50", {f"committee.producers.{key}": value}
+    (warning,) = world_of(tmp_path, text, **setting).warnings
+    assert warning.startswith(f"committee[0].{key} has no effect while each of the table's stations has")
+    assert not any("no effect" in each for each in world_of(tmp_path, f"{text}\n5,6,,", **setting).warnings)
+
+
+@pytest.mark.parametrize(("chain", "suggested"), [("cosmos_hub", False), (None, True)])
+def test_a_follower_is_suggested_only_where_the_scenario_can_have_one(chain, suggested):
+    sentries = {"name": "sentries", "on": "terrestrial", "cities": {"Frankfurt": 2}, "weight": 0}
+    tables = {"chain": chain} if chain else {}
+    with pytest.raises(ScenarioError, match="only a miner can just relay") as refused:
+        make_scenario({**tables, "committee": [sentries]})
+    assert ("[[follower]]" in str(refused.value)) == suggested

@@ -7,9 +7,11 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.base import UnreadableError
 from quorbit.scenario.broadcast_keys import FULL_BLOCKS_ONLY
+from quorbit.scenario.checks.exclusions import allows
 from quorbit.scenario.checks.protocol import check_own_parameters, facts_of, is_lottery
 from quorbit.scenario.cities import suggest_city
 from quorbit.scenario.constellations import ALL_SHELLS
+from quorbit.scenario.features import Feature
 from quorbit.scenario.files.data_files import DelayMatrix, read_rtts
 from quorbit.scenario.mistakes import Mistake, key_text, until_unreadable
 from quorbit.scenario.models import HOST_KEYS, CommitteeTable
@@ -136,7 +138,9 @@ def _check_lengths(places: Places, block: CommitteeTable, path: KeyPath) -> Iter
 def _check_weight(places: Places, block: CommitteeTable, path: KeyPath) -> Iterator[Mistake]:
     path, protocol = (*path, "weight"), places.draft.consensus.protocol
     if 0 in block.weights and facts_of(protocol) is not None and not is_lottery(protocol):
-        text = f"must be more than 0 under {protocol}: only a miner can just relay; others are a [[follower]]"
+        text = f"must be more than 0 under {protocol}: only a miner can just relay"
+        if allows(places, Feature.FOLLOWERS):
+            text += "; others are a [[follower]]"
         remedy = ""
         if isinstance(block.weight, float) and (
             total := sum_in_order(sum_in_order(each.weights) for each in places.draft.committee)

@@ -33,6 +33,13 @@ def check_exclusions(places: Places) -> Iterator[Mistake]:
             yield Mistake(this.key, f"cannot be combined with {that.name}: {row.reason}", this.value, row.remedy)
 
 
+def allows(places: Places, feature: Feature) -> bool:
+    """Return True if nothing in the scenario excludes `feature`."""
+    causes = causes_in(places)
+    sides = (pair for row in EXCLUSIONS for pair in ((row.these, row.those), (row.those, row.these)))
+    return all(causes.keys().isdisjoint(others) for own, others in sides if feature in own)
+
+
 def causes_in(places: Places) -> dict[Feature | Trait, Cause]:
     """Return the features and traits of a scenario. Those whose keys are invalid are left out."""
     causes: dict[Feature | Trait, Cause] = {use.feature: _cause_of(use) for use in features_of(places.draft).uses}

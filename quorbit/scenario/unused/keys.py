@@ -34,16 +34,22 @@ class _Key(NamedTuple):
 
 
 def unused_keys(scenario: Scenario, *, to_run: bool = True) -> dict[KeyPath, str]:
-    """Return the written keys that cannot act, each with its reason. Defaults are left out.
+    """Return the written keys that cannot act, each with its reason.
 
-    Without `to_run`, only the network is examined.
+    Defaults are left out, except in an override that other keys outrank. Without `to_run`, only the network is
+    examined.
     """
     used = UsedParts(scenario, to_run)
     found: dict[KeyPath, str] = {}
     for key in _written_keys(used):
         is_covered = any(key.path[:length] in found for length in range(len(key.path)))
-        if not (key.is_default or is_covered or key.path in scenario._excused) and (why := _reason(key, used)):
-            found[key.path] = why
+        if is_covered or key.path in scenario._excused:
+            continue
+        if key.is_default and key.path not in scenario._sources.overrides:
+            continue
+        need = _failed_need(key, used)
+        if need is not None and (need.outranked or not key.is_default):
+            found[key.path] = need.otherwise if isinstance(need.otherwise, str) else need.otherwise(used)
     return found
 
 
@@ -85,16 +91,16 @@ def excuse_among(variants: Mapping[str, Scenario]) -> dict[str, Scenario]:
         return dict(variants)
     acting: set[KeyPath] = set()
     for used in map(UsedParts, variants.values()):
-        acting.update(key.path for key in _written_keys(used) if not _reason(key, used))
+        acting.update(key.path for key in _written_keys(used) if _failed_need(key, used) is None)
     return {name: excuse(scenario, acting) for name, scenario in variants.items()}
 
 
-def _reason(key: _Key, used: UsedParts) -> str:
-    """Return why a key has no effect, or "" if it may have one."""
+def _failed_need(key: _Key, used: UsedParts) -> Needs | None:
+    """Return the first condition of a key that does not hold, or None if the key may have an effect."""
     for need, tables in key.conditions:
         if not any(need.holds(table, used) for table in tables):
-            return need.otherwise if isinstance(need.otherwise, str) else need.otherwise(used)
-    return ""
+            return need
+    return None
 
 
 def _written_keys(used: UsedParts) -> Iterator[_Key]:

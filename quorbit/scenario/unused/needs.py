@@ -56,6 +56,7 @@ RANDOM_PEERS: Final = Needs(
 SHARED_ISL_RATE: Final = Needs(
     lambda _, used: any(shell.isl_rate_gbps is None for shell in used.scenario.shell),
     "while every shell has its own; set shell.isl_rate_gbps",
+    outranked=True,
 )
 NODES: Final = Needs(
     lambda _, used: not used.scenario._without_nodes, "in virtual time; node processes need quorbit run … --bus mqtt"
@@ -116,16 +117,22 @@ def station_without(*keys: str) -> Needs:
     return Needs(
         lambda _, used: any(lacks(station, key) for station in used.linked_stations.values() for key in keys),
         f"while every station, or its dish, has a value of its own; set ground_station.{keys[0]}",
+        outranked=True,
+    )
+
+
+def host_without(key: str) -> Needs:
+    """Return the condition that a replica of a `[[committee]]` table gets its `key` from there, and not its station."""
+    return Needs(
+        lambda table, used: not used.stations_give(key, table),
+        f"while each of the table's stations has its own; change ground_station.{key}, or remove that column",
+        outranked=True,
     )
 
 
 OWN_ORDER: Final = Needs(
     lambda table, _: table.select == "random" or not isinstance(table.select, str),
     'unless committee.select is a list, or "random"',
-)
-TABLE_WEIGHTS: Final = Needs(
-    lambda table, used: not used.stations_give_weights(table),
-    "while each of the table's stations has a weight of its own; change ground_station.weight",
 )
 TRANSACTIONS: Final = Needs(
     lambda _, used: used.transactions, "while blocks are empty; set workload.transactions_per_s above 0"

@@ -114,10 +114,11 @@ class UsedParts:
         endpoints = self._station_endpoints(self.scenario.committee) if self.to_run else self._endpoints
         return {endpoint.partition("/")[2] for endpoint in endpoints}
 
-    def stations_give_weights(self, table: CommitteeTable) -> bool:
-        """Return True if all replicas of `table` are at stations that have a `weight`."""
+    def stations_give(self, key: str, table: CommitteeTable) -> bool:
+        """Return True if all replicas of `table` are at stations that have a value for `key`."""
         own = {endpoint.partition("/")[2] for endpoint in self._station_endpoints([table])}
-        return bool(own) and own <= {each.name for each in self.scenario.ground_station if each.weight is not None}
+        giving = {each.name for each in self.scenario.ground_station if getattr(each, key) is not None}
+        return bool(own) and own <= giving
 
     @property
     def bookings_in_seconds(self) -> bool:
