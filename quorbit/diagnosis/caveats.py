@@ -29,6 +29,7 @@ from quorbit.scenario.features import Feature
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, shells_of
 from quorbit.time_units import format_duration
+from quorbit.world.gossip_peers import with_relays
 from quorbit.world.host_rates import mesh_factor, uplinks_gbps
 from quorbit.world.missing_routes import keys_for_waiting
 
@@ -370,6 +371,8 @@ def _describe_cut(setup: Setup, metrics: BlockMetrics, row: int, live: BoolArray
         return never
 
     cut = hosts[live & unreached(proposer, at_ns)[hosts]]
+    if len(cut) and network.contacts is None:
+        cut = cut[~with_relays(setup.scenario, setup.world.delays.at(at_ns).reachable)[proposer, cut]]
     if not len(cut):
         return ""
     if network.contacts is None or not unreached(int(cut[0]), at_ns)[proposer]:

@@ -10,6 +10,7 @@ import numpy as np
 
 from quorbit.diagnosis.stop_causes import Cause, partitions_at
 from quorbit.measure.block_log import NOT_YET
+from quorbit.world.gossip_peers import with_relays
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
@@ -62,7 +63,8 @@ def _by_missing_routes(setup: Setup, ledger: BlockLog, live: BoolArray, end_ns: 
         return
     best = rows[heights[rows].argmax()]
     host = committed[best].argmax()
-    apart = ~setup.world.delays.at(end_ns - 1).reachable[host, : ledger.n] & (ledger.held_ns[best] == NOT_YET)
+    reachable = with_relays(setup.scenario, setup.world.delays.at(end_ns - 1).reachable)
+    apart = ~reachable[host, : ledger.n] & (ledger.held_ns[best] == NOT_YET)
     theirs = np.flatnonzero(committed[:, apart].any(axis=1))
     if not len(theirs):
         return

@@ -26,6 +26,7 @@ from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
 from quorbit.world.fault_windows import episodes_of
+from quorbit.world.gossip_peers import with_relays
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -153,7 +154,7 @@ def _find_intermittent(world: World, power: FloatArray) -> BoolArray:
     found = np.zeros(len(power), dtype=np.bool_)
     for at_ns in _times_ns(SAMPLES, world.network.duration_ns, 0.25):
         if world.delays.detour_ns(at_ns) is None:  # two searches usually show that all hosts are connected
-            found |= np.asarray(world.delays.at(at_ns).reachable) @ power <= 0.5
+            found |= with_relays(world.scenario, world.delays.at(at_ns).reachable) @ power <= 0.5
     return found & (power > 0)
 
 

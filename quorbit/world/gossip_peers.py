@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from quorbit.network.arrays import BoolArray
 from quorbit.network.spreading.dissemination import Peers
 from quorbit.network.spreading.gossip import Gossip, GossipRules, regular_peers
+from quorbit.network.spreading.peer_mesh import adjacency, components
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.files.data_files import read_peers
 from quorbit.scenario.mistakes import Mistake
@@ -25,6 +27,19 @@ def peers_of(scenario: Scenario, n: int) -> Peers:
         peers[one].append(other)
         peers[other].append(one)
     return [sorted(some) for some in peers]
+
+
+def with_relays(scenario: Scenario, reachable: BoolArray) -> BoolArray:
+    """Add to the hosts' routes, `reachable`, the pairs between which gossip relays a broadcast."""
+    if scenario.network.dissemination != Gossip.name or reachable.all():
+        return reachable
+    linked = reachable & reachable.T
+    gossip = scenario.network.rules(GossipRules)
+    if gossip.peers_file is not None or not gossip.replace_ns:
+        linked &= adjacency(peers_of(scenario, len(reachable)))
+    island = components(linked)
+    relayed: BoolArray = reachable | (island[:, None] == island)
+    return relayed
 
 
 def peer_mistakes(scenario: Scenario, n: int) -> Iterator[Mistake]:

@@ -13,25 +13,37 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology
 from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.checks.protocol import is_lottery
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import in_short
+from quorbit.world.gossip_peers import with_relays
 from quorbit.world.network_objects import build_delay_map, rules_of
 
 PAIRS_NAMED: Final = 3
 """Number of missing routes or stations that a warning names; the rest are counted."""
 _NO_ISLS: Final = "the shell has no inter-satellite links"
 _NO_ISLS_ANYWHERE: Final = "no shell has inter-satellite links"
+_BOTH_DIRECTIONS: Final = (
+    "; network.file has only their reverse: add their rows, or set network.round_trips = true to use each row for both"
+    " directions"
+)
 
 
 def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | None) -> Iterator[str]:
     """Yield one warning if some replicas have no route to each other at time 0 in `delays`."""
     reachable = delays.at(0).reachable
-    if reachable.all():
+    relayed = with_relays(scenario, reachable)
+    # Miners spread their blocks by broadcast, whereas many protocols send a vote to one replica.
+    if (relayed if is_lottery(scenario.consensus.protocol) else reachable).all():
         return
     missing = np.argwhere(~reachable)
     count = len(delays.endpoints)
     named = in_short(range(len(missing)), PAIRS_NAMED, lambda i: " to ".join(delays.endpoints[at] for at in missing[i]))
-    together = largest_connected_group(reachable)
+    lacking = f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named}"
+    if relayed.all():
+        yield f"{lacking}; gossip relays broadcasts to all replicas, but no message to a single one"
+        return
+    together = largest_connected_group(relayed)
     sparse = topology is not None and 2 * together <= count
     blind = "" if topology is None else describe_uncovered_stations(delays.endpoints, topology)
     advice = ""
@@ -39,16 +51,14 @@ def missing_routes(scenario: Scenario, delays: DelayMap, topology: Topology | No
         advice = "; {}, so {}".format(*found)
     elif sparse and (keys := keys_for_waiting(scenario)):
         advice = f"; with {keys} messages wait for a contact"
+    elif scenario.network.delay_file is not None and (reachable | reachable.T).all():
+        advice = _BOTH_DIRECTIONS
     connected = (
         f"{together:,} of {count:,} replicas are connected to each other"
         if together > 1
         else "no two replicas are connected"
     )
-    yield (
-        f"at the start {len(missing):,} of {count * (count - 1):,} routes between replicas do not exist: {named};"
-        f" {connected}"
-        f"{blind and f'; {blind}'}{advice}"
-    )
+    yield f"{lacking}; {connected}{blind and f'; {blind}'}{advice}"
 
 
 def explain_missing_isls(

@@ -38,7 +38,8 @@ def test_a_spread_makes_a_least_delay_and_jitter(
     matrix = read_delays(write(tmp_path, f"from,to,{columns}\na,b,{values}\n"))
     assert matrix.delay_ns[0, 1] == pytest.approx(least_ms * 1e6, abs=100)
     assert matrix.jitter_ns[0, 1] == pytest.approx(jitter_ms * 1e6, abs=100)
-    assert (matrix.delay_ns[1, 0], matrix.jitter_ns[1, 0]) == (-1, 0)
+    back = (matrix.delay_ns[0, 1], matrix.jitter_ns[0, 1]) if columns.startswith("rtt") else (-1, 0)
+    assert (matrix.delay_ns[1, 0], matrix.jitter_ns[1, 0]) == back
 
 
 def test_round_trips_may_lack_a_row_or_a_column(tmp_path: Path) -> None:

@@ -231,7 +231,7 @@ def test_pings_are_round_trips_of_which_the_mean_counts(write):
     for text in (names + rows, rows):
         matrix = read_delays(write(text))
         assert matrix.labels == ("1", "2")
-        assert matrix.delay_ns.tolist() == [[0, 6_000_000], [-1, 0]]
+        assert matrix.delay_ns.tolist() == [[0, 6_000_000], [6_000_000, 0]]
         assert not matrix.jitter_ns.any()
 
 

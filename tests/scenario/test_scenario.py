@@ -416,7 +416,7 @@ def test_round_trip_times_are_halved_and_hold_both_ways(tmp_path):
     wide = read_rtts(write(tmp_path, "w.csv", "rtt,a,b\na,1,5\nb,,\n"))
     assert wide.delay_ns.tolist() == [[500_000, 2_500_000], [2_500_000, 0]]
     matrix = read_delays(write(tmp_path, "d.csv", "source,target,rtt_ms\na,b,5\n"))
-    assert matrix.delay_ns.tolist() == [[0, 2_500_000], [-1, 0]]
+    assert matrix.delay_ns.tolist() == [[0, 2_500_000], [2_500_000, 0]]
 
 
 @pytest.mark.parametrize(

@@ -277,10 +277,11 @@ def _read_matrix(path: Path, round_trips: bool) -> DelayMatrix:
     for (source, target), (least_ns, mean_ns) in found.pairs.items():
         delay_ns[row[source], row[target]] = least_ns
         jitter_ns[row[source], row[target]] = mean_ns
-    if round_trips or found.round_trips:
+    mirrored = round_trips or found.round_trips
+    if mirrored:
         missing = delay_ns == UNREACHABLE
         delay_ns, jitter_ns = (np.where(missing, each.T, each) for each in (delay_ns, jitter_ns))
-    changes = tuple(_change_rows(found, row, mirrored=round_trips))
+    changes = tuple(_change_rows(found, row, mirrored=mirrored))
     return DelayMatrix(
         tuple(row), delay_ns, jitter_ns, found.labelled, table.all_warnings(), changes, found.kind_stated
     )

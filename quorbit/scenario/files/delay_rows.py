@@ -4,7 +4,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from itertools import chain
 from typing import Final, TypeAlias
@@ -73,7 +73,7 @@ class TabledDelays:
     pairs: Pairs
     labelled: bool = True
     round_trips: bool = False
-    """True if the table was a matrix of round-trip times, so a pair given in one direction applies to both."""
+    """True if the table has round-trip times, so a pair given in one direction applies to both."""
     changes: dict[int, Pairs] = field(default_factory=dict)
     """The pairs that change at each later time in ns, ascending. The delay is `UNREACHABLE` if a link ends."""
     kind_stated: bool = True
@@ -136,7 +136,7 @@ def _parse_rows(table: TableFile, header: Header) -> TabledDelays:
     for name in table.unread:
         if _WINDOW.fullmatch(name_key(name)):
             table.unread[name] = "every link exists for the whole run, unless network.model is contacts"
-    return _merge_spellings(table, found, repeated)
+    return replace(_merge_spellings(table, found, repeated), round_trips=columns.names[0].startswith("rtt"))
 
 
 def _duplicate_pair_error(table: TableFile, line: int, pair: tuple[str, str]) -> TableError:
