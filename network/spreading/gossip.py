@@ -39,7 +39,7 @@ class GossipRules:
     """Number of other peers that get only an announcement; a peer that lacks the message requests it. Values above the
     peer count mean all peers."""
     announcement_bytes: Annotated[FromZero, "Announcement size"] = 64
-    """Size in bytes of an announcement."""
+    """Size in bytes of an announcement. That of a smaller message has the size of the message."""
     request_bytes: Annotated[FromZero, "Request size"] = 64
     """Size in bytes of a request for an announced message."""
     heartbeat_ns: Annotated[TimeNs, "Heartbeat interval"] = 0
@@ -61,6 +61,10 @@ class GossipRules:
     replace_ns: Annotated[TimeNs, "Peer replacement time"] = 0
     """Time in ms after which a replica replaces a peer that is down or unreachable, until that peer is back; 0 never
     does. Peers that connect tell each other their tips. The peers of a peers_file reconnect, but are not replaced."""
+
+    def announced_bytes(self, size_bytes: int) -> int:
+        """Return the size of the announcement of a message of `size_bytes`."""
+        return min(self.announcement_bytes, size_bytes)
 
     def mistakes(self) -> dict[str, str]:
         """Check the gossip settings for conflicts, and return a mapping from setting name to error message."""
@@ -207,7 +211,7 @@ class Gossip(Dissemination):
         """Return the bytes that `source` sends at once: full copies and announcements, but no requested copies."""
         pushed = min(self._rules.push, len(self.peers[source]))
         told = min(self._rules.lazy, len(self.peers[source]) - pushed)
-        return pushed * size_bytes + told * self._rules.announcement_bytes
+        return pushed * size_bytes + told * self._rules.announced_bytes(size_bytes)
 
     def _pass_on(self, me: int, copy: tuple[Rumour, int], now_ns: int) -> None:
         """Send `copy`, a pair (message, peer that sent it), in full to some peers, and announce it to others."""
@@ -267,9 +271,8 @@ class Gossip(Dissemination):
         rules = self._rules
         # With retries an announcement matters until the message is there; without them only the first one ever does.
         deaf, first_ns = (rumour.have, None) if rules.retry_ns else (rumour.asked, rumour.told_ns)
-        self._forwarding.announce(
-            me, peers, rules.announcement_bytes, (rumour, me), self._take_announcement, now_ns, deaf, first_ns
-        )
+        size_bytes = rules.announced_bytes(rumour.size_bytes)
+        self._forwarding.announce(me, peers, size_bytes, (rumour, me), self._take_announcement, now_ns, deaf, first_ns)
 
     def _sample_peers(self, peers: Sequence[int], count: int) -> Sequence[int]:
         return peers if count >= len(peers) else sorted(self._rng.sample(peers, count))

@@ -251,3 +251,13 @@ def test_regular_graphs_are_those_of_networkx() -> None:
         for seed in range(seeds):
             graph = nx.random_regular_graph(degree + degree * count % 2, count, seed=seed)
             assert regular_peers(count, degree, seed) == [sorted(graph[member]) for member in range(count)]
+
+
+@pytest.mark.parametrize(("size_bytes", "told_bytes"), [(TELL - 1, TELL - 1), (TELL, TELL), (BODY, TELL)])
+def test_no_announcement_is_larger_than_its_message(size_bytes: int, told_bytes: int) -> None:
+    party = Party(2, steady(MS))
+    gossip = party.gossip(line_graph(2), LAZY)
+    party.spread(gossip, size_bytes=size_bytes)
+    party.run()
+    assert kinds(party) == [(0, 1, told_bytes), (1, 0, ASK), (0, 1, size_bytes), (1, 0, told_bytes)]
+    assert gossip.egress_bytes(0, np.array([1]), size_bytes) == told_bytes

@@ -269,6 +269,15 @@ def scenario_of(*more: dict[str, Any], interval_s: float = 20, **parameters: Any
     return make_scenario(tables)
 
 
+def test_blocks_that_are_smaller_than_an_announcement(runs: Runs) -> None:
+    """Some blocks are empty, and others are larger than the announcement."""
+    gossip = GOSSIP["network"]["gossip"] | {"announcement_bytes": 1_000}  # small enough for arrays
+    network = GOSSIP["network"] | {"gossip": gossip}
+    lazy, events = runs.both(scenario_of(GOSSIP, {"network": network, "workload": {"transactions_per_s": 0.2}}))
+    assert runs.ended
+    assert_same(lazy, events)
+
+
 def test_satellites_whose_delays_move(runs: Runs) -> None:
     assert_same(*runs.both(scenario_of(ORBIT, {"compute": {"signatures": "modelled"}}, interval_s=0.5)))
     assert runs.ended == 1

@@ -36,6 +36,7 @@ class BatchedGossip:
         self._told_ns = np.full((count, len(machine.hosts)), FAR_NS)
         """Time at which each miner announces each block to its peers, int64[blocks, miners]."""
         self._left_out_bytes = np.zeros(count, np.int64)
+        self._announced_bytes = np.zeros(count, np.int64)
         self._sent: list[GossipMessages] = []
 
     @property
@@ -52,6 +53,7 @@ class BatchedGossip:
         """Gossip a batch of blocks and return their arrival times at all miners."""
         wave = self._waves.spread(mined)
         self._left_out_bytes[mined.row] = mined.left_out_bytes
+        self._announced_bytes[mined.row] = wave.announced_bytes
         self._told_ns[mined.row] = wave.told_ns
         sent = wave.sent
         self._sent.append(sent._replace(block=mined.row[sent.block]).narrow())
@@ -83,15 +85,15 @@ class BatchedGossip:
         # A miner's announcement of its own block counts as sent once the miner has handled its timer.
         tells[np.arange(len(mined_blocks)), [mined_block.envelope.sender for mined_block in mined_blocks]] = True
         row, teller = np.nonzero(tells)
-        news_bytes, told = self._waves.rules.announcement_bytes, self._waves.degree[teller]
+        news_bytes, told = self._announced_bytes[row], self._waves.degree[teller]
         messaging.meter.send_many(
             np.append(sent.source, teller),
             np.append(sent.size_bytes, told * news_bytes),
             np.append(sent.now_ns, told_ns[row, teller]),
         )
-        tellers = np.bincount(teller, minlength=n)
-        heard = np.array([tellers[list(peers)].sum() for peers in self._gossip.peers], np.int64)
-        messaging.meter.came_together += heard * news_bytes + _sums(sent.target, sent.size_bytes, n)
+        told_bytes = _sums(teller, news_bytes, n)
+        heard_bytes = np.array([told_bytes[list(peers)].sum() for peers in self._gossip.peers], np.int64)
+        messaging.meter.came_together += heard_bytes + _sums(sent.target, sent.size_bytes, n)
         if messaging.compact is not None:
             messaging.compact.spared_bytes += int(self._left_out_bytes[sent.block[sent.causes == HEADER]].sum())
         counters.rumours += len(mined_blocks)
@@ -119,11 +121,12 @@ class BatchedGossip:
         `tells[block, miner]` is True if the miner has announced the block.
         """
         # An announcement counts only if it will reach its peer before all earlier announcements of that block do.
-        flying, news_bytes = 0, self._waves.rules.announcement_bytes
+        flying = 0
         lasts_ns = self._told_ns[: len(tells)].max(axis=1) + self._internet.longest_ns
         for row in np.flatnonzero(lasts_ns > end_ns).tolist():
             tellers, told_ns = np.flatnonzero(tells[row]), self._told_ns[row]
             tellers = tellers[np.argsort(told_ns[tellers], kind="stable")]
+            news_bytes = int(self._announced_bytes[row])
             first_ns: dict[int, int] = {int(tellers[0]): 0}
             for member in tellers.tolist():
                 peers = self._gossip.peers[member]

@@ -122,6 +122,8 @@ class GossipBatch:
         """Time at which each miner has verified each block and announces it, int64[blocks, miners]."""
         self.turns = np.zeros((blocks, self._n), np.int64)
         """Send time of the latest message of each cell. Among simultaneous arrivals, the first sent comes first."""
+        self.announced_bytes = np.array([*map(gossip.rules.announced_bytes, mined.full_bytes.tolist())], np.int64)
+        """Size of each block's announcement."""
         self._sent: list[GossipMessages] = []
         self._phase = np.zeros(blocks * self._n, np.int8)
         self._next_ns = np.full(blocks * self._n, FAR_NS)
@@ -301,7 +303,7 @@ class GossipBatch:
         in_time = np.flatnonzero(soonest_ns < self._heard_ns.take(goals))
         goals, teller = goals.take(in_time), in_time // gossip.peers.shape[1]
         source, sent_ns = member[teller], now_ns[teller]
-        sizes = np.full(len(goals), gossip.rules.announcement_bytes)
+        sizes = self.announced_bytes[goals // n]
         due_ns = gossip.internet.small_due_ns(source, goals - cells[teller] + source, sizes, sent_ns)
         sooner = np.flatnonzero(due_ns < self._heard_ns[goals])
         np.minimum.at(self._heard_ns, goals[sooner], due_ns[sooner])
