@@ -235,7 +235,7 @@ def _enough_s(layers: Layers, pace: Pace) -> float:
     """Return a duration that is long enough; infinity if events at certain times may be the subject of the run."""
     network = table_at(layers.tables, "network")
     waits = network.get("store_and_forward") or network.get("model") == "contacts"
-    rates = [client.get("transactions_per_s") for client in tables_at(layers.tables, "client")]
+    rates = [client.get("transactions_per_s", 0) for client in tables_at(layers.tables, "client")]
     delta_ms = layers.get(DELTA) or DEFAULT_DELTA_MS
     if waits or layers.tables.get("fault") or layers.get(("consensus", "epochs")) is not None:
         return inf
