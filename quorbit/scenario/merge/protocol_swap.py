@@ -1,36 +1,28 @@
-"""The part of the merge that needs the protocol: what becomes of earlier layers' parameters, pace and timeouts."""
+"""The part of the merge that needs the protocol: what becomes of earlier layers' parameters, pace and load."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from math import ceil, inf
 from typing import Any, Final, NamedTuple
 
-from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.key_roles import list_parameters
 from quorbit.consensus.pace import USUAL_NAMES, Pace, pace_keys, units_per_s
 from quorbit.consensus.replica import Dag, Replica
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protocol
-from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, PARAMETERS, try_read_pace
+from quorbit.scenario.checks.protocol import PARAMETERS, try_read_pace
 from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
 from quorbit.scenario.merge.layers import FILE, Layers, table_at, tables_at
-from quorbit.scenario.merge.origin import BLOCKS, DELTA, DURATION, SHARING, SIZE_SCOPE, TIMEOUT, Origin
+from quorbit.scenario.merge.origin import SIZE_SCOPE, Origin
+from quorbit.scenario.merge.paced_times import extend_timeout, fit_duration, fit_sharing, rounded, scale_with_pace
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.models import Consensus
 from quorbit.scenario.shared_parameters import common_values
 from quorbit.scenario.toml_line_numbers import KeyPath
-from quorbit.scenario.workload import Workload
 from quorbit.time_units import format_duration
 
 _PROGRAM: Final = "the program"
 _VALIDATION: Final = ("real_chain", "validation")
-_SHARINGS_PER_WAIT: Final = 120
-"""Replicas share transactions this often while a client waits for finality, which adds under 1 % to that wait."""
-_LONGEST_WAIT_BLOCKS: Final = 6
-"""Where finality takes more blocks, the wait for a transaction's first block must stay right as well."""
-_LEAST_TRANSACTIONS: Final = 30
-"""A run is not shortened below the time in which its clients submit so many."""
 
 
 class _Leftover(NamedTuple):
@@ -67,16 +59,16 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -
     first, last = _name_in(layers.consensus_by_rank[0]), _name_in(layers.tables["consensus"])
     if first != last and layers.rank(_VALIDATION) < _swap_rank(layers):  # it is about another protocol
         layers.drop(_VALIDATION)
-    _fit_sharing(layers, pace)
+    fit_sharing(layers, pace)
     first_base = origin.extends.get(first, first)
     is_same = first == last or first_base == built_in_base(protocol)
     if not is_same:
         _keep_load(layers, _load_known(first_base, in_file=True))
     if is_same and not origin.swapped and old_pace is None:
-        _scale_with_pace(layers, protocol, pace)
+        scale_with_pace(layers, protocol, pace)
         return False
-    _extend_timeout(layers, protocol, pace)
-    _fit_duration(layers, pace)
+    extend_timeout(layers, protocol, pace)
+    fit_duration(layers, pace)
     return True
 
 
@@ -172,7 +164,7 @@ def _carry_pace(layers: Layers, protocol: type[Replica], interval_s: float) -> b
     """Give the new protocol the old one's block interval. Return False if it has its own, or cannot have any."""
     key = _unset_pace_key(layers, protocol)
     if key is not None and interval_s:
-        layers.inherit((*PARAMETERS, key), _rounded(interval_s * units_per_s(key)))
+        layers.inherit((*PARAMETERS, key), rounded(interval_s * units_per_s(key)))
     elif interval_s and not pace_keys(protocol):
         layers.warnings.append(
             f"the paces differ: the chain has a block every {format_duration(interval_s)}, but"
@@ -181,72 +173,7 @@ def _carry_pace(layers: Layers, protocol: type[Replica], interval_s: float) -> b
     return key is not None
 
 
-def _scale_with_pace(layers: Layers, protocol: type[Replica], pace: Pace) -> None:
-    """Keep each inherited parameter in `Parameters.follow_pace` at its share of the block interval."""
-    for key in getattr(protocol.Parameters, "follow_pace", ()):
-        path = (*PARAMETERS, key)
-        if path in layers.inherited and layers.get(path):
-            before = try_read_pace(layers.consensus_by_rank[layers.rank(path)], protocol)
-            if before is not None and before.interval_s:
-                layers.get(PARAMETERS)[key] = _rounded(layers.get(path) * pace.interval_s / before.interval_s)
-
-
-def _extend_timeout(layers: Layers, protocol: type[Replica], pace: Pace) -> None:
-    consensus = layers.tables["consensus"]
-    if not layers.is_own(TIMEOUT) and (timeout_ms := paced_timeout_ms(consensus, protocol, pace)) is not None:
-        consensus["timeout_ms"] = timeout_ms
-        layers.inherited.discard(TIMEOUT)
-
-
-def paced_timeout_ms(consensus: Mapping[str, Any], protocol: type[Replica], pace: Pace) -> float | None:
-    """Add two block intervals to the usual timeout: a leader's view can span its own wait and the next leader's."""
-    facts = protocol.facts
-    if not (pace.interval_s and facts.timeout_deltas) or facts.timeout_follows_pace:
-        return None
-    usual_ms = facts.timeout_deltas * consensus.get("delta_ms", DEFAULT_DELTA_MS)
-    return _rounded(usual_ms + 2e3 * pace.interval_s)
-
-
 def _keep_load(layers: Layers, old: type[Replica] | None) -> None:
     """Say what `block_bytes` meant under the `old` protocol, so that the new one carries as many bytes per round."""
     if layers.get(SIZE_SCOPE) is None and isinstance(layers.tables.setdefault("workload", {}), dict):
         layers.inherit(SIZE_SCOPE, "replica" if old and isinstance(old.facts.shape, Dag) else "round")
-
-
-def _fit_sharing(layers: Layers, pace: Pace) -> None:
-    """Let an inherited sharing interval follow the pace. Gossiping each transaction alone is slow to simulate."""
-    if SHARING in layers.inherited and layers.get(SHARING) is not None:
-        wait_ms = 1e3 * pace.interval_s * min(pace.finality_blocks, _LONGEST_WAIT_BLOCKS)
-        usual_ms = Workload.model_fields["share_interval_ms"].default
-        has_own_batches = layers.get(("workload", "batches")) is not None
-        layers.inherit(SHARING, usual_ms if has_own_batches else _rounded(max(usual_ms, wait_ms / _SHARINGS_PER_WAIT)))
-
-
-def _fit_duration(layers: Layers, pace: Pace) -> None:
-    """Lengthen or shorten an inherited duration to the time in which some blocks become final."""
-    least_s, most_s = pace.least_blocks * pace.interval_s, _enough_s(layers, pace)
-    if DURATION in layers.inherited and (duration_s := layers.get(DURATION)):
-        layers.adapt(DURATION, _rounded(max(least_s, min(duration_s, most_s))))
-    if BLOCKS in layers.inherited and (blocks := layers.get(BLOCKS)) and pace.interval_s:
-        layers.adapt(BLOCKS, max(pace.least_blocks, ceil(_rounded(min(blocks, most_s / pace.interval_s)))))
-
-
-def _enough_s(layers: Layers, pace: Pace) -> float:
-    """Return a duration that is long enough; infinity if events at certain times may be the subject of the run."""
-    network = table_at(layers.tables, "network")
-    waits = network.get("store_and_forward") or network.get("model") == "contacts"
-    rates = [client.get("transactions_per_s", 0) for client in tables_at(layers.tables, "client")]
-    delta_ms = layers.get(DELTA) or DEFAULT_DELTA_MS
-    if waits or layers.tables.get("fault") or layers.get(("consensus", "epochs")) is not None:
-        return inf
-    if not all(isinstance(each, int | float) and each > 0 for each in (delta_ms, *rates)):
-        return inf  # a client reads its transactions from a file, or validation will report a value
-    # At a fast pace the network decides, and Δ bounds each of the two steps that a block takes.
-    blocks_s = pace.least_blocks * max(pace.interval_s, 2 * delta_ms / 1e3)
-    return blocks_s + (_LEAST_TRANSACTIONS / sum_in_order(rates) if rates else 0)
-
-
-def _rounded(value: float) -> float:
-    """Remove the error of a conversion between units. A whole number becomes an integer, as a user would write it."""
-    rounded = float(f"{value:.12g}")
-    return int(rounded) if rounded.is_integer() else rounded

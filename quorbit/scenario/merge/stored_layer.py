@@ -27,7 +27,8 @@ from quorbit.scenario.merge.origin import (
     take_origin,
     undo_choices,
 )
-from quorbit.scenario.merge.protocol_swap import paced_timeout_ms, read_shared_pace
+from quorbit.scenario.merge.paced_times import paced_timeout_ms
+from quorbit.scenario.merge.protocol_swap import read_shared_pace
 from quorbit.scenario.models import Consensus, Mqtt
 from quorbit.scenario.network_keys import GroundStationTable, Network
 from quorbit.scenario.overrides import Setting
