@@ -55,6 +55,8 @@ def _settings(scenario: Scenario) -> dict[str, Any]:
     for table, keys in (("consensus", ("protocol", "protocol_folder")), ("real_chain", ("name", "validation"))):
         for key in keys:
             tables[table].pop(key, None)
+    if not scenario.client:
+        del tables["workload"]["share_interval_ms"]
     return tables
 
 

@@ -1,10 +1,11 @@
-"""Tells whether the protocols of a study make their blocks at the same pace, without which it is unfair."""
+"""Tells whether the protocols of a study make their blocks at the same pace and limit, without which it is unfair."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from typing import Final
 
+from quorbit.consensus.replica import Dag
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
@@ -15,6 +16,18 @@ from quorbit.time_units import format_duration
 from quorbit.world.run_settings import scenario_pace
 
 PACES: Final = "paces"
+
+
+def note_capacities(scenarios: Collection[Scenario]) -> list[Caveat]:
+    """Return a note if a real chain's limit on a block's size allows more throughput under some of the protocols."""
+    limited = [each for each in scenarios if each.real_chain is not None and each.workload.block_bytes is None]
+    dags = [each for each in limited if isinstance(load_scenario_protocol(each).facts.shape, Dag)]
+    if not 0 < len(dags) < len(limited):
+        return []
+    names = join_words([*dict.fromkeys(label_of("consensus.protocol").value(each.consensus.protocol) for each in dags)])
+    clause = f"under {names}, each replica may fill a block, so the limit on throughput is that many times higher"
+    advice = "for the same limit, divide workload.block_max_bytes by their number"
+    return [Caveat(PACES, [], clause, f"U{clause[1:]}; {advice}.", marked=False)]
 
 
 def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) -> list[Caveat]:

@@ -9,9 +9,9 @@ import tomli_w
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.example_menu import Example, chain_names, example_names
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
-from quorbit.scenario.load import changed_scenario, load_warnings
+from quorbit.scenario.load import changed_scenario, load_warnings, with_derived
 from quorbit.scenario.shared_parameters import shared_parameters
-from quorbit.study.paces import note_paces
+from quorbit.study.paces import note_capacities, note_paces
 from quorbit.world.run_settings import scenario_pace
 from tests.cases import quickly
 
@@ -183,9 +183,14 @@ CRASH = 'fault=[{kind="crash",target="replica/1",window_s=[600,700]}]'
 @pytest.mark.parametrize(
     ("settings", "duration_s"),
     [
-        ([], 7 * 12),
-        (["consensus.parameters.block_interval_ms=0"], 7 * 2 * 2),
-        (['client=[{at="net/Tokyo 1",transactions_per_s=0.1}]'], 7 * 12 + 300),
+        ([], 20 * 12),
+        (["consensus.protocol=mysticeti"], 30 * 12),
+        (["consensus.parameters.block_interval_ms=0"], 20 * 2 * 2),
+        (["consensus.parameters.block_interval_ms=0", "consensus.delta_ms=20"], 30),
+        (['client=[{at="net/Tokyo 1",transactions_per_s=0.1}]'], 300),
+        (["workload.block_bytes=50000000"], 1540),
+        (["committee.0.uplink_mbps=0.2"], 20 * 10 * 3.6),
+        (["expect.progress_after_s=1000"], 1540),
         ([CRASH], 1540),
     ],
 )
@@ -235,17 +240,50 @@ def test_an_edited_value_of_a_stored_scenario_is_the_users(tmp_path):
     assert load_scenario(file, ["consensus.parameters.slot_ms=3000"]).consensus.parameters["publish_ms"] == 900
 
 
+def test_a_swap_does_not_shorten_a_run_whose_delays_may_change(tmp_path):
+    (tmp_path / "delays.csv").write_text("from,to,rtt_ms\na,b,10\na,c,10\nb,c,10\n")
+    network = {"model": "matrix", "file": "delays.csv", "transport": {"kind": "none"}, "gossip": {"peers": 2}}
+    own = {
+        "chain": "ethereum",
+        "network": network,
+        "committee": [{"name": "producers", "on": "laboratory", "count": 3}],
+    }
+    assert make_scenario(own, [PBFT], folder=tmp_path).duration_s == 1540
+
+
 def test_a_stored_scenario_repeats_its_times_unless_it_is_changed(tmp_path):
-    file = stored(load_scenario("cosmos_hub", ["committee.0.count=4", "consensus.protocol=hotstuff"]), tmp_path)
-    usual_ms = load_scenario(file).consensus.timeout_ms
-    file.write_text(file.read_text().replace(f"{usual_ms:.0f}", "77777"))  # as if another release had chosen it
+    swapped = load_scenario("cosmos_hub", ["committee.0.count=4", "consensus.protocol=hotstuff"])
+    other = swapped.model_copy(update={"consensus": swapped.consensus.model_copy(update={"timeout_ms": 77777.0})})
+    file = stored(with_derived(other, {("consensus", "timeout_ms"): 77777.0}), tmp_path)  # as by another release
     assert load_scenario(file).consensus.timeout_ms == 77777
-    assert load_scenario(file, seed=2).consensus.timeout_ms == usual_ms
+    assert load_scenario(file, seed=2).consensus.timeout_ms == swapped.consensus.timeout_ms
+
+
+@pytest.mark.parametrize(
+    ("settings", "edit"),
+    [
+        ([PBFT], ('protocol = "pbft"', 'protocol = "hotstuff"')),
+        ([], ("\nblock_interval_s = 19.5", "\nblock_interval_s = 5")),
+    ],
+)
+def test_a_file_with_an_edited_consensus_runs_alike_with_and_without_an_override(settings, edit, tmp_path):
+    file = stored(load_scenario("cardano", ["committee.0.count=4", *settings]), tmp_path)
+    before = load_scenario(file)
+    file.write_text(file.read_text().replace(*edit))
+    assert load_scenario(file, seed=1) == load_scenario(file) != before
+
+
+def test_a_study_of_throughput_says_that_each_replica_of_a_dag_has_the_whole_limit():
+    load = ["committee.0.count=4", "workload.transactions_per_s=9"]
+    scenarios = [load_scenario("cardano", [*load, f"consensus.protocol={name}"]) for name in ("pbft", "autobahn")]
+    (note,) = note_capacities(scenarios)
+    assert note.text.startswith("Under Autobahn, each replica may fill a block")
+    assert not note_capacities(scenarios[:1])
 
 
 def as_in_1_2(scenario, folder):
     tables = tomllib.loads(scenario.toml())
-    del tables["origin"], tables["real_chain"]["preset"]
+    del tables["origin"], tables["real_chain"]["preset"], tables["workload"]["block_bytes_of"]
     (folder / "old.toml").write_text(tomli_w.dumps(tables))
     return folder / "old.toml"
 
@@ -260,7 +298,13 @@ def as_in_1_2(scenario, folder):
 )
 def test_a_file_without_the_records_can_still_be_changed(chain, first, second, tmp_path):
     old = as_in_1_2(load_scenario(chain, first), tmp_path)
-    assert load_scenario(old, [second]) == load_scenario(chain, [*first, second])
+    changed, direct = load_scenario(old, [second]), load_scenario(chain, [*first, second])
+    assert changed.model_copy(update={"workload": direct.workload}) == direct
+
+
+def test_a_dag_that_1_2_stored_passes_on_the_load_of_its_preset(tmp_path):
+    old = as_in_1_2(load_scenario("cardano", ["committee.0.count=4", "consensus.protocol=mysticeti"]), tmp_path)
+    assert load_scenario(old, [PBFT]).workload.block_bytes_of == "round"
 
 
 def test_a_loaded_scenario_can_be_changed_after_its_files_are_gone(tmp_path):

@@ -38,6 +38,10 @@ NO_POSITION = "4 of 5 rows are used; left out for lack of a position: 1 row with
 NO_STAKE = (
     "all 5 rows are used; given the default weight for lack of a stake: 1 row with 1.1 % of the table's stake (line 6)"
 )
+UNREAD_STAKE = (
+    "all 5 rows are used; given the default weight for a stake that is no number in the unit of the others:"
+    " 1 row (line 6)"
+)
 COMMENT = (
     "4 of 5 rows are used; left out as a comment, for the # in front: 1 row with 10 % of the table's stake (line 6)"
 )
@@ -47,7 +51,8 @@ COMMENT = (
     ("row", "weights", "warning"),
     [
         *((f"e,{place},10", (), NO_POSITION) for place in (",", "1,", "N/A,N/A", "-,-", "NaN,NaN", "#DIV/0!,3")),
-        *((f"e,1,2,{stake}", (1,), NO_STAKE) for stake in ("", "-", "n/a", "#N/A", "nan", "-5", "<0.01", "5 %")),
+        *((f"e,1,2,{stake}", (1,), NO_STAKE) for stake in ("", "-", "n/a", "nan")),
+        *((f"e,1,2,{stake}", (1,), UNREAD_STAKE) for stake in ("#N/A", "-5", "<0.01", "5 %")),
         *((f"{name},1,2,10", (), COMMENT) for name in ("#1 e", "# e", '"#1 e"')),
         ("e,1,2,0", (), "4 of 5 rows are used; left out for a stake of 0: 1 row (line 6)"),
         (
@@ -165,7 +170,7 @@ def test_stakes_are_read_in_any_unit(load, headings, cells, weights):
 @pytest.mark.parametrize(
     ("heading", "cells", "tables", "hint"),
     [
-        ("stake", ["high", "low", "", "low"], {}, "it has no number above 0"),
+        ("stake", ["high", "low", "", "low"], {}, '"high" is no number'),
         ("stake", [0, 0, 0, 0], {}, "it has no number above 0"),
         (
             "stake",
@@ -224,3 +229,22 @@ def test_a_published_table_of_validators_loads_with_its_stakes():
     file = shared("data/latency/solana-epoch860-by-datacenter.csv")
     scenario = make_scenario({"ground_stations": str(file), "committee": ALL})
     assert scenario.ground_station[0].weight == 32576178
+
+
+def test_multipliers_are_read_in_any_case_and_as_words(load):
+    stations = load(with_columns("stake", "1.2m", "900k", "2 million", "1T")).ground_station
+    assert [each.weight for each in stations] == [1.2e6, 9e5, 2e6, 1e12]
+
+
+def test_a_column_of_unreadable_stakes_is_quoted(load):
+    (warning,) = load_warnings(load(with_columns("stake", *["40 (4%)"] * 4)))
+    assert '"40 (4%)" is no number' in warning
+
+
+def test_a_yield_is_no_stake(load):
+    assert {each.weight for each in load(with_columns("Stake (APY)", 7, 8, 9, 6)).ground_station} == {None}
+
+
+def test_a_table_of_only_comments_says_so(load):
+    with pytest.raises(ScenarioError, match="remove the # in front"):
+        load("rank,lat,lon\n#1,50,8\n#2,60,25\n")

@@ -20,12 +20,12 @@ STAKE: Final = Column(
 _UNITS: Final = "sol|lamports|eth|gwei|wei|ada|lovelace|atom|dot|avax|sui|apt|near|tokens|coins|percent|pct|share"
 _HEADING_WITH_UNIT: Final = re.compile(
     rf"(?i:((active|activated|total)[ _]?)?(stake|voting[ _]?power)([ _]in)?)[ _]*"
-    rf"([(\[]?(?i:{_UNITS})[)\]]?|[(\[][A-Z]{{2,5}}[)\]])"
+    rf"([(\[]?(?i:{_UNITS})[)\]]?|[(\[](?!AP[RY])[A-Z]{{2,5}}[)\]])"
 )
 """Matches a heading such as `Stake (SOL)` or `active_stake_sol`. Any ticker counts if it is in brackets."""
-_AMOUNT: Final = re.compile(r"([$€₳◎]?) *(.*\d) *([kKMB](?![A-Za-z]))? *(%|[A-Za-z]*)")
+_AMOUNT: Final = re.compile(r"([$€₳◎]?) *(.*\d) *(?i:([kmbt]|million|billion)(?![a-z]))? *(%|[A-Za-z]*)")
 """Matches a currency sign, a number, a multiplier and a unit, as in `1.2M SOL`."""
-_MULTIPLIERS: Final = {"k": 1e3, "K": 1e3, "M": 1e6, "B": 1e9}
+_MULTIPLIERS: Final = {"k": 1e3, "m": 1e6, "million": 1e6, "b": 1e9, "billion": 1e9, "t": 1e12}
 
 
 class _Amount(NamedTuple):
@@ -76,7 +76,7 @@ def read_stakes(table: TableFile, cells: Sequence[str], other_numbers: Iterable[
 def _split_amount(table: TableFile, cell: str) -> _Amount:
     if table.is_number(cell) or (found := _AMOUNT.fullmatch(cell)) is None:
         return _Amount(cell)
-    return _Amount(found[2], _MULTIPLIERS.get(found[3], 1.0), found[1] + found[4].casefold())
+    return _Amount(found[2], _MULTIPLIERS.get((found[3] or "").lower(), 1.0), found[1] + found[4].casefold())
 
 
 def _read_amount(amount: _Amount, table: TableFile, written: WrittenNumbers) -> float | None:

@@ -25,6 +25,7 @@ from quorbit.network.tables.written_numbers import UnclearNumberError
 from quorbit.scenario.files.coordinates import COORDINATE_FORMATS, hemisphere_signs, parse_degrees
 from quorbit.scenario.files.stake_columns import STAKE, hint_at_stakes, is_weight, read_stakes, with_stake_column
 from quorbit.scenario.files.untidy_rows import Flaw, StationRow
+from quorbit.scenario.mistakes import value_text
 from quorbit.scenario.place_names import SUMMARY_LABELS, place_key, without_number
 
 
@@ -127,7 +128,8 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     header = _find_header(table, use)
     cells = [(line, _filled_cells(header, row)) for line, row in table.below(header)]
     if not cells:
-        raise TableError(path, header.line, "has no rows under its header")
+        why = ", but comments; remove the # in front of each" if _commented_stations(table, header) else ""
+        raise TableError(path, header.line, f"has no rows under its header{why}")
     rows = _read_rows(table, header, cells)
     if _is_total(rows, has_name="name" in cells[-1][1]):
         table.warnings.append(f"{path}:{rows.pop().line}: summarises the rows above it, and is not read as a station")
@@ -227,19 +229,21 @@ def _add_stakes(
         hint_at_stakes(table)
         return
     latitudes = (each.get("latitude_deg", "") for each in cells)
-    stakes = read_stakes(table, [each.get(STAKE.name, "") for each in cells], latitudes)
+    written = [each.get(STAKE.name, "") for each in cells]
+    stakes = read_stakes(table, written, latitudes)
     own = [stake for stake, row in zip(stakes, rows, strict=True) if row.is_used]
     heading = header.names[header.places[STAKE.name]]
     if use.epochs and not is_weight(header):
         table.unread[heading] = "each voter of an epoch has one vote"
     elif not any(own) and (use.voters or 0 not in own):
-        table.unread[heading] = "it has no number above 0"
+        unread = next((cell for cell, stake in zip(written, stakes, strict=True) if cell and stake is None), "")
+        table.unread[heading] = f"{value_text(unread)} is no number" if unread else "it has no number above 0"
     else:
-        for row, stake in zip(rows, stakes, strict=True):
+        for row, cell, stake in zip(rows, written, stakes, strict=True):
             if stake is not None:
                 row.keys[STAKE.name] = stake
             if row.is_used and stake is None:
-                row.flaws.append(Flaw.NO_STAKE)
+                row.flaws.append(Flaw.UNREAD_STAKE if cell else Flaw.NO_STAKE)
             elif row.is_used and stake == 0 and use.voters:
                 row.flaws.append(Flaw.ZERO_STAKE)
 

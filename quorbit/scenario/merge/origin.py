@@ -5,7 +5,9 @@ It has only the keys whose values can follow other keys. A value that no longer 
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping
+from hashlib import blake2b
 from typing import Any, Final
 
 import msgspec
@@ -30,6 +32,8 @@ _SINGLE_KEYS: Final = (DURATION, BLOCKS, DELTA, TIMEOUT, LATENESS, VERIFICATION,
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """The dictionaries of values have keys such as "committee[0].weight"."""
 
+    consensus_hash: str = ""
+    """That of the stored `[consensus]`. Once that is edited, the stored times hold as they are written."""
     duration_blocks: float | None = None
     """The number from which `duration_s` was computed."""
     swapped: bool = False
@@ -46,9 +50,15 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
         return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})
 
-    def as_table(self) -> dict[str, Any]:
-        table: dict[str, Any] = msgspec.to_builtins(self)
+    def as_table(self, tables: Mapping[str, Any]) -> dict[str, Any]:
+        """Return `[origin]` for a file that has `tables`."""
+        table: dict[str, Any] = msgspec.to_builtins(replace(self, consensus_hash=_hash_consensus(tables)))
         return table
+
+
+def _hash_consensus(tables: Mapping[str, Any]) -> str:
+    keys = table_at(tables, "consensus") | {"protocol_folder": ""}
+    return blake2b(json.dumps(keys, sort_keys=True, default=str).encode(), digest_size=4).hexdigest()
 
 
 def take_origin(tables: dict[str, Any]) -> Origin | None:
@@ -58,7 +68,9 @@ def take_origin(tables: dict[str, Any]) -> Origin | None:
     except msgspec.ValidationError:
         return None
     del tables[TABLE]
-    return origin
+    if origin.consensus_hash == _hash_consensus(tables):
+        return origin
+    return Origin(extends=origin.extends, inherited=origin.inherited)
 
 
 def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:

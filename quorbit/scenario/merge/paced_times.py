@@ -10,16 +10,25 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.consensus.pace import Pace
 from quorbit.consensus.replica import Replica
 from quorbit.scenario.checks.protocol import DEFAULT_DELTA_MS, PARAMETERS, try_read_pace
-from quorbit.scenario.merge.layers import Layers, table_at, tables_at
+from quorbit.scenario.merge.layers import Layers, table_at, tables_at, walk
 from quorbit.scenario.merge.origin import BLOCKS, DELTA, DURATION, SHARING, TIMEOUT
+from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.scenario.workload import Workload
 
 _SHARINGS_PER_WAIT: Final = 120
 """Replicas share transactions this often while a client waits for finality, which adds under 1 % to that wait."""
 _LONGEST_WAIT_BLOCKS: Final = 6
 """Where finality takes more blocks, the wait for a transaction's first block must stay right as well."""
+_ENOUGH_BLOCKS: Final = 20
+_ENOUGH_FINALITIES: Final = 10
+"""In a run of this many times to finality, the unfinished blocks lower the throughput of all protocols alike."""
+_LEAST_S: Final = 30
 _LEAST_TRANSACTIONS: Final = 30
-"""A run is not shortened below the time in which its clients submit so many."""
+"""A run is not shortened below these: a time, and the time in which its clients submit so many transactions."""
+_COPIES_IN_A_ROW: Final = 10
+"""A generous number for the copies of a block that are sent one after the other, until it has reached all hosts."""
+_BITS_PER_S: Final = {"_mbps": 1e6, "_gbps": 1e9}
+_TIMED: Final = (("fault",), ("consensus", "epochs"), ("expect", "progress_after_s"))
 
 
 def scale_with_pace(layers: Layers, protocol: type[Replica], pace: Pace) -> None:
@@ -69,16 +78,34 @@ def fit_duration(layers: Layers, pace: Pace) -> None:
 def _enough_s(layers: Layers, pace: Pace) -> float:
     """Return a duration that is long enough; infinity if events at certain times may be the subject of the run."""
     network = table_at(layers.tables, "network")
-    waits = network.get("store_and_forward") or network.get("model") == "contacts"
+    has_timed_links = network.get("store_and_forward") or network.get("file")
+    has_own_delays = network.get("terrestrial", "fibre") not in ("fibre", "none")
+    if has_timed_links or has_own_delays or any(layers.get(path) not in (None, []) for path in _TIMED):
+        return inf
     rates = [client.get("transactions_per_s", 0) for client in tables_at(layers.tables, "client")]
     delta_ms = layers.get(DELTA) or DEFAULT_DELTA_MS
-    if waits or layers.tables.get("fault") or layers.get(("consensus", "epochs")) is not None:
-        return inf
-    if not all(isinstance(each, int | float) and each > 0 for each in (delta_ms, *rates)):
+    if not all(map(_is_positive, (delta_ms, *rates))):
         return inf  # a client reads its transactions from a file, or validation will report a value
     # At a fast pace the network decides, and Δ bounds each of the two steps that a block takes.
-    blocks_s = pace.least_blocks * max(pace.interval_s, 2 * delta_ms / 1e3)
-    return blocks_s + (_LEAST_TRANSACTIONS / sum_in_order(rates) if rates else 0)
+    block_s = max(pace.interval_s, 2 * delta_ms / 1e3, _COPIES_IN_A_ROW * _sending_s(layers))
+    blocks = max(_ENOUGH_BLOCKS, _ENOUGH_FINALITIES * pace.finality_blocks)
+    return max(_LEAST_S, blocks * block_s, _LEAST_TRANSACTIONS / sum_in_order(rates) if rates else 0)
+
+
+def _sending_s(layers: Layers) -> float:
+    """Return the time to send a full block at the lowest rate that the tables have."""
+    size_bytes = layers.get(("workload", "block_bytes"))
+    rates = ((unit, rate) for path, rate in walk(layers.tables) for unit in _BITS_PER_S if _has_unit(path, unit))
+    bits_per_s = min((_BITS_PER_S[unit] * rate for unit, rate in rates if _is_positive(rate)), default=inf)
+    return 8 * float(size_bytes) / bits_per_s if _is_positive(size_bytes) else 0.0
+
+
+def _has_unit(path: KeyPath, unit: str) -> bool:
+    return any(str(part).endswith(unit) for part in path)
+
+
+def _is_positive(value: object) -> bool:
+    return isinstance(value, int | float) and 0 < value < 1e18
 
 
 def rounded(value: float) -> float:

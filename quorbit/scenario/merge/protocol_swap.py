@@ -12,7 +12,7 @@ from quorbit.consensus.replica import Dag, Replica
 from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protocol
 from quorbit.scenario.checks.protocol import PARAMETERS, try_read_pace
 from quorbit.scenario.merge.conflicts import COMMAND, PROTOCOL
-from quorbit.scenario.merge.layers import FILE, Layers, table_at, tables_at
+from quorbit.scenario.merge.layers import FILE, Layers, find_preset, table_at, tables_at, value_at
 from quorbit.scenario.merge.origin import SIZE_SCOPE, Origin
 from quorbit.scenario.merge.paced_times import extend_timeout, fit_duration, fit_sharing, rounded, scale_with_pace
 from quorbit.scenario.mistakes import key_text
@@ -63,7 +63,9 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -
     first_base = origin.extends.get(first, first)
     is_same = first == last or first_base == built_in_base(protocol)
     if not is_same:
-        _keep_load(layers, _load_known(first_base, in_file=True))
+        # A preset that 1.2.0 stored after a swap has another protocol than the one whose block size it has.
+        own_protocol = value_at(find_preset(layers.tables), PROTOCOL) or first_base
+        _keep_load(layers, _load_known(own_protocol, in_file=True))
     if is_same and not origin.swapped and old_pace is None:
         scale_with_pace(layers, protocol, pace)
         return False
