@@ -32,8 +32,9 @@ def hosts_up(downtimes: Downtimes, now_ns: int) -> tuple[list[int], int]:
 class PeerConnections:
     """The state of a host's connections, as its operating system would report it.
 
-    A connection is lost `lost_after_ns` after the peer's crash, and is back `back_after_ns` after its restart. An
-    outage, a partition or a silent peer closes no connection, as under TCP without keep-alive.
+    A connection is lost `lost_after_ns` after the peer's crash, and is back `back_after_ns` after its restart. A
+    peer that is down from time 0 has no connection to lose. An outage, a partition or a silent peer closes no
+    connection, as under TCP without keep-alive.
     """
 
     downtimes: Downtimes
@@ -44,7 +45,7 @@ class PeerConnections:
     def connected(self, peer: int) -> bool:
         """Return False if the loss of the connection to `peer` has been noticed, and no new one is open yet."""
         windows, now_ns = self.downtimes[peer], self.clock.now_ns
-        noticed = bisect_right(windows, now_ns - self.lost_after_ns, key=itemgetter(0))
+        noticed = bisect_right(windows, max(0, now_ns - self.lost_after_ns), key=itemgetter(0))
         if not noticed:
             return True
         restart_ns = windows[noticed - 1][1]

@@ -29,6 +29,15 @@ def test_a_crash_and_a_restart_are_noticed_late(lost_after_ns, lost):
     assert all(connected(0, now_ns) for now_ns in range(500))
 
 
+@pytest.mark.parametrize("lost_after_ns", [0, 10, 150, NEVER_NS])
+@pytest.mark.parametrize(("start_ns", "lost"), [(None, range(500)), (100, range(105))])
+def test_a_peer_that_has_not_started_was_never_connected(lost_after_ns, start_ns, lost):
+    def connected(now_ns):
+        return PeerConnections([[(0, start_ns)]], SimpleNamespace(now_ns=now_ns), lost_after_ns, 5).connected(0)
+
+    assert [now_ns for now_ns in range(500) if not connected(now_ns)] == [*lost]
+
+
 @pytest.mark.parametrize("downtimes", [(), DOWNTIMES, (((100, 200),),) * 3], ids=["none", "one", "all"])
 def test_each_transaction_goes_to_one_replica_that_is_up_if_any_is(downtimes):
     pool, end_ns = PartitionedMempool(lambda count: [10] * count, 1, 3, downtimes), 100_000
