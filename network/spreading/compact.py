@@ -4,14 +4,18 @@ lacks.
 A receiver that knows every transaction has the block as soon as the compact form arrives. Otherwise it asks the sender
 and waits for the reply. Source: Corallo, "Compact Block Relay", Bitcoin BIP 152. BIP 152's low-bandwidth mode
 corresponds to compact blocks with gossip that announces a block before sending it.
+
+What a receiver lacks is drawn once for each block, whichever peer sends it. Until the block is complete, the receiver
+asks the sender of each copy. After that it asks nobody.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
+from typing import NamedTuple
 
 import numpy as np
 
@@ -23,12 +27,23 @@ from quorbit.network.delivery.message_rng import MessageRng
 Sizes = Callable[..., tuple[int, int]]
 """`sizes(parcel, size_bytes)` returns the size of a message's compact form and the number of bytes that it omits."""
 
-CompactMessage = tuple[int, int, Cargo, Actions[Cargo]]
-"""A compact message: its sender, the number of bytes omitted, the full message, and each receiver's callback."""
-
-
 MORE_DELAYS = 2
 """Additional one-way delays if the receiver lacks transactions: one for the request and one for the reply."""
+_WHETHER, _HOW_MUCH = range(2)
+"""The two draws for a block and a receiver: whether it lacks transactions, and what share of them."""
+
+
+class RelayedBlock(NamedTuple):
+    """The state of one block. The sender and the time of its first broadcast determine what each receiver lacks."""
+
+    origin: int
+    sent_ns: int
+    have: bytearray
+    """Marks the replicas that have the complete block."""
+
+
+CompactMessage = tuple[int, int, RelayedBlock, Cargo, Actions[Cargo]]
+"""One copy: its sender, the number of bytes omitted, its block, the full message, and each receiver's callback."""
 
 
 @dataclass(frozen=True)
@@ -52,12 +67,14 @@ class Compact(Forwarding):
         rules: Sequence[CompactRules | None],
         rng: random.Random,
         up: Callable[[int], bool] = lambda member: True,
+        name_of: Callable[..., Hashable] = lambda parcel: parcel,
     ) -> None:
         """Wrap `forwarding` so that blocks are sent in compact form, with references in place of their transactions.
 
         - `sizes`: a function that gives a message's compact size and the number of bytes omitted
         - `rules`: each replica's settings, or None for a replica that uses only full blocks
         - `up`: a function that says whether a replica is running
+        - `name_of`: a function that gives the same value for all messages with the same block
         """
         self.spared_bytes = 0
         """Total bytes omitted from compact copies. Later requests and replies are not subtracted."""
@@ -67,10 +84,25 @@ class Compact(Forwarding):
         self._forwarding = forwarding
         self.sizes = sizes
         self.rules = rules
+        self._name_of = name_of
+        self._blocks: dict[Hashable, RelayedBlock] = {}
         self._message_rng = MessageRng(rng.getrandbits(64))
         members = range(len(rules))
         self._take_header = [partial(self._on_header, member) for member in members]
         self._take_request = [partial(self._on_request, member) for member in members]
+        self._take_complete = [partial(self._on_complete, member) for member in members]
+
+    def note_sender(self, source: int, parcel: object, now_ns: int) -> RelayedBlock:
+        """Note that `source` has the block in `parcel`, and return the block's state.
+
+        Call this when a broadcast begins, because gossip may send the first copy only later.
+        """
+        name = self._name_of(parcel)
+        if name not in self._blocks:
+            self._blocks[name] = RelayedBlock(source, now_ns, bytearray(len(self.rules)))
+        block = self._blocks[name]
+        block.have[source] = True
+        return block
 
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
@@ -87,8 +119,11 @@ class Compact(Forwarding):
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
         """Do what `carry` does for a few targets, and return a list."""
-        if self.rules[source] is None or not self.sizes(parcel, size_bytes)[1]:
+        if not self.sizes(parcel, size_bytes)[1]:
             return self._forwarding.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
+        if self.rules[source] is None:
+            copy = source, 0, self.note_sender(source, parcel, now_ns), parcel, actions
+            return self._forwarding.carry_few(source, targets, size_bytes, copy, self._take_complete, now_ns)
         return [self.carry_one(source, target, size_bytes, parcel, actions, now_ns) for target in targets]
 
     def carry_one(
@@ -96,56 +131,58 @@ class Compact(Forwarding):
     ) -> int:
         """Do what `carry` does for one target. A block is compact only if both ends support that."""
         compact_bytes, left_out_bytes = self.sizes(parcel, size_bytes)
-        if not left_out_bytes or self.rules[source] is None or self.rules[target] is None:
+        if not left_out_bytes or self.rules[target] is None:
             return self._forwarding.carry_one(source, target, size_bytes, parcel, actions, now_ns)
+        copy = source, left_out_bytes, self.note_sender(source, parcel, now_ns), parcel, actions
+        if self.rules[source] is None:
+            return self._forwarding.carry_one(source, target, size_bytes, copy, self._take_complete, now_ns)
         self.spared_bytes += left_out_bytes
-        compact = source, left_out_bytes, parcel, actions
-        due_ns = self._forwarding.carry_one(source, target, compact_bytes, compact, self._take_header, now_ns)
+        due_ns = self._forwarding.carry_one(source, target, compact_bytes, copy, self._take_header, now_ns)
         return UNDER_WAY if due_ns >= 0 else due_ns
 
-    def _on_header(self, me: int, compact: CompactMessage[Cargo], now_ns: int) -> None:
-        source, left_out_bytes, parcel, actions = compact
+    def _on_header(self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
+        source, _, block, _, _ = copy
         rules = self.rules[me]
         assert rules is not None, "only who has rules is sent compact messages"
-        if self._message_rng.draw(source, me, left_out_bytes, now_ns) >= rules.misses or not self._up(me):
-            actions[me](parcel, now_ns)
+        if block.have[me] or self._draw(block, me, _WHETHER) >= rules.misses or not self._up(me):
+            self._on_complete(me, copy, now_ns)
         else:
-            question = me, compact
+            question = me, copy
             self._forwarding.carry_one(me, source, rules.request_bytes, question, self._take_request, now_ns)
 
     def _on_request(self, me: int, question: tuple[int, CompactMessage[Cargo]], now_ns: int) -> None:
-        asker, (_, left_out_bytes, parcel, actions) = question
+        asker, copy = question
         if not self._up(me):
             return
+        _, left_out_bytes, block, _, _ = copy
         rules = self.rules[asker]
         assert rules is not None, "only who has rules lacks anything"
-        uniform = self._message_rng.draw(asker, me, left_out_bytes, now_ns)
-        size_bytes = round(left_out_bytes * rules.missing[int(uniform * len(rules.missing))])
-        self._forwarding.carry_one(me, asker, size_bytes, parcel, actions, now_ns)
+        share = rules.missing[int(self._draw(block, asker, _HOW_MUCH) * len(rules.missing))]
+        self._forwarding.carry_one(me, asker, round(left_out_bytes * share), copy, self._take_complete, now_ns)
 
-    # Vectorised versions for batched mining
+    def _on_complete(self, me: int, copy: CompactMessage[Cargo], now_ns: int) -> None:
+        _, _, block, parcel, actions = copy
+        if self._up(me):
+            block.have[me] = True
+        actions[me](parcel, now_ns)
 
-    def lack(self, source: IntArray, target: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> BoolArray:
-        """Decide at random whether the receiver of a compact block lacks any of the transactions that the block refers
-        to.
+    def _draw(self, block: RelayedBlock, receiver: int, which: int) -> float:
+        return self._message_rng.draw(block.origin, receiver, which, block.sent_ns)
 
-        This handles many deliveries at once: all arguments and the result have one entry per delivery. `left_out_bytes`
-        is the size of the omitted transactions.
-        """
-        # Deciding the deliveries one by one gives the same outcomes.
-        lacking: BoolArray = self._message_rng.draw_many(source, target, left_out_bytes, now_ns) < self._misses[target]
+    # Vectorised versions for batched mining, with the same outcomes. All arguments have one entry per delivery.
+
+    def lack(self, origin: IntArray, sent_ns: IntArray, receiver: IntArray) -> BoolArray:
+        """Return whether `receiver` lacks any transactions of the block that `origin` first broadcast at `sent_ns`."""
+        uniforms = self._message_rng.draw_many(origin, receiver, np.full_like(receiver, _WHETHER), sent_ns)
+        lacking: BoolArray = uniforms < self._misses[receiver]
         return lacking
 
-    def lacked_bytes(self, asker: IntArray, asked: IntArray, left_out_bytes: IntArray, now_ns: IntArray) -> IntArray:
-        """Draw at random how many bytes of transactions the replica `asker` must fetch from `asked` to complete a
-        block.
-
-        `left_out_bytes` is the size of all transactions omitted from the block. All arguments and the result have one
-        entry per request.
-        """
-        # Handling the requests one by one gives the same outcomes.
-        uniforms = self._message_rng.draw_many(asker, asked, left_out_bytes, now_ns)
-        first, count = self._shares_of[asker].T
+    def lacked_bytes(
+        self, origin: IntArray, sent_ns: IntArray, receiver: IntArray, left_out_bytes: IntArray
+    ) -> IntArray:
+        """Return how many of that block's `left_out_bytes` the `receiver` must fetch, if it lacks any."""
+        uniforms = self._message_rng.draw_many(origin, receiver, np.full_like(receiver, _HOW_MUCH), sent_ns)
+        first, count = self._shares_of[receiver].T
         shares = self._shares[first + (uniforms * count).astype(np.int64)]
         sizes: IntArray = np.rint(left_out_bytes * shares).astype(np.int64)
         return sizes

@@ -143,3 +143,53 @@ def test_one_that_never_misses_is_seen() -> None:
     taken, _ = carry(line, [KNOWS_ALL, CompactRules(misses=0.0, missing=(0.5,))], 0, [1])
     assert taken != [(1, 3)]
     assert len(line.sent) == 1
+
+
+def send_in_turn(rules: Sequence[CompactRules | None], copies: Sequence[tuple[int, int, int]], **more: Any) -> Line:
+    """Send one block as each (source, target, time in ms), with a delay of 10 ms."""
+    party = Party(len(rules), steady(10 * MS))
+    compact = Compact(party.transport, lambda parcel, size: (HEADER, LEFT_OUT), rules, random.Random(1), **more)
+
+    def send(copy: tuple[int, int], now_ns: int) -> None:
+        compact.carry_few(copy[0], copy[1:], WHOLE, "news", party.receivers(), now_ns)
+
+    for source, target, at_ms in copies:
+        party.clock.at(at_ms * MS, send, (source, target))
+    party.run()
+    return party.line
+
+
+def requests(line: Line) -> list[tuple[int, int]]:
+    return [(source, target) for source, target, size, _ in line.sent if size == SURE.request_bytes]
+
+
+def test_a_host_lacks_the_same_transactions_whichever_peer_sends_the_block() -> None:
+    hosts = range(3, 203)
+    rules = [CompactRules(misses=0.6, missing=(0.2, 0.4, 0.5))] * hosts.stop
+    line = send_in_turn(rules, [(peer, host, peer) for peer in range(3) for host in hosts])
+    replies = [
+        {(target, size) for source, target, size, _ in line.sent if source == peer and size != HEADER}
+        for peer in range(3)
+    ]
+    assert replies[0] == replies[1] == replies[2]
+    assert len(replies[0]) / len(hosts) == pytest.approx(0.6, abs=0.1)
+
+
+@pytest.mark.parametrize(
+    ("first", "copies", "asked"),
+    [
+        (SURE, [(0, 1, 0), (2, 1, 21)], [(1, 0)]),
+        (SURE, [(0, 1, 0), (2, 1, 19)], [(1, 0), (1, 2)]),
+        (SURE, [(0, 1, 0), (1, 0, 30)], [(1, 0)]),
+        (None, [(0, 1, 0), (2, 1, 1)], []),
+    ],
+    ids=["completed", "still incomplete", "its own", "received in full"],
+)
+def test_a_host_requests_nothing_for_a_block_that_it_has(first, copies, asked) -> None:
+    assert requests(send_in_turn([first, SURE, SURE], copies)) == asked
+
+
+def test_a_block_that_arrived_while_its_receiver_was_down_is_still_lacking() -> None:
+    answers = iter([False])
+    line = send_in_turn([None, SURE, SURE], [(0, 1, 0), (2, 1, 1)], up=lambda member: next(answers, True))
+    assert requests(line) == [(1, 2)]

@@ -184,7 +184,7 @@ class GossipBatch:
         if complete.any():
             self._accept(cells[complete], now_ns[complete])
 
-    def _lack(self, cells: IntArray, now_ns: IntArray) -> BoolArray:
+    def _lack(self, cells: IntArray) -> BoolArray:
         """Return a mask of the miners that lack some transactions of a compact block that they have received.
 
         `cells` has the (block, miner) pairs to check.
@@ -192,7 +192,7 @@ class GossipBatch:
         compact = self._gossip.compact
         assert compact is not None, "whole blocks have no header"
         block, member = np.divmod(cells, self._n)
-        return compact.lack(self._asked_peer[cells], member, self._mined.left_out_bytes[block], now_ns)
+        return compact.lack(self._mined.miner[block], self._mined.at_ns[block], member)
 
     def _request_missing(self, cells: IntArray, now_ns: IntArray) -> None:
         """Let the miners of the (block, miner) `cells` ask the senders of compact blocks for missing transactions."""
@@ -228,7 +228,7 @@ class GossipBatch:
         size_bytes = np.where(compactly, size_bytes - left_out_bytes, size_bytes)
         if gossip.compact is not None and again.any():
             size_bytes[again] = gossip.compact.lacked_bytes(
-                member[again], source[again], left_out_bytes[again], now_ns[again]
+                mined.miner[block[again]], mined.at_ns[block[again]], member[again], left_out_bytes[again]
             )
         uplink = mined.group[block] * self._n + source
         due_ns = gossip.internet.due_ns(source, member, size_bytes, now_ns, uplink, self._free_ns)
@@ -259,7 +259,7 @@ class GossipBatch:
         # unless CPU time is modelled.
         if compactly.any():
             header, came_ns = cells[compactly], due_ns[compactly]
-            lacking = self._lack(header, came_ns)
+            lacking = self._lack(header)
             self._phase[header] = BODY
             self._request_missing(header[lacking], came_ns[lacking])
         if not self._gossip.cpu.takes_time:
