@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 import numpy as np
 
-from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, LanePayload, Message
+from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, LanePayload, Message, UnsentProposal
 from quorbit.consensus.protocols.mysticeti_messages import FetchVertices
 from quorbit.consensus.protocols.pbft import ViewChange
 from quorbit.consensus.types import BlockId, ReplicaId, View
@@ -51,6 +51,8 @@ class BlockLog(Observer):
         """Times at which replicas sent PBFT's request for a view change, also for a view that has begun."""
         self.max_reorg_depth = 0
         self._abandoned: set[BlockId] = set()
+        self._unsent: set[BlockId] = set()
+        """The blocks whose proposal has not been sent to another replica."""
         self.commits = 0
         self.groups_settled = False
         """True once a block has become final on the separate chain of a group."""
@@ -111,6 +113,13 @@ class BlockLog(Observer):
         return self._rows(times_ns)
 
     @property
+    def published(self) -> BoolArray:
+        """A mask of the blocks that left their proposer, whether or not they arrived anywhere."""
+        # A block can also travel in a message that does not propose it, such as the reply to a fetch.
+        published: BoolArray = (self.held_ns != NOT_YET).sum(axis=1) > 1
+        return published | np.array([block.id not in self._unsent for block in self.blocks], dtype=np.bool_)
+
+    @property
     def base(self) -> BoolArray:
         """A boolean array, indexed [block, replica], that is True if the replica was up when the block was proposed."""
         return np.stack(self._up_masks)[np.frombuffer(self._base, dtype=np.int32)]
@@ -163,6 +172,8 @@ class BlockLog(Observer):
             return
         self._row[block.id] = len(self.blocks)
         self.blocks.append(block)
+        if type(message) is not UnsentProposal:  # the messages that carry such a block need not declare it
+            self._unsent.add(block.id)
         self._proposed_ns.append(now_ns)
         self._base.append(len(self._up_masks) - 1)
         self._held_ns.extend(self._never)
@@ -213,6 +224,8 @@ class BlockLog(Observer):
         copies = len(due_ns)
         self.messages[kind] += copies
         self.bytes[kind] += copies * envelope.size_bytes
+        if self._unsent and (block := envelope.message.proposes()) is not None:
+            self._unsent.discard(block.id)
         if type(envelope.message) in (Fetch, FetchVertices):
             self.fetches_ns.append(now_ns)
         elif type(envelope.message) is ViewChange:

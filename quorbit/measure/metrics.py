@@ -57,10 +57,11 @@ class ConsensusMetrics(ReportPart, frozen=True, kw_only=True):
     pending_blocks: Annotated[int, LESS]
     """Number of committed blocks that some live replica has not committed when the run ends."""
     stale_blocks: Annotated[int, GERVAIS16, LESS]
-    """Number of blocks off the final chain, up to the highest final height. Blocks above it are undecided."""
+    """Number of blocks off the final chain, up to the highest final height. Blocks above it are undecided. A block
+    that was sent to nobody counts only if it was mined, because its miner has lost that work."""
     fork_rate: Annotated[Rate, DW13, LESS]
-    """Share of heights, up to the highest final one, that have two or more blocks. For a longest chain, 1-e^(-λD) is
-    predicted."""
+    """Share of heights, up to the highest final one, that have two or more blocks, without blocks that were sent to
+    nobody. For a longest chain, 1-e^(-λD) is predicted."""
     stale_rate: Annotated[Rate, GERVAIS16, LESS]
     """Share of blocks, up to the highest final height, that are stale. For a longest chain, λD/(1+λD) is predicted."""
     max_reorg_depth: Annotated[int, Unit("blocks"), LESS]
@@ -190,11 +191,16 @@ class FinalChain:
     """Number of blocks that some honest replica committed, including blocks that a longer chain reversed later."""
     reversed: int
     """Number of committed blocks that are not on the final chain."""
-    stale: int
+    stale_rows: IntArray
+    """Rows of the blocks that `ConsensusMetrics.stale_blocks` counts."""
     heights: int
     """Number of heights up to the highest final one, or to the head of the main chain if there is one."""
     conflicts: int
-    """Number of heights, up to the highest final one, that have two or more blocks."""
+    """Number of heights, up to the highest final one, that have two or more published blocks."""
+
+    @property
+    def stale(self) -> int:
+        return len(self.stale_rows)
 
 
 @dataclass(frozen=True, eq=False)
@@ -223,7 +229,7 @@ class BlockMetrics:
 
     `honest` is a mask of the honest replicas, and `weights` has their stakes or hash power. `seating` is given only if
     the committee changes, and says who was on it for each block. With `by_head`, forks are counted beyond the final
-    chain, up to the head that most stake follows.
+    chain, up to the head that most stake follows. If blocks are `mined`, one that was sent to nobody can go stale.
     """
 
     # If the committee changes, the argument `honest` describes only the last committee.
@@ -237,8 +243,9 @@ class BlockMetrics:
         seating: Seating | None = None,
         *,
         by_head: bool = False,
+        mined: bool = False,
     ) -> None:
-        self.ledger, self._by_head = ledger, by_head
+        self.ledger, self._by_head, self._mined = ledger, by_head, mined
         # Byzantine hosts report nothing, so with epochs every seat's reports count.
         self.honest = honest if seating is None else np.ones_like(honest)
         self.honest_at_end = honest
@@ -270,16 +277,16 @@ class BlockMetrics:
         row = int(max(committed, key=lambda row: (heights[row], committers[row], -row), default=-1))
         rows = self._rows_down_from(row)
         main = self._follow_stake(rows[::-1]) if self._by_head else rows[::-1]
-        top = int(heights[main[-1]]) if main else 0
-        per_height = np.bincount(heights[heights <= top], minlength=top + 1)[1:]
+        beside = is_stale(heights, np.isin(np.arange(len(heights)), main))
+        forked = beside & ledger.published
         return FinalChain(
             rows=np.array(rows[::-1], dtype=np.int64),
             committed=len(committed),
             reversed=len({*committed.tolist()}.difference(rows)),
             main_rows=np.array(main, dtype=np.int64),
-            stale=int(per_height.sum()) - len(main),
-            heights=top,
-            conflicts=int((per_height > 1).sum()),
+            stale_rows=np.flatnonzero(beside if self._mined else forked),
+            heights=int(heights[main[-1]]) if main else 0,
+            conflicts=len(np.unique(heights[forked])),
         )
 
     @cached_property

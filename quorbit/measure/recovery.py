@@ -9,7 +9,7 @@ import numpy as np
 
 from quorbit.consensus.membership import epoch_of
 from quorbit.measure.block_log import NOT_YET
-from quorbit.measure.metrics import BlockMetrics, is_stale
+from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.result_structs import MORE, Beside, ReportPart, Unit
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
@@ -52,10 +52,9 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
     # A block was pending if it is newer than all blocks that were final when the fault began.
     settled_ns = proposed_ns[final & (first_ns < begin_ns)].max(initial=NOT_YET)
     proposers = np.array([block.proposer for block in ledger.blocks], dtype=np.int64)
-    heights = np.array([block.height for block in ledger.blocks], dtype=np.int64)
     struck = honest[proposers] & (proposed_ns > settled_ns) & (proposed_ns < end_ns)
     up = honest & ledger.up_within(end_ns, end_ns)
-    stale = is_stale(heights, np.isin(np.arange(len(heights)), metrics.chain.main_rows))
+    stale = np.isin(np.arange(len(proposed_ns)), metrics.chain.stale_rows)
     # After a partition, the losing side may still commit blocks of its own branch.
     since_ns = committed_ns[(proposed_ns >= end_ns) & ~stale][:, up].min(axis=0, initial=NEVER_NS)
     missed_ns = _missed_arrivals_ns(metrics, up, end_ns)

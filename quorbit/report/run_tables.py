@@ -34,7 +34,7 @@ from quorbit.report.number_format import (
     number,
     time_text,
 )
-from quorbit.result.outcome import count_blocks
+from quorbit.result.outcome import count_blocks, unsent_blocks
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, unit_of
 
 if TYPE_CHECKING:
@@ -247,11 +247,13 @@ def _recovery(found: FaultRecovery, hosts: str) -> Iterator[str]:
 
 def _add_blocks(table: Table, result: Result) -> None:
     consensus = result.consensus
-    undecided = consensus.proposed_blocks - consensus.stale_rate.of  # `of` counts blocks up to the last final one
+    unsent = int(unsent_blocks(result.blocks, consensus.main_chain).sum())
+    undecided = consensus.proposed_blocks - unsent - consensus.stale_rate.of  # `of` goes up to the last final block
+    kept_back = f"{number(unsent)} sent to nobody, " if unsent else ""
     table.add_row(
         "Blocks",
         f"{number(consensus.proposed_blocks)} proposed, {number(consensus.committed_blocks)} committed, "
-        f"{number(consensus.stale_blocks)} stale, {number(undecided)} undecided, "
+        f"{number(consensus.stale_blocks)} stale, {kept_back}{number(undecided)} undecided, "
         f"{counted(consensus.view_changes, 'view change')}",
     )
     if consensus.reversals is not None or result.bound.fork_rate is not None:  # a longest chain

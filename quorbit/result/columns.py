@@ -41,6 +41,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "bound_ns": "Lower bound on `finality_ns`; null if no bound is known.",
         "bound_lifted_by": "Incident, such as a view change, that exempts the block from its bound; null for none.",
         "recorded": "True if all messages sent while it became final are in the table `messages`.",
+        "stale": "True if it counts in `consensus.stale_blocks`. Runs stored by 1.2.0 or earlier lack this column.",
     },
     "arrivals": {
         "row": "Row of the block in the table `blocks`.",
@@ -134,6 +135,7 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
         pa.array([bound_ns.get(row) for row in every], pa.int64()),
         pa.array([incident.get(row) or None for row in every], pa.string()),
         np.isin(every, recorded),
+        np.isin(every, metrics.chain.stale_rows),
     )
 
 

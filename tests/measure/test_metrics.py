@@ -9,11 +9,13 @@ import numpy as np
 import pytest
 
 from quorbit.bounds.fork_rates import predicted_forks
+from quorbit.consensus.messages import UnsentProposal
 from quorbit.consensus.protocols.longest_chain import Mined
 from quorbit.measure.block_log import BlockLog
 from quorbit.measure.metrics import BlockMetrics
 from quorbit.measure.statistics import proportion
 from quorbit.node.transactions.mempool import Mempool
+from quorbit.node.wire import Envelope
 from quorbit.protocol import GENESIS, Block, Height, Payload, ReplicaId, View
 from tests.laboratory import MS
 
@@ -29,7 +31,13 @@ class Story:
         self.ledger = BlockLog(n)
 
     def proposed(self, at_ms: int, by: int, parent: Block = GENESIS, payload: Payload | None = None) -> Block:
-        """`by` proposes a child of `parent`."""
+        """`by` proposes a child of `parent`, and sends it."""
+        block = self.withheld(at_ms, by, parent, payload)
+        self.ledger.sent(at_ms * MS, Envelope(ReplicaId(by), Mined(block=block)), np.zeros(self.n - 1), at_ms * MS)
+        return block
+
+    def withheld(self, at_ms: int, by: int, parent: Block = GENESIS, payload: Payload | None = None) -> Block:
+        """`by` proposes a child of `parent` only to itself."""
         payload = payload or Payload(parent.payload.end, 0, 0)
         block = Block(parent.id, Height(parent.height + 1), View(at_ms), ReplicaId(by), payload)
         self.ledger.proposed(at_ms * MS, ReplicaId(by), block, Mined(block=block))
@@ -109,6 +117,23 @@ def test_a_whole_consensus_report() -> None:
         # From the second commit, at 200 ms, to the end of the run.
         "longest_pause_ms": 800.0,
     }
+
+
+@pytest.mark.parametrize(("mined", "stale"), [(False, [4, 5, 6]), (True, [3, 4, 5, 6])])
+def test_a_block_that_was_sent_to_nobody_is_no_fork(mined: bool, stale: list[int]) -> None:
+    """The first rival never leaves its proposer. The others are sent but lost, fetched, and of unknown fate."""
+    story = Story()
+    a = story.proposed(10, by=0)
+    b = story.proposed(20, by=0, parent=a)
+    story.committed(story.withheld(30, by=0, parent=b), {0: 90})
+    story.withheld(11, by=1)
+    story.proposed(21, by=1, parent=a)
+    story.held(story.withheld(31, by=1, parent=b), {2: 50})
+    reported = Block(b.id, Height(3), View(32), ReplicaId(2), b.payload)
+    story.ledger.proposed(32 * MS, ReplicaId(2), reported, UnsentProposal(reported))
+    chain = BlockMetrics(story.ledger, np.ones(4, dtype=bool), np.ones(4), ONE_SECOND_NS, mined=mined).chain
+    assert (chain.conflicts, chain.heights) == (2, 3)
+    assert chain.stale_rows.tolist() == stale
 
 
 def test_an_empty_ledger_reports_nothing() -> None:

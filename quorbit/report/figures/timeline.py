@@ -9,7 +9,6 @@ import numpy as np
 import pyarrow.compute as pc
 from matplotlib.lines import Line2D
 
-from quorbit.measure.metrics import is_stale
 from quorbit.measure.statistics import MS
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.report.figures.block_times import block_times, is_mined, times_to_reach_shares
@@ -31,7 +30,7 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import LOG_SCALE_RATIO, format_axis_ticks, limits_for_equal_values, with_unit
 from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import counted, format_seconds, format_time_range
-from quorbit.result.outcome import on_main_chain
+from quorbit.result.outcome import on_main_chain, stale_blocks, unsent_blocks
 from quorbit.time_units import clock_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
@@ -114,9 +113,9 @@ def block_durations(result: Result) -> tuple[FloatArray, FloatArray]:
 
 
 def _is_discarded(result: Result) -> BoolArray:
-    """Return a mask of the blocks that were discarded because they extend a chain past the end of their epoch."""
+    """Return a mask of the blocks that extend a chain past the end of their epoch, or were sent to nobody."""
     discarded: BoolArray = (result.blocks["height"].to_numpy() == 0) & (result.epochs is not None)
-    return discarded
+    return discarded | unsent_blocks(result.blocks, result.consensus.main_chain)
 
 
 def _mark_events(axes: Axes, result: Result, stale_s: FloatArray, never_s: FloatArray) -> None:
@@ -232,11 +231,13 @@ class Tree(NamedTuple):
     final: BoolArray
     stale: BoolArray
     """True if the block is not final and is no higher than the highest final block, as in `consensus.stale_blocks`."""
+    unsent: BoolArray
+    """True if the block would be stale if it had been sent to another replica."""
 
     @property
     def undecided(self) -> BoolArray:
         """A mask of the blocks that were neither final nor stale when the run ended."""
-        return ~self.final & ~self.stale
+        return ~self.final & ~self.stale & ~self.unsent
 
 
 @styled
@@ -257,6 +258,7 @@ def forks(result: Result, width_in: float = FULL_IN) -> Figure:
     for chosen, marker, colour, edge, name in (
         (tree.final, "s", FINAL, PAPER, "final"),
         (tree.stale, "X", LOST, PAPER, "stale"),
+        (tree.unsent, "X", DIM, PAPER, "sent to nobody"),
         (tree.undecided, "s", PAPER, DIM, UNDECIDED),
     ):
         axes.plot(
@@ -289,7 +291,9 @@ def block_tree(result: Result) -> Tree:
     while tip >= 0 and not main[tip]:
         main[tip] = True
         tip = int(parent[tip])
-    return Tree(at_s, parent, _lanes(at_s, parent, main), final, is_stale(height, kept))
+    stale = stale_blocks(table, result.consensus.main_chain)
+    unsent = unsent_blocks(table, result.consensus.main_chain)
+    return Tree(at_s, parent, _lanes(at_s, parent, main), final, stale, unsent)
 
 
 def _lanes(at_s: FloatArray, parent: IntArray, main: BoolArray) -> IntArray:
