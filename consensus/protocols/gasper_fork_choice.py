@@ -36,6 +36,11 @@ class ChoiceRules(NamedTuple):
     def deadline_ns(self) -> int:
         return self.slot_ns * ATTESTATION_DUE_BPS // 10_000
 
+    @property
+    def vote_weight(self) -> int:
+        """The weight of one vote, in a unit of which 1 % of a slot's committee has `validators`."""
+        return 100 * self.slots_per_epoch
+
 
 class ChainTip:
     """A block with the state of the chain that it ends."""
@@ -137,17 +142,36 @@ class ForkChoice:
     def head(self) -> ChainTip:
         """Return the end of the heaviest viable branch above the justified checkpoint (`get_head`)."""
         root = self.tips[self.justified.block]
-        leaves = [leaf for leaf in self._leaves.values() if leaf.extends(root) and self._is_viable(leaf)]
-        if len(leaves) < 2:
-            return leaves[0] if leaves else root
-        children: defaultdict[ChainTip, list[ChainTip]] = defaultdict(list)
-        for tip in leaves:
-            while tip is not root and tip not in children[tip.parent]:
-                children[tip.parent].append(tip)
-                tip = tip.parent
-        while rivals := children.get(root):
-            root = max(rivals, key=lambda tip: (self._weight(tip), tip.block.id)) if rivals[1:] else rivals[0]
-        return root
+        if len(self._leaves) == 1:
+            (leaf,) = self._leaves.values()
+            return leaf if self._can_be_head(leaf, root) else root
+        return self._weigh_branches(root)
+
+    def _weigh_branches(self, root: ChainTip) -> ChainTip:
+        """Find the head in one pass from the newest block back to `root`, which visits children before parents."""
+        vote_weight = self.rules.vote_weight
+        weights = {name: vote_weight * each.bit_count() for name, each in self._supporters.items()}
+        if self._boosted is not None:
+            boosted = self._boosted.block.id
+            weights[boosted] = weights.get(boosted, 0) + self.rules.boost_percent * self.rules.validators
+        total = sum(weights.values())
+        heaviest: dict[BlockId, tuple[int, BlockId, ChainTip]] = {}  # by parent: a child's weight, hash and head
+        for name, tip in reversed(self.tips.items()):
+            if tip is root:
+                break
+            weight, parent = weights.get(name, 0), tip.block.parent
+            weights[parent] = weights.get(parent, 0) + weight
+            if name in heaviest:
+                _, _, head = heaviest[name]
+            elif name in self._leaves and self._can_be_head(tip, root):
+                head = tip
+            else:
+                continue
+            if 2 * weight > total:  # a majority wins every fork further back
+                return head
+            branch = weight, name, head
+            heaviest[parent] = max(branch, heaviest.get(parent, branch))
+        return heaviest[root.block.id][-1] if root.block.id in heaviest else root
 
     def parent_for_proposal(self) -> ChainTip:
         """Return the head, or its parent if the boost can overrule the head (`get_proposer_head`)."""
@@ -197,17 +221,15 @@ class ForkChoice:
         slot = (self.epoch - 1) * self.rules.slots_per_epoch - 1
         return slot < 0 or self.head().ancestor(slot) is tip.ancestor(slot)
 
+    def _can_be_head(self, leaf: ChainTip, root: ChainTip) -> bool:
+        return leaf.extends(root) and self._is_viable(leaf)
+
     def _is_viable(self, leaf: ChainTip) -> bool:
         """Return True if votes for `leaf` would have a recent enough source (`filter_block_tree`)."""
         source = leaf.state_in(min(self.epoch, leaf.state.epoch + 1)).justified.epoch
         return self.justified.epoch in (0, source) or source + 2 >= self.epoch
 
     def _support(self, tip: ChainTip) -> int:
-        """Return the votes for `tip` and its descendants, in a unit of which 1 % of a committee has `validators`."""
+        """Return the votes for `tip` and its descendants, in the unit of `ChoiceRules.vote_weight`."""
         votes = sum(each.bit_count() for name, each in self._supporters.items() if self.tips[name].extends(tip))
-        return 100 * self.rules.slots_per_epoch * votes
-
-    def _weight(self, tip: ChainTip) -> int:
-        if self._boosted is not None and self._boosted.extends(tip):
-            return self._support(tip) + self.rules.boost_percent * self.rules.validators
-        return self._support(tip)
+        return self.rules.vote_weight * votes

@@ -2,14 +2,20 @@
 
 MISTAKES = {
     "no boost": ("+ self.rules.boost_percent * self.rules.validators", ""),
-    "the boost is only for the block itself": ("self._boosted.extends(tip)", "self._boosted is tip"),
+    "the boost is only for the block itself": (
+        "0) + weight",
+        "0) + weight - (tip is self._boosted) * self.rules.boost_percent * self.rules.validators",
+    ),
     "a boost after the deadline": ("or self.into_slot_ns >= self.rules.deadline_ns", ""),
     "a boost for a block of an earlier slot": ("tip.slot < self.slot or self.into", "self.into"),
     "a boost for the second block of a slot": ("and self._boosted is None and", "and"),
     "a boost across shufflings": (" and self._shuffles_like_head(tip)", ""),
     "the boost never ends": ("self.slot, self._boosted = slot, None", "self.slot = slot"),
-    "ties go to the lower hash": ("tip.block.id)) if", "[-each for each in tip.block.id])) if"),
-    "votes for descendants do not count": ("self.tips[name].extends(tip)", "self.tips[name] is tip"),
+    "ties go to the lower hash": ("weight, name, head", "weight, [-each for each in name], head"),
+    "votes for descendants do not count": (
+        "0) + weight",
+        "0) + bool(self._boosted and self._boosted.extends(tip)) * self.rules.boost_percent * self.rules.validators",
+    ),
     "old votes replace new ones": ("range(epoch, self.epoch + 1)", "range(epoch, epoch + 1)"),
     "a second vote replaces the first": ("range(epoch, self.epoch + 1)", "range(epoch + 1, self.epoch + 1)"),
     "a validator's old vote stays": ("(left := each & ~validators)", "(left := each)"),
