@@ -6,12 +6,15 @@ from ctypes import c_bool
 from itertools import count
 
 import pytest
+from msgspec.structs import replace
 
 from quorbit.cli import main
+from quorbit.consensus.protocols.jolteon import Jolteon
 from quorbit.consensus.protocols.longest_chain import LongestChain
+from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.fuzz import campaign as campaigns
 from quorbit.fuzz.cancellation import cancel_on, until_cancelled
-from quorbit.fuzz.steps.probes import GAP, NO_QUORUM, RIVAL, play_probes
+from quorbit.fuzz.steps.probes import GAP, LATER_VIEW, NO_QUORUM, RIVAL, SHORT_CERTIFICATE, play_probes
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.protocol import Adopted, Persist, Tally
 from quorbit.starter.my_protocol import MyProtocol
@@ -49,6 +52,32 @@ class QuorumOfTwoFPlusOne(MyProtocol):
             self.commit(self.tree.get(vote.block, vote.height))
 
 
+class FollowsOneTimeout(Jolteon):
+    """Leaves its view if a single replica has timed out in one of the next few."""
+
+    def _on_timeout(self, sender, timeout):
+        super()._on_timeout(sender, timeout)
+        if self.view < timeout.view < self.view + 10:
+            self._enter(timeout.view)
+
+
+class JoinsTheHighestView(Pbft):
+    """Joins the highest of the views that f + 1 replicas ask for, instead of the lowest."""
+
+    def _on_view_change(self, sender, change):
+        ahead = [each.view for each in (self._changes | {sender: change}).values() if each.view > self.view]
+        if len(ahead) > self.committee.f:
+            self._ask_for(max(ahead))
+        super()._on_view_change(sender, change)
+
+
+class TrustsPreparedCertificates(Pbft):
+    """Checks the proof of commit in a view change, but not the certificates in its list of prepared blocks."""
+
+    def _sound(self, change):
+        return super()._sound(replace(change, prepared=()))
+
+
 @pytest.mark.parametrize("protocol", quickly(BUILT_IN, lambda name: name == "simplex"))
 def test_a_correct_protocol_meets_each_situation_that_applies_and_passes(protocol):
     facts, results = load_protocol(protocol).facts, play_probes(protocol)
@@ -56,6 +85,9 @@ def test_a_correct_protocol_meets_each_situation_that_applies_and_passes(protoco
     assert results.features[GAP]
     assert bool(results.features[RIVAL]) != (facts.crashes_only or facts.reverts)
     assert bool(results.features[NO_QUORUM]) != facts.reverts
+    assert bool(results.features[LATER_VIEW]) != (facts.crashes_only or facts.reverts)
+    has_certificates = not (facts.crashes_only or facts.forks or protocol in ("mysticeti", "mahi_mahi"))
+    assert bool(results.features[SHORT_CERTIFICATE]) == has_certificates
 
 
 @pytest.mark.parametrize(
@@ -65,6 +97,9 @@ def test_a_correct_protocol_meets_each_situation_that_applies_and_passes(protoco
         (PersistsAfterSending, "no double vote"),
         (MinesOnHeaders, "ancestors"),
         (QuorumOfTwoFPlusOne, "quorum"),
+        (FollowsOneTimeout, "later views"),
+        (JoinsTheHighestView, "later views"),
+        (TrustsPreparedCertificates, "certificate soundness"),
     ],
 )
 @pytest.mark.validate
@@ -74,7 +109,8 @@ def test_a_probe_finds_its_mistake_first_and_its_file_repeats_it(mutant, check, 
     assert "-probe-" in failure["scenario"]
     assert failure["checks"] == [check]
     assert main(["run", failure["scenario"]]) == 1
-    assert f"{check}: replica" in capsys.readouterr().out
+    subject = "a certificate" if check == "certificate soundness" else "replica"
+    assert f"{check}: {subject}" in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.parametrize(
@@ -90,6 +126,23 @@ def test_a_probe_finds_its_mistake_first_and_its_file_repeats_it(mutant, check, 
 def test_mistakes_in_absent(protocol, keys, sentence, tmp_path, capsys):
     file = tmp_path / "wrong.steps.toml"
     file.write_text(f'protocol = "{protocol}"\nreplicas = 4\n{keys}\n')
+    assert main(["run", str(file)]) == 2
+    assert sentence in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("keys", "sentence"),
+    [
+        ('byzantine = 0\nsteps = ["postdate prepare from 0 to 1"]', "must raise a view"),
+        ('byzantine = 0\nsteps = ["postdate prepare from 0 to 1 with view +0"]', "must raise a view"),
+        ('byzantine = 0\nsteps = ["postdate prepare from 0 to 1 with view other 1"]', "must raise a view"),
+        ('byzantine = 0\nsteps = ["postdate prepare from 2 to 1 with view +4"]', "only the Byzantine replica's"),
+        ('steps = ["postdate prepare from 0 to 1 with view +4"]', "need a Byzantine replica"),
+    ],
+)
+def test_mistakes_in_postdate(keys, sentence, tmp_path, capsys):
+    file = tmp_path / "wrong.steps.toml"
+    file.write_text(f'protocol = "pbft"\nreplicas = 4\n{keys}\n')
     assert main(["run", str(file)]) == 2
     assert sentence in capsys.readouterr().err
 

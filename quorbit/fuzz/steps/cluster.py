@@ -34,7 +34,7 @@ from quorbit.consensus.replica import NOTHING, Dag, ProtocolFacts, Recovered, Se
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
 from quorbit.fuzz.steps.certificates import certificate_fields
-from quorbit.fuzz.steps.probe_checks import Ancestry, NothingFinal
+from quorbit.fuzz.steps.probe_checks import Ancestry, LaterViews, NothingFinal
 from quorbit.fuzz.steps.script import Script
 from quorbit.measure.dag_as_chain import as_child_of
 from quorbit.network.arrays import IntArray
@@ -90,6 +90,8 @@ def check_script(script: Script) -> None:
         raise ValueError(f'steps: "{unknown[0]}" holds no certificate; the protocol has {", ".join(places) or "none"}')
     if any(step.verb == "rewind" and step.replica != script.byzantine for step in script.steps):
         raise ValueError("only the Byzantine replica can rewind; name it in byzantine, or use restart")
+    if any(step.verb == "postdate" and step.sender != script.byzantine for step in script.steps):
+        raise ValueError("only the Byzantine replica's messages can be postdated; name their sender in byzantine")
     if len({script.byzantine, *(step.replica for step in script.steps if step.verb == "stop")} - {None}) > 1:
         raise ValueError("at most one replica may be Byzantine or stop; remove a stop step")
     if script.absent:
@@ -128,6 +130,7 @@ class Cluster:
         self.notary = Notary(Modelled(self.n, b"steps"), b"steps")
         self.decisions = Decisions()
         self.ancestry = Ancestry()
+        self.later_views = LaterViews(self.view_name)
         self.checks = self._make_checks()
         self.progress = Progress(self.n, self.checks, isinstance(self.facts.shape, Dag))
         self.trace = Trace([self.progress, *observers])
@@ -151,6 +154,7 @@ class Cluster:
             *order,
             self.decisions,
             self.ancestry,
+            self.later_views,
             *([NothingFinal(self.n - len(absent), self.n, committee.quorum)] if absent else []),
             Validity(facts, committee, self.notary, cast(Pool, _AnyPayload()), entitled, name),
             NoDoubleVote(facts, honest, name),

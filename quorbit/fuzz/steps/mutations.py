@@ -68,6 +68,12 @@ def fields_of(message: Message) -> list[tuple[Path, object, Any]]:
         return [*walk(message)]
 
 
+def value_at(message: Message, field: str) -> Any:
+    """Return the value of the field with a path such as "block.view" or "*view", which must exist."""
+    wanted = tuple(field.removeprefix("*").split("."))
+    return next(value for path, _, value in fields_of(message) if path == wanted)
+
+
 def draw_changes(rng: random.Random, message: Message, cycle: int) -> list[tuple[str, str]]:
     """Draw one mutation for every field of `message`, as (field path, change) pairs such as ("view", "+1").
 

@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
 
 from quorbit.checks.invariants import Check
 from quorbit.consensus.messages import GENESIS, Block, Message
-from quorbit.consensus.types import BlockId, ReplicaId
+from quorbit.consensus.types import BlockId, ReplicaId, View
+
+FAR_VIEWS: Final = 1000
+"""Honest replicas do not advance by this many views in one run."""
 
 
 class Ancestry(Check):
@@ -44,6 +50,39 @@ class Ancestry(Check):
                 return
             rooted.add(name)
             name, height = blocks[name].parent, height - 1
+
+
+class LaterViews(Check):
+    """Checks that the Byzantine replica's messages for later views move no honest replica.
+
+    No replica may leave its view when it receives one. Once honest replicas time out, such a message may rightly count
+    as one more timeout. So for a view that is `FAR_VIEWS` ahead, the rule is only that no replica ever gets there.
+    """
+
+    name = "later views"
+
+    def __init__(self, name_of: Callable[[View], str]) -> None:
+        super().__init__()
+        self._name_of = name_of
+        self._far: set[int] = set()
+        self._arriving: View | None = None
+
+    @contextmanager
+    def arrival(self, view: View, ahead: int) -> Iterator[None]:
+        """Watch the delivery of a message for `view`, which is `ahead` views later than the true message's."""
+        if ahead >= FAR_VIEWS:
+            self._far.add(view)
+        else:
+            self._arriving = view
+        yield
+        self._arriving = None
+
+    def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
+        # A replica that times out in a view enters the next one.
+        claimed = next((each for each in (view, View(view - 1)) if each in self._far), self._arriving)
+        if claimed is not None:
+            cause = f"the Byzantine replica had sent a message for {self._name_of(claimed)}"
+            self.violate(f"replica {replica} entered {self._name_of(view)} after {cause}", now_ns, [replica], [])
 
 
 class NothingFinal(Check):

@@ -68,7 +68,7 @@ def shrink_script(script: Script, check: str) -> tuple[Script, Trial]:
 
 
 def _simpler_settings(script: Script) -> Iterator[dict[str, object]]:
-    if not any(step.verb in ("echo", "forge", "corrupt", "certify", "rewind") for step in script.steps):
+    if not any(step.verb in ("echo", "forge", "corrupt", "postdate", "certify", "rewind") for step in script.steps):
         yield {"byzantine": None, "behaviours": ()}
     yield {"behaviours": ()}
     for name in script.behaviours:

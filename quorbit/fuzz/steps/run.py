@@ -21,7 +21,7 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.fuzz.draw import must_recover
 from quorbit.fuzz.steps.certificates import Wrapping, certificate_fields
 from quorbit.fuzz.steps.cluster import DELTA_NS, NO_TIMES, Cluster, scenario_tables
-from quorbit.fuzz.steps.mutations import mutate
+from quorbit.fuzz.steps.mutations import mutate, value_at
 from quorbit.fuzz.steps.script import Script, Step
 from quorbit.fuzz.trial import Trial
 from quorbit.node.contract import ProtocolError
@@ -122,7 +122,7 @@ class Run(Cluster):
         verb, me = step.verb, step.replica
         if me in self.stopped:
             return
-        if verb in ("deliver", "duplicate", "echo"):
+        if verb in ("deliver", "duplicate", "echo", "postdate"):
             self._carry(step)
         elif verb == "lead":
             self.next_leader = me
@@ -162,12 +162,15 @@ class Run(Cluster):
         - `deliver`: the message arrives and is no longer in transit.
         - `duplicate`: the message arrives and stays in transit.
         - `echo`: a copy signed by the Byzantine replica arrives, and the original stays in transit.
+        - `postdate`: the message arrives, and then a copy for a later view, which tells nothing else that is new.
         """
         if waiting := self.in_transit.get((step.sender, step.replica, step.kind)):
             index = max(0, len(waiting) - 1 - step.age)
-            if step.verb != "echo":
+            if step.verb == "postdate":
+                self._postdate(waiting.pop(index), step)
+            elif step.verb != "echo":
                 self._deliver(step.replica, waiting.pop(index) if step.verb == "deliver" else waiting[index])
-            elif (echo := self._sign_changed(waiting[index].message, step)) is not None:
+            elif (echo := self.sign_changed(waiting[index].message, step)) is not None:
                 self._send_forged(step.replica, echo)
 
     def _collect(self) -> None:
@@ -212,7 +215,7 @@ class Run(Cluster):
 
     def _deliver(self, me: int, envelope: Envelope) -> None:
         if envelope.sender == self.script.byzantine and (rule := self._rules.get((me, envelope.message.kind))):
-            forged = self._sign_changed(envelope.message, rule)
+            forged = self.sign_changed(envelope.message, rule)
             if forged is not None:
                 self._send_forged(me, forged)
                 return
@@ -231,7 +234,13 @@ class Run(Cluster):
         found = self.known.get((step.sender, step.kind))
         if not found or step.replica == self.script.byzantine:
             return None
-        return self._sign_changed(found[max(0, len(found) - 1 - step.age)], step)
+        return self.sign_changed(found[max(0, len(found) - 1 - step.age)], step)
+
+    def _postdate(self, envelope: Envelope, step: Step) -> None:
+        self._deliver(step.replica, envelope)
+        if not self._is_unsafe() and (later := self.sign_changed(envelope.message, step)) is not None:
+            with self.later_views.arrival(value_at(later.message, step.field), int(step.change)):
+                self._send_forged(step.replica, later)
 
     def _certify(self, step: Step) -> None:
         """Send a certificate of the votes that equal the one that `step` selects, if its message can be built."""
@@ -249,10 +258,10 @@ class Run(Cluster):
             message = wrapping.build(kind, step.kind.split(".")[1:])
         except (LookupError, TypeError, ValueError):  # also from a struct that validates its fields
             return
-        if (forged := self._sign_changed(message, step)) is not None:
+        if (forged := self.sign_changed(message, step)) is not None:
             self._send_forged(step.replica, forged)
 
-    def _sign_changed(self, message: Message, step: Step) -> Envelope | None:
+    def sign_changed(self, message: Message, step: Step) -> Envelope | None:
         """Mutate `message` and sign it with the Byzantine key; None if that fails or the result is invalid."""
         assert self.script.byzantine is not None, "only a Byzantine replica knows messages, or has rules"
         me = ReplicaId(self.script.byzantine)

@@ -16,7 +16,7 @@ from quorbit.scenario.command_keys import resolve_command
 _STEP: Final = re.compile(
     r"(?P<verb>fire|restart|crash|stop|lead) (?P<replica>\d{1,6})"
     r"|rewind (?P<rewound>\d{1,6}) by (?P<writes>\d{1,6})"
-    r"|(?P<carry>deliver|duplicate|echo|forge|corrupt|certify) (?P<kind>.+?)"
+    r"|(?P<carry>deliver|duplicate|echo|forge|corrupt|postdate|certify) (?P<kind>.+?)"
     r" from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
     rf"(?: age (?P<age>\d{{1,6}}))?(?: with (?P<field>\S+) (?P<change>{CHANGE}))?"
 )
@@ -30,6 +30,7 @@ class Step(NamedTuple):
     - `forge`: the Byzantine replica changes one field of a message that it has sent or received, and sends the result.
     - `echo`: the Byzantine replica copies a message in transit, and sends it to `replica` under its own signature.
     - `corrupt`: like `forge`, but the change applies to all later messages of that kind to `replica`.
+    - `postdate`: a message in transit arrives, and then the Byzantine replica's copy of it for a later view.
     - `certify`: the Byzantine replica makes a certificate of a vote by `sender`, all equal votes so far and its own.
       It sends that in the field `kind`, such as `Commit.certificate`.
     - `lead`: `replica` takes the next turn as leader that is still unassigned.
@@ -66,8 +67,10 @@ class Step(NamedTuple):
     def parse(cls, text: str) -> Step:
         """Parse a step from the text that `str(step)` gives. Raises `ValueError` if the text is not a step."""
         found = _STEP.fullmatch(text)
-        if found is None or (found["change"] and found["carry"] not in ("echo", "forge", "corrupt")):
+        if found is None or (found["change"] and found["carry"] not in ("echo", "forge", "corrupt", "postdate")):
             raise ValueError(f'steps: "{text}" is not a step; write e.g. "deliver vote from 0 to 1" or "fire 2"')
+        if found["carry"] == "postdate" and not re.fullmatch(r"\+0*[1-9]\d*", found["change"] or ""):
+            raise ValueError(f'steps: "{text}" must raise a view; end it with e.g. "with view +4"')
         if found["verb"]:
             return cls(found["verb"], int(found["replica"]))
         if found["rewound"]:
