@@ -20,6 +20,7 @@ from quorbit.consensus.replica import Chained, Checkpoints, Dag, ProtocolFacts, 
 from quorbit.consensus.types import Committee, Planes, ReplicaId, View, round_robin
 from quorbit.network.delivery.faults import FaultKind
 from quorbit.network.spreading import DISSEMINATIONS, delays_needed
+from quorbit.network.spreading.gossip import Gossip
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.node.random_streams import python_random
 from quorbit.scenario.fault_kinds import FAULTS
@@ -72,8 +73,12 @@ FLAPPING = 5
 """Every `FLAPPING`-th scenario has a replica that crashes while it catches up."""
 HANDOVERS = 10
 """Every `HANDOVERS`-th scenario of a built-in protocol has epochs or followers."""
+CHANGING_PEERS = 10
+"""Every `CHANGING_PEERS`-th scenario has gossip among few peers, of which lost ones are replaced."""
 SLEEP = (150, 400)
 """The minimum and maximum downtime in the scenarios of `draw_sleeper`, in multiples of Δ."""
+REPLACEMENT = (0.2, 4)
+"""The minimum and maximum time after which a lost peer is replaced, in multiples of Δ."""
 ORBITS_MS = 150.0
 """An upper bound on the one-way delay of any route in the drawn shells, in ms. Δ is this times the number of one-way
 delays that a broadcast takes."""
@@ -304,13 +309,28 @@ def _draw_boundary_fault(rng: random.Random, hosts: int, length_s: float, timeou
     return {"kind": kind, "target": target, "window_s": window_s, **settings.get(kind, {})}
 
 
+def draw_changing_peers(protocol: str, seed: int, number: int) -> Tables:
+    """Draw a scenario of mixed faults in which replicas gossip, and replace the peers that a crash or a cut takes."""
+    tables = draw(protocol, seed, number, in_orbit=0)
+    rng = python_random(seed, f"fuzz/{protocol}/{number}/peers")
+    # With half of the replicas as peers, any two have a peer in common. Two hops must fit into Δ.
+    peers, hops = committee_size(tables) // 2, 2
+    replace_ms = round(tables["consensus"]["delta_ms"] * rng.uniform(*REPLACEMENT), 3)
+    gossip = Gossip.draw(rng) | {"peers": peers, "replace_ms": replace_ms}
+    delays = {key: value / (hops * Gossip.delays) for key, value in tables["network"].items() if key.endswith("_ms")}
+    return tables | {"network": tables["network"] | delays | {"dissemination": Gossip.name, Gossip.name: gossip}}
+
+
 def draw_for_campaign(protocol: str, seed: int, number: int) -> Tables:
     """Draw random scenario `number` of this `seed` for fuzzing `protocol`.
 
-    Most scenarios mix random faults. Some instead test how a crashed replica catches up, or the handover between
-    epochs. Longest-chain protocols get only the mixed faults, and other protocols with forks also repeated crashes.
+    Most scenarios mix random faults, some of them over gossip with changing peers. Others test how a crashed replica
+    catches up, or the handover between epochs. Longest-chain protocols get only the mixed faults, and other protocols
+    with forks also repeated crashes.
     """
     facts = load_protocol(protocol).facts
+    if number % CHANGING_PEERS == 3:
+        return draw_changing_peers(protocol, seed, number)
     if facts.forks_until_final:
         return (draw_flapping if number % FLAPPING == 1 else draw)(protocol, seed, number)
     if not facts.reverts:

@@ -3,17 +3,27 @@
 from __future__ import annotations
 
 from collections import Counter
-from itertools import pairwise
+from itertools import combinations, pairwise
 from typing import Any
 
 import pytest
 
 from quorbit.consensus.byzantine import BEHAVIOURS
+from quorbit.consensus.messages import PeerTip
 from quorbit.consensus.protocols.hotstuff import HotStuff
+from quorbit.consensus.protocols.longest_chain import LongestChain
 from quorbit.consensus.protocols.raft import Raft
-from quorbit.fuzz.draw import committee_size, draw, draw_for_campaign, faulty_replicas, is_within_fault_bound
+from quorbit.fuzz.draw import (
+    CHANGING_PEERS,
+    committee_size,
+    draw,
+    draw_for_campaign,
+    faulty_replicas,
+    is_within_fault_bound,
+)
 from quorbit.fuzz.trial import attempt
 from quorbit.fuzz.twins.enumeration import has_schedules
+from quorbit.network.spreading.gossip import regular_peers
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Lottery
 from quorbit.scenario import make_scenario
@@ -137,3 +147,33 @@ def test_a_campaign_has_a_replica_that_crashes_again_while_it_catches_up() -> No
     trial = attempt(tables)
     assert not trial.failed
     assert {"restarts", "fetches"} <= trial.features
+
+
+class TakesTipsForBlocks(LongestChain):
+    """Takes the tip that a new peer tells it for a whole block."""
+
+    def on_message(self, sender, message):
+        if isinstance(message, PeerTip):
+            self.tree.add(message.block)
+        super().on_message(sender, message)
+
+
+@pytest.mark.parametrize("protocol", ["pbft", "raft", "minimmit", "orbitbft", "longest_chain"])
+def test_any_two_changing_peers_are_within_delta(protocol: str) -> None:
+    for number in range(3, 100, CHANGING_PEERS):
+        tables = draw_for_campaign(protocol, 1, number)
+        network, n = tables["network"], committee_size(tables)
+        assert network["gossip"]["replace_ms"] > 0
+        peers = regular_peers(n, network["gossip"]["peers"], number)
+        assert all(one in peers[other] or {*peers[one]} & {*peers[other]} for one, other in combinations(range(n), 2))
+        longest_ms = network.get("delay_ms") or network["delay_high_ms"]
+        assert 2 * 3 * longest_ms <= tables["consensus"]["delta_ms"] + 1e-9
+
+
+@pytest.mark.validate
+def test_changing_peers_expose_a_mistake_that_fixed_ones_do_not() -> None:
+    numbers = range(3, 60, CHANGING_PEERS)
+    changing = [draw_for_campaign("longest_chain", 1, number) for number in numbers]
+    assert not any(attempt(tables).failed for tables in changing)
+    assert any(attempt(tables, TakesTipsForBlocks).failed for tables in changing)
+    assert not any(attempt(draw("longest_chain", 1, number, 0), TakesTipsForBlocks).failed for number in numbers)
