@@ -14,10 +14,7 @@ if TYPE_CHECKING:
 _TEXT, _INTEGERS, _NUMBERS, _FLAGS, _BYTES = "text", "integers", "numbers", "true or false", "bytes"
 _LOG_EVENTS: Final = ("event", "key", "member", "at_ns", "first_member", "after_ns")
 _NOT_INTEGERS: Final[Mapping[str, Mapping[str, str]]] = {
-    "blocks": {
-        **dict.fromkeys(("block", "parent", "bound_lifted_by"), _TEXT),
-        **dict.fromkeys(("final", "recorded", "stale"), _FLAGS),
-    },
+    "blocks": {"block": _TEXT, "parent": _TEXT, "final": _FLAGS, "bound_lifted_by": _TEXT, "recorded": _FLAGS},
     "links": {"from": _TEXT, "to": _TEXT, "class": _TEXT, "utilisation": _NUMBERS},
     "replicas": {"endpoint": _TEXT, "weight": _NUMBERS, "honest": _FLAGS},
     "messages": {"kind": _TEXT},
@@ -26,8 +23,6 @@ _NOT_INTEGERS: Final[Mapping[str, Mapping[str, str]]] = {
     "log_events": {"event": _TEXT, "key": _TEXT},
 }
 """The content of each column that does not hold integers, by table."""
-_OPTIONAL: Final = frozenset({("blocks", "stale")})
-"""The columns that earlier releases did not write in the same format, as (table, column)."""
 _NEVER_NULL: Final[Mapping[str, tuple[str, ...]]] = {
     "blocks": ("block", "parent", "height", "view", "proposer", "transactions", "proposed_ns", "final", "recorded"),
     "arrivals": ("row", "replica"),
@@ -54,8 +49,6 @@ def find_layout_damage(name: str, schema: Schema, rows: Mapping[str, int], voter
     `rows` maps each table's name to its number of rows. `voters` is the committee size; None means all replicas.
     """
     for column in COLUMNS.get(name, _LOG_EVENTS):
-        if column not in schema.names and (name, column) in _OPTIONAL:
-            continue
         if schema.names.count(column) != 1:
             return f"{name}.parquet has {'more than one' if column in schema.names else 'no'} column `{column}`"
         expected = _NOT_INTEGERS.get(name, {}).get(column, _INTEGERS)

@@ -15,7 +15,7 @@ from tests.laboratory import MS, constant, run_matrix
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("free", [True, False])
 def test_leaders_that_may_jump_over_their_own_rounds_never_commit(free: bool) -> None:
-    """The shipped attack: all ten are honest, all messages arrive within Δ, and one satellite starts late."""
+    """The shipped attack: all ten are honest, all messages arrive within Δ, and one satellite is down at first."""
     changed = [f"consensus.parameters.free_jumps={str(free).lower()}", f"expect.progress={str(not free).lower()}"]
     result = simulate(load_scenario("attacks/round_jumping", changed))
     assert result.ok
