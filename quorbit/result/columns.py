@@ -41,7 +41,7 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "bound_ns": "Lower bound on `finality_ns`; null if no bound is known.",
         "bound_lifted_by": "Incident, such as a view change, that exempts the block from its bound; null for none.",
         "recorded": "True if all messages sent while it became final are in the table `messages`.",
-        "stale": "True if it counts in `consensus.stale_blocks`. Runs stored by 1.2.0 or earlier lack this column.",
+        "stale": "True if it counts in `consensus.stale_blocks`.",
     },
     "arrivals": {
         "row": "Row of the block in the table `blocks`.",

@@ -10,14 +10,15 @@ import numpy as np
 
 from quorbit.consensus.replica import Checkpoints
 from quorbit.diagnosis.stop_causes import Cause, Stop
+from quorbit.measure.head_results import MainChain
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.measure.reversals import revenue
 from quorbit.measure.running_chain import measure_running_chain, warm_up_s_of
 from quorbit.measure.statistics import wilson
 from quorbit.result.columns import messages_table
-from quorbit.result.outcome import decide_outcome
+from quorbit.result.outcome import beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
-from quorbit.stored_format import Migration, unchanged
+from quorbit.stored_format import Migration
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -122,7 +123,8 @@ def _with_cpu_times(found: dict[str, Any]) -> dict[str, Any]:
 
 def _with_outcome(found: dict[str, Any]) -> dict[str, Any]:
     """Migrate a stored result from format 6 to 7: derive its outcome, and what the summary needs beside a fork rate."""
-    blocks, replicas, consensus = _table(found, "blocks"), _table(found, "replicas"), {**found["consensus"]}
+    blocks, replicas = _with_stale_blocks(found)["blocks"], _table(found, "replicas")
+    consensus = {**found["consensus"]}
     if not set(blocks["proposer"].unique().to_pylist()) <= set(range(len(replicas))):
         raise ValueError("a block has no proposer")  # the tables are checked only after the migrations
     outcome = decide_outcome(_with_check_kinds(found)["safety"], _read_stop(found), blocks, replicas, ())
@@ -196,6 +198,14 @@ def _with_running_chain(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "blocks": blocks, "running": running.to_dict() | copied}
 
 
+def _with_stale_blocks(found: dict[str, Any]) -> dict[str, Any]:
+    """Add the column `blocks.stale` to a result in format 8 or earlier, where it was implied by the main chain."""
+    blocks, main = _table(found, "blocks"), found["consensus"].get("main_chain")
+    if "stale" not in blocks.column_names:
+        blocks = blocks.append_column("stale", [beside_main_chain(blocks, main and MainChain(**main))])
+    return {**found, "blocks": blocks}
+
+
 MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
@@ -204,6 +214,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     5: _with_cpu_times,
     6: _with_outcome,
     7: lambda found: _with_running_chain(_with_sent_bytes(_with_check_kinds(found))),
-    8: unchanged,
+    8: _with_stale_blocks,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

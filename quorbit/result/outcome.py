@@ -108,24 +108,18 @@ def on_main_chain(blocks: Table, main: MainChain | None) -> BoolArray:
     return found
 
 
-def stale_blocks(blocks: Table, main: MainChain | None) -> BoolArray:
-    """Return a mask of the stale rows of a result's table `blocks`."""
-    if "stale" in blocks.column_names:
-        return np.array(blocks["stale"].to_pylist(), dtype=np.bool_)
-    return _beside_main_chain(blocks, main)
+def beside_main_chain(blocks: Table, main: MainChain | None) -> BoolArray:
+    """Return a mask of the rows of `blocks` that are off that chain, at a height that it has reached."""
+    return is_stale(np.array(blocks["height"].to_pylist(), dtype=np.int64), on_main_chain(blocks, main))
 
 
 def unsent_blocks(blocks: Table, main: MainChain | None) -> BoolArray:
     """Return a mask of the rows of `blocks` that would be stale if they had been sent to another replica."""
-    return _beside_main_chain(blocks, main) & ~stale_blocks(blocks, main)
-
-
-def _beside_main_chain(blocks: Table, main: MainChain | None) -> BoolArray:
-    return is_stale(np.array(blocks["height"].to_pylist(), dtype=np.int64), on_main_chain(blocks, main))
+    return beside_main_chain(blocks, main) & ~np.array(blocks["stale"].to_pylist(), dtype=np.bool_)
 
 
 def count_blocks(blocks: Table, hosts: int, main: MainChain | None = None) -> BlockCounts:
     """Count each host's final and stale blocks in a result's table `blocks`."""
     proposer = np.array(blocks["proposer"].to_pylist(), dtype=np.int64)
-    final, stale = on_main_chain(blocks, main), stale_blocks(blocks, main)
+    final, stale = on_main_chain(blocks, main), np.array(blocks["stale"].to_pylist(), dtype=np.bool_)
     return BlockCounts(*(np.bincount(proposer[some], minlength=hosts) for some in (final, stale)))

@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 _TEXT, _INTEGERS, _NUMBERS, _FLAGS, _BYTES = "text", "integers", "numbers", "true or false", "bytes"
 _LOG_EVENTS: Final = ("event", "key", "member", "at_ns", "first_member", "after_ns")
 _NOT_INTEGERS: Final[Mapping[str, Mapping[str, str]]] = {
-    "blocks": {"block": _TEXT, "parent": _TEXT, "final": _FLAGS, "bound_lifted_by": _TEXT, "recorded": _FLAGS},
+    "blocks": {
+        **dict.fromkeys(("block", "parent", "bound_lifted_by"), _TEXT),
+        **dict.fromkeys(("final", "recorded", "stale"), _FLAGS),
+    },
     "links": {"from": _TEXT, "to": _TEXT, "class": _TEXT, "utilisation": _NUMBERS},
     "replicas": {"endpoint": _TEXT, "weight": _NUMBERS, "honest": _FLAGS},
     "messages": {"kind": _TEXT},
@@ -24,7 +27,10 @@ _NOT_INTEGERS: Final[Mapping[str, Mapping[str, str]]] = {
 }
 """The content of each column that does not hold integers, by table."""
 _NEVER_NULL: Final[Mapping[str, tuple[str, ...]]] = {
-    "blocks": ("block", "parent", "height", "view", "proposer", "transactions", "proposed_ns", "final", "recorded"),
+    "blocks": (
+        *("block", "parent", "height", "view", "proposer", "transactions", "proposed_ns"),
+        *("final", "recorded", "stale"),
+    ),
     "arrivals": ("row", "replica"),
     "links": ("from", "to", "messages", "bytes"),
     "loads": ("link", "begin_ns", "end_ns", "messages", "bytes"),

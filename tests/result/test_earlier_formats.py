@@ -39,6 +39,7 @@ def test_a_run_has_all_columns_and_no_arrival_after_its_end_and_can_be_copied(fo
     result = Result.read(folder)
     for name in TABLES:
         assert set(getattr(result, name).column_names) == set(COLUMNS[name])
+    assert sum(result.blocks["stale"].to_pylist()) == result.consensus.stale_blocks
     assert max(result.messages["due_ns"].drop_null().to_pylist(), default=0) <= result.engine.virtual_s * 1e9
 
     result.write(tmp_path)

@@ -30,7 +30,7 @@ from quorbit.report.figures.canvas import (
 from quorbit.report.figures.scales import LOG_SCALE_RATIO, format_axis_ticks, limits_for_equal_values, with_unit
 from quorbit.report.membership_rows import epoch_starts_s
 from quorbit.report.number_format import counted, format_seconds, format_time_range
-from quorbit.result.outcome import on_main_chain, stale_blocks, unsent_blocks
+from quorbit.result.outcome import on_main_chain, unsent_blocks
 from quorbit.time_units import clock_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
@@ -291,9 +291,8 @@ def block_tree(result: Result) -> Tree:
     while tip >= 0 and not main[tip]:
         main[tip] = True
         tip = int(parent[tip])
-    stale = stale_blocks(table, result.consensus.main_chain)
     unsent = unsent_blocks(table, result.consensus.main_chain)
-    return Tree(at_s, parent, _lanes(at_s, parent, main), final, stale, unsent)
+    return Tree(at_s, parent, _lanes(at_s, parent, main), final, table["stale"].to_numpy(), unsent)
 
 
 def _lanes(at_s: FloatArray, parent: IntArray, main: BoolArray) -> IntArray:
