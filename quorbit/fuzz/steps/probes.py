@@ -9,7 +9,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice, product
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -207,12 +207,13 @@ def _view_fields(message: Message) -> list[str]:
     paths = [
         path
         for path, key, value in fields_of(message)
-        if type(value) is int and (path[-1] == "view" or _is_declared_view(*key))
+        if type(value) is int and (path[-1] == "view" or _is_declared_view(key))
     ]
     return [".".join(path) for path in sorted(paths, key=len)]
 
 
-def _is_declared_view(owner: object, name: str) -> bool:
+def _is_declared_view(key: Any) -> bool:
+    owner, name = key
     return isinstance(owner, type) and owner.__annotations__.get(name) in (View, "View")
 
 
