@@ -147,6 +147,12 @@ def test_mistakes_in_postdate(keys, sentence, tmp_path, capsys):
     assert sentence in capsys.readouterr().err
 
 
+@pytest.mark.validate
+@pytest.mark.parametrize("mutant", [FollowsOneTimeout, JoinsTheHighestView, TrustsPreparedCertificates])
+def test_the_probes_alone_find_forged_views_and_certificates(mutant):
+    assert play_probes(f"{__name__}:{mutant.__name__}").failures
+
+
 def endless_batch():
     for _ in until_cancelled(count()):
         time.sleep(0.01)
