@@ -33,6 +33,20 @@ _PLACE_OF: Final = {"sat": ORBIT, "gs": GROUND, "net": TERRESTRIAL, "lab": LABOR
 _PARTS_WITH_PLANE: Final = 4
 
 
+def table_number(scenario: Scenario, index: int) -> int:
+    """Return the number that overrides use for a `[[committee]]` table. They still count those with count = 0."""
+    for dropped in scenario._sources.dropped_tables:
+        index += dropped <= index
+    return index
+
+
+def committee_key(scenario: Scenario, index: int) -> str:
+    """Return the beginning of an override for a `[[committee]]` table: with its name, if there are several."""
+    name = scenario.committee[index].name
+    has_others = len(scenario.committee) > 1 or scenario._sources.dropped_tables
+    return f"committee.{name if name and has_others else table_number(scenario, index)}"
+
+
 def place_of(endpoint: str) -> str:
     """Return an endpoint's type of location: orbit, ground, terrestrial, or laboratory (no physical position)."""
     return _PLACE_OF[endpoint.split("/")[0]]

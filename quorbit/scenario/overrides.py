@@ -11,14 +11,11 @@ import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorbit.network.tables.json_and_toml import MAX_DEPTH, NestingError, check_nesting, parse_toml
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.toml_line_numbers import KeyPath
-
-if TYPE_CHECKING:
-    from quorbit.scenario.models import Scenario
 
 _DIGITS = 10
 """A number with this many digits or more is not treated as an array index."""
@@ -59,20 +56,6 @@ def settings_of(values: Mapping[str, object], seed: int | None) -> list[Setting]
         Setting(key, _to_toml_types(value), f"set {key} = {_to_toml_types(value)!r}") for key, value in values.items()
     ]
     return found if seed is None else [*found, Setting("seed", _to_toml_types(seed), f"seed={seed!r}")]
-
-
-def table_number(scenario: Scenario, index: int) -> int:
-    """Return the number that overrides use for a `[[committee]]` table. They still count those with count = 0."""
-    for dropped in scenario._sources.dropped_tables:
-        index += dropped <= index
-    return index
-
-
-def committee_key(scenario: Scenario, index: int) -> str:
-    """Return the beginning of an override for a `[[committee]]` table: with its name, if there are several."""
-    name = scenario.committee[index].name
-    has_others = len(scenario.committee) > 1 or scenario._sources.dropped_tables
-    return f"committee.{name if name and has_others else table_number(scenario, index)}"
 
 
 def _to_toml_types(value: Any) -> object:

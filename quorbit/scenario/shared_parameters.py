@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.overrides import committee_key
+from quorbit.scenario.name_lookup import committee_key
 
 
 def shared_parameters(scenario: Scenario) -> dict[str, Any]:

@@ -13,7 +13,8 @@ from typing import Final, NamedTuple
 
 from quorbit.scenario.labels import Label
 from quorbit.scenario.models import Scenario, label_of
-from quorbit.scenario.overrides import Setting, parse_value, table_number
+from quorbit.scenario.name_lookup import table_number
+from quorbit.scenario.overrides import Setting, parse_value
 from quorbit.scenario.value_lists import values_of
 from quorbit.study.design import Design, Factor, Level, name_value
 from quorbit.study.units import rescale_label

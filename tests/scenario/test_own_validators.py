@@ -5,7 +5,7 @@ import pytest
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.report.stake_rows import stake_rows
 from quorbit.scenario.cities import suggest_city
-from quorbit.scenario.overrides import committee_key
+from quorbit.scenario.name_lookup import committee_key
 from quorbit.scenario.reference import scenario_schema
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps

@@ -8,7 +8,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, has_connections, loaded_protocol
 from quorbit.scenario.compute import Compute, preset_times
 from quorbit.scenario.models import Scenario, label_of
-from quorbit.scenario.overrides import committee_key
+from quorbit.scenario.name_lookup import committee_key
 
 _DISSEMINATIONS: Final = {
     "unicast": "The sender sends a separate copy to each replica",

@@ -26,9 +26,8 @@ from quorbit.scenario.constellations import (
 )
 from quorbit.scenario.dishes import GOOD, OTHER_LOSS, POOR, SLOT_S
 from quorbit.scenario.models import Scenario, label_of
-from quorbit.scenario.name_lookup import TERRESTRIAL
+from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
 from quorbit.scenario.network_keys import Elements, Walker, WalkerDelta
-from quorbit.scenario.overrides import committee_key
 
 _FIBRE_RATE: Final = "network.terrestrial_rate_gbps"
 _UPLINK: Final = "committee.uplink_mbps"

@@ -12,8 +12,7 @@ from quorbit.scenario.assumptions.alternatives import Alternative, Assumption, u
 from quorbit.scenario.cities import GATEWAYS, cities
 from quorbit.scenario.host_values import station_hosts
 from quorbit.scenario.models import Scenario
-from quorbit.scenario.name_lookup import TERRESTRIAL
-from quorbit.scenario.overrides import committee_key
+from quorbit.scenario.name_lookup import TERRESTRIAL, committee_key
 from quorbit.scenario.place_names import city_key
 from quorbit.scenario.quantities import in_short
 

@@ -13,8 +13,7 @@ from quorbit.scenario.chains import places_of_chains
 from quorbit.scenario.cities import cities
 from quorbit.scenario.compute import Compute, preset_times
 from quorbit.scenario.models import Scenario, label_of
-from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, shells_of
-from quorbit.scenario.overrides import committee_key
+from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, committee_key, shells_of
 
 _HOLDERS: Final[dict[str | None, str]] = {"round": "Each round orders", "replica": "In each round, each replica adds"}
 
