@@ -16,6 +16,7 @@ import numpy as np
 import numpy.typing as npt
 
 from quorbit.checks.observers import Watch
+from quorbit.consensus.messages import GENESIS
 from quorbit.consensus.protocols.longest_chain import PRUNE_EVERY
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
@@ -192,6 +193,8 @@ class Replay:
             held_ns[row, mined_block.envelope.sender] = mined_block.proposed_ns
         watch.ledger.set_all_times(*(np.where(each < FAR_NS, each, NOT_YET) for each in (held_ns, committed_ns)))
         self._report_to_checks(watch)
+        heads = self._adopted[(self._adopted >= 0).sum(axis=0), np.arange(self._n)].tolist()
+        watch.ledger.tips = [GENESIS if row < 0 else self._known.blocks[row] for row in heads]
         if isinstance(watch.recorder, ListeningRecorder):
             for came_ns, mined_block in zip(self._known.came_ns, mined_blocks, strict=True):
                 watch.recorder.received_by_all(
