@@ -29,8 +29,8 @@ Runs = Mapping[str, Sequence[Row]]
 
 REVERSED: Final = "reversed"
 STOPPED_TAIL_SHARE: Final = 0.25
-"""The fraction of a run, at its end, that must pass without a final block for the run to count as stopped. Another
-variant must also have kept finalising blocks."""
+"""The fraction of a run, at its end, that must pass without a final block for a run without a stored outcome to count
+as stopped. Another variant must also have kept finalising blocks."""
 STILL_UNDER_WAY: Final = 3
 """A run has not stopped if its final stall is shorter than this many times its slowest block. Under overload, each
 block is larger than the one before, and takes longer."""
@@ -41,7 +41,8 @@ MIN_RANKED_SHARE: Final = 0.5
 """A variant is not ranked if its share of finished blocks or transactions is below this fraction of the highest such
 share among the variants."""
 UNREACHABLE: Final = 0.01
-"""A run of a longest-chain protocol counts as partitioned if more than this share of its messages has no route."""
+"""A mining run without a stored outcome counts as split if more than this share of its messages has no route."""
+CUT_DROPS: Final = ("network.drops.no_route", "network.drops.partition")
 FILLED: Final = 0.5
 """In a study that varies the block size limit, blocks count as unfilled if their mean size is below this
 share of it."""
@@ -178,7 +179,7 @@ def _has_stopped(row: Row, furthest: float) -> bool:
     `furthest` is the latest time at which any run finalised a block, as a fraction of that run's duration.
     """
     if row.outcome:
-        return row.outcome == STOPPED and not _is_busy(row)
+        return row.outcome == STOPPED
     # Rows of 1.0.0 and earlier have no outcome. Another variant must then have finalised a block in the second half of
     # this run's final stall.
     silence = 1 - _last_final_share(row)
@@ -274,15 +275,26 @@ def _find_reversals(runs: Runs) -> Iterator[Caveat]:
 
 
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:
-    """Yield a caveat for longest-chain variants in which a network partition makes miners build separate chains."""
-    names = [name for name, rows in runs.items() if any(row.mined and _is_partitioned(row.numbers) for row in rows)]
-    if names:
+    """Yield a caveat for mining variants whose chain split, and another for those that a passing cut made fork."""
+    mined = {name: [row for row in rows if row.mined] for name, rows in runs.items()}
+    if split := [name for name, rows in mined.items() if any(map(_is_split, rows))]:
         text = "Partitioned: miners cannot all reach each other, so forks come from the partition and not from latency."
-        yield Caveat("partitioned", names, "the network is partitioned", text)
+        yield Caveat("partitioned", split, "the network is partitioned", text)
+    if healed := [name for name, rows in mined.items() if name not in split and any(map(_forked_while_cut, rows))]:
+        text = "Partitioned for a time: some forks come from the partition, and not from latency."
+        yield Caveat("partitioned", healed, "some forks come from a partition", text, comparable=True)
 
 
-def _is_partitioned(numbers: Numbers) -> bool:
-    lost = sum(numbers.get(f"network.drops.{reason}", 0.0) for reason in ("no_route", "partition"))
+def _forked_while_cut(row: Row) -> bool:
+    was_cut = row.partitioned or any(row.numbers.get(key) for key in CUT_DROPS)
+    return was_cut and bool(row.numbers.get("consensus.stale_blocks"))
+
+
+def _is_split(row: Row) -> bool:
+    if row.outcome:
+        return row.outcome == SPLIT
+    numbers = row.numbers  # rows of 1.0.0 and earlier have no outcome
+    lost = sum(numbers.get(key, 0.0) for key in CUT_DROPS)
     if lost > UNREACHABLE * numbers.get("network.messages", 0.0):
         return True
     # Flooding and gossip record no drops at a partition; their messages just stop there.
