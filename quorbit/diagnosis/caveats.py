@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from quorbit.consensus.float_sums import sum_in_order
-from quorbit.diagnosis.gossip_splits import find_gossip_split
+from quorbit.diagnosis.gossip_splits import find_gossip_split, peers_remedy
 from quorbit.diagnosis.scaled_peers import FEWEST_PEERS, find_unscaled_preset
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.link_overload import most_overloaded_link
@@ -164,14 +164,12 @@ def _copies_of_block(setup: Setup, metrics: BlockMetrics) -> tuple[int, float]:
 def _split_gossip(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     if (split := find_gossip_split(setup, metrics.duration_ns)) is None:
         return
-    is_listed = setup.scenario.network.rules(GossipRules).peers_file is not None
-    remedy = "add pairs to network.gossip.peers_file" if is_listed else "set network.gossip.replace_ms = 30000"
     yield RunCaveat(
         kind="split_gossip",
         summary="faults have split the gossip graph",
         detail=f"at {_format_time(split.at_ns)}, replicas {split.one} and {split.other} have a route, but no chain of"
         " peers",
-        remedy=f"real nodes would find other peers, so {remedy}",
+        remedy=f"real nodes would find other peers, so {peers_remedy(setup)}",
     )
 
 

@@ -25,11 +25,24 @@ class GossipSplit(NamedTuple):
     other: int
 
 
-def find_gossip_split(setup: Setup, end_ns: int) -> GossipSplit | None:
+def has_fixed_peers(setup: Setup) -> bool:
+    """Return True if broadcasts follow a gossip graph in which no lost peer is replaced."""
     rules = setup.messaging.spreading
-    if not isinstance(rules, GossipRules) or not setup.scenario.active_faults:
-        return None
-    if rules.replace_ns and rules.peers_file is None:
+    return isinstance(rules, GossipRules) and (not rules.replace_ns or rules.peers_file is not None)
+
+
+def has_listed_peers(setup: Setup) -> bool:
+    rules = setup.messaging.spreading
+    return isinstance(rules, GossipRules) and rules.peers_file is not None
+
+
+def peers_remedy(setup: Setup) -> str:
+    is_listed = has_listed_peers(setup)
+    return "add pairs to network.gossip.peers_file" if is_listed else "set network.gossip.replace_ms = 30000"
+
+
+def find_gossip_split(setup: Setup, end_ns: int) -> GossipSplit | None:
+    if not has_fixed_peers(setup) or not setup.scenario.active_faults:
         return None
     reachability, linked = reachability_of(setup, end_ns), adjacency(setup.messaging.peers())
     for at_ns in _longest_faulty_phases_ns(setup, end_ns):

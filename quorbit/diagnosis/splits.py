@@ -1,103 +1,120 @@
-"""Finds out whether a chain without finality has split: hosts that cannot reach each other build separate branches."""
+"""Finds out whether a chain has split: honest replicas build different branches, and are cut apart for good."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from quorbit.diagnosis.stop_causes import Cause, partitions_at
+from quorbit.diagnosis.cuts import find_lasting_cut, inactive_hosts, lasting_begins_ns, lasting_episodes
+from quorbit.diagnosis.stop_causes import Cause
 from quorbit.measure.block_log import NOT_YET
-from quorbit.world.gossip_peers import with_relays
 
 if TYPE_CHECKING:
+    from quorbit.consensus.messages import Block
+    from quorbit.diagnosis.cuts import Cut, Sides
+    from quorbit.diagnosis.stop_causes import Stop
     from quorbit.measure.block_log import BlockLog
     from quorbit.measure.metrics import BlockMetrics
-    from quorbit.network.arrays import BoolArray
+    from quorbit.network.arrays import BoolArray, FloatArray
     from quorbit.world.run_settings import Setup
-
-ROUTE_SAMPLES: Final = 8
 
 
 class Split(NamedTuple):
     at_s: float
     replicas: Sequence[int]
-    """The smaller side."""
+    """The smaller side, or all but the largest."""
     cause: Cause
 
 
-def find_split(setup: Setup, metrics: BlockMetrics) -> Split | None:
-    """Return the earliest split among live honest hosts that lasts to the end of the run, or None."""
-    ledger, end_ns = metrics.ledger, metrics.duration_ns
-    if not setup.facts.reverts or not ledger.blocks:
-        return None
-    live = metrics.honest_at_end & ledger.up_within(end_ns - 1, end_ns - 1)
-    found = (*_by_partitions(setup, ledger, live, end_ns), *_by_missing_routes(setup, ledger, live, end_ns))
-    return min(found, default=None)
+def find_split(setup: Setup, metrics: BlockMetrics, stop: Stop | None) -> Split | None:
+    """Return the split among the live honest replicas at the end of the run, or None.
 
-
-def _by_partitions(setup: Setup, ledger: BlockLog, live: BoolArray, end_ns: int) -> Iterator[Split]:
-    """Yield a split for each partition in which both sides have mined. Neither can have the other's blocks."""
-    for episode in partitions_at(setup, end_ns - 1):
-        side = np.isin(np.arange(ledger.n), list(episode.target.replicas))
-        begin_ns = episode.window.begin_ns
-        miners = np.array([block.proposer for block in ledger.blocks])[ledger.proposed_ns >= begin_ns]
-        mined = live & np.isin(np.arange(ledger.n), miners)
-        if (mined & side).any() and (mined & ~side).any():
-            yield _split(begin_ns, live, side, "a partition separates", "end the partition with fault.window_s")
-
-
-def _by_missing_routes(setup: Setup, ledger: BlockLog, live: BoolArray, end_ns: int) -> Iterator[Split]:
-    """Yield a split if hosts have committed different branches, and have had no route since both branches began.
-
-    Routes come and go in orbit, so a fork that is not yet committed is no split.
+    Where a quorum makes blocks final, a `stop` of finality comes first.
     """
-    if setup.world.network.contacts is not None:
-        return
-    heights = np.array([block.height for block in ledger.blocks])
-    committed = (ledger.committed_ns != NOT_YET) & live
-    rows = np.flatnonzero(committed.any(axis=1))
-    if len(set(heights[rows].tolist())) == len(rows):
-        return
-    best = rows[heights[rows].argmax()]
-    host = committed[best].argmax()
-    reachable = with_relays(setup.scenario, setup.world.delays.at(end_ns - 1).reachable)
-    apart = ~reachable[host, : ledger.n] & (ledger.held_ns[best] == NOT_YET)
-    theirs = np.flatnonzero(committed[:, apart].any(axis=1))
-    if not len(theirs):
-        return
-    rival = theirs[heights[theirs].argmax()]
-    other = (committed[rival] & apart).argmax()
-    if (fork_ns := _fork_ns(ledger, best, rival)) is None:
-        return
-    # The split dates from the start of the run or of a lasting fault, if no route has existed since.
-    windows = (each.window for episodes in setup.world.episodes for each in episodes)
-    begins_ns = {each.begin_ns for each in windows if fork_ns in each and end_ns - 1 in each}
-    for since_ns in sorted({0, *begins_ns, fork_ns}):
-        times_ns = np.linspace(since_ns, end_ns - 1, ROUTE_SAMPLES).astype(np.int64).tolist()
-        if not any(setup.world.delays.at(at_ns).reachable[host, other] for at_ns in times_ns):
-            yield _split(since_ns, live, apart, "missing routes separate", "quorbit sky shows the links")
-            return
-
-
-def _fork_ns(ledger: BlockLog, *tips: int) -> int | None:
-    """Return since when the branches of two rows have both existed, or None if one extends the other."""
-    one, other = (set(_ancestors(ledger, row)) for row in tips)
-    if one <= other or other <= one:
+    ledger, end_ns = metrics.ledger, metrics.duration_ns
+    has_stopped = stop is not None and stop.needed_s is None
+    if not setup.facts.forks or (setup.facts.forks_until_final and has_stopped):
         return None
-    return int(ledger.proposed_ns[[min(one - other), min(other - one)]].max())
+    inactive = inactive_hosts(setup, lasting_episodes(setup, end_ns - 1))
+    live = metrics.honest_at_end & ~np.isin(np.arange(ledger.n), list(inactive))
+    power = np.array(setup.committee.weights) * live
+    if _fork_height(ledger, [ledger.tips[each] for each in np.flatnonzero(power)]) is None:
+        return None
+
+    informed = partial(_informed, ledger, end_ns - 2 * setup.config.delta_ns)
+
+    def fork_height(sides: Sides) -> int | None:
+        heads = [_head(ledger, side & (power > 0)) for side in _independent(sides, power, informed)]
+        return _fork_height(ledger, heads)
+
+    def cut_since(since_ns: int) -> tuple[Cut, Sides] | None:
+        return find_lasting_cut(setup, since_ns, end_ns, lambda sides: fork_height(sides) is not None)
+
+    if (found := cut_since(end_ns - 1)) is None:
+        return None
+    cut, sides = found
+    begins_ns = lasting_begins_ns(setup, end_ns - 1)
+    first = bisect_left(begins_ns, True, key=lambda begin_ns: cut_since(begin_ns) is not None)
+    at_ns = begins_ns[first] if first < len(begins_ns) else _forked_ns(ledger, fork_height(sides) or 0)
+    return _describe(at_ns, cut, [side & live for side in _independent(sides, power, informed)], live)
 
 
-def _ancestors(ledger: BlockLog, row: int) -> Iterator[int]:
-    with suppress(KeyError):  # a broken protocol may commit a block whose parent was never proposed
-        while row >= 0:
-            yield row
-            row = ledger.row(ledger.blocks[row].parent)
+def _independent(sides: Sides, power: FloatArray, informed: Callable[[BoolArray], BoolArray]) -> list[BoolArray]:
+    """Return the side with the most power, and each other side with power that does not follow it.
+
+    A weaker side that still receives its blocks abandons its own branch again and again. `informed(side)` marks the
+    replicas that have that side's blocks.
+    """
+    side_of = sides.of[: len(power)]
+    totals = np.bincount(side_of, weights=power)
+    is_strongest = np.isclose(totals, totals.max(), atol=0)[side_of]
+    host = int((is_strongest * (1 + sides.passes[: len(power)].sum(axis=1))).argmax())
+    main = side_of == side_of[host]
+    apart = (power > 0) & ~main
+    if apart.any():
+        follows = sides.reached_from(host)[: len(power)] & informed(main)
+        # One equally strong side keeps returning to the same branch, but several hardly ever do so at once.
+        if len(np.unique(side_of[apart & is_strongest])) > 1:
+            follows &= ~is_strongest
+        apart &= ~follows
+    return [main, *(side_of == side for side in np.unique(side_of[apart]))]
 
 
-def _split(at_ns: int, live: BoolArray, side: BoolArray, how: str, remedy: str) -> Split:
-    smaller = min(np.flatnonzero(live & side), np.flatnonzero(live & ~side), key=len)
-    text = f"{how} {len(smaller):,} of {live.sum():,} replicas from the rest, and each side builds its own chain"
-    return Split(at_ns / 1e9, smaller.tolist(), Cause(text, remedy))
+def _informed(ledger: BlockLog, by_ns: int, side: BoolArray) -> BoolArray:
+    """Mark the replicas that have the last block which `side` proposed by `by_ns`.
+
+    A replica that cannot send may receive a block and yet lack it, because it cannot request a missing ancestor.
+    """
+    rows = np.flatnonzero(side[[block.proposer for block in ledger.blocks]] & (ledger.proposed_ns <= by_ns))
+    informed: BoolArray = (ledger.held_ns[rows[-1:]] != NOT_YET).all(axis=0)
+    return informed
+
+
+def _head(ledger: BlockLog, replicas: BoolArray) -> Block:
+    return max((ledger.tips[each] for each in np.flatnonzero(replicas)), key=lambda tip: tip.height)
+
+
+def _fork_height(ledger: BlockLog, heads: Sequence[Block]) -> int | None:
+    """Return the height after which the branches of `heads` first differ, or None if they lie on one chain."""
+    distinct = sorted({head.id: head for head in heads}.values(), key=lambda head: head.height)
+    common = ((ledger.fork_height(head, distinct[-1]), head) for head in distinct[:-1])
+    return min((height for height, head in common if height < head.height), default=None)
+
+
+def _forked_ns(ledger: BlockLog, height: int) -> int:
+    """Return when a second block was proposed above `height`."""
+    rivals = [row for row, block in enumerate(ledger.blocks) if block.height == height + 1]
+    return int(ledger.proposed_ns[rivals[1]])
+
+
+def _describe(at_ns: int, cut: Cut, sides: Sequence[BoolArray], live: BoolArray) -> Split:
+    *smaller, _ = sorted(sides, key=lambda side: (side.sum(), -side.argmax()))
+    replicas, total = np.flatnonzero(np.any(smaller, axis=0)).tolist(), live.sum()
+    text = f"separates {len(replicas):,} of {total:,} replicas from the rest, and each side builds its own chain"
+    if len(sides) > 2:
+        text = f"divides {total:,} replicas, and {len(sides):,} groups of them build chains of their own"
+    return Split(at_ns / 1e9, replicas, Cause(f"{cut.subject} {text}", cut.remedy))

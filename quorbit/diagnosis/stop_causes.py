@@ -14,26 +14,36 @@ from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.pace import own_waits_s
 from quorbit.consensus.replica import Chained, Checkpoints, Lockstep
 from quorbit.consensus.types import Committee, ReplicaId, View
+from quorbit.diagnosis.cuts import (
+    crashed_hosts,
+    cut_off_hosts,
+    find_lasting_cut,
+    inactive_hosts,
+    lasting_begins_ns,
+    lasting_episodes,
+    sides_at,
+)
 from quorbit.diagnosis.stall_warnings import find_short_run
 from quorbit.measure.epochs_as_chain import VIEW_BITS
 from quorbit.measure.pauses import STALL_FACTOR, usual_pause_ns
 from quorbit.network.arrays import NEVER_NS
-from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.world.missing_routes import explain_missing_isls, largest_connected_group
 from quorbit.world.run_settings import view_ns_of
 from quorbit.world.stakes import format_stake
 
 if TYPE_CHECKING:
+    from quorbit.diagnosis.cuts import Sides
     from quorbit.measure.metrics import BlockMetrics
-    from quorbit.world.fault_windows import Episode
+    from quorbit.network.arrays import BoolArray, IntArray
     from quorbit.world.run_settings import Setup
 
 LOCKSTEP_LEADERS: Final = 3
 """Streamlet needs notarised blocks in three consecutive epochs (Chan and Shi, AFT 2020)."""
 MISSED_EPOCHS: Final = 2
-"""Checkpoints become final once per epoch, so a pause of this many epochs is enough if faults leave too few votes."""
+"""Checkpoints become final once per epoch, so a pause of this many epochs is unusual."""
 MISSED_BLOCKS: Final = 12
 """Miners find no block in this many mean intervals with a probability of exp(-12), or 6 in a million."""
+FEWER_FAULTS: Final = "let fewer replicas fail, or end the fault with fault.window_s"
 
 
 class Cause(NamedTuple):
@@ -60,48 +70,118 @@ def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share
     *before_ns, last_ns = metrics.pauses_ns.tolist()
     at_ns, timeout_ns = metrics.duration_ns - last_ns, view_ns_of(setup.scenario, setup.facts)
     at_s = at_ns / 1e9 if before_ns else None
-    unusual_ns = STALL_FACTOR * usual_pause_ns(before_ns, metrics.finality_ms)
-    if before_ns and last_ns <= unusual_ns and not _misses_checkpoints(setup, last_ns):
-        return None
-    # A fault that began long after the last commit is not what stopped the chain.
+    unusual_ns = _unusual_pause_ns(setup, metrics, before_ns)
     by_ns = min(round(at_ns + unusual_ns + timeout_ns), metrics.duration_ns)
-    if (stop := _without_quorum(setup, metrics, at_s, by_ns)) is not None:
-        return stop
-    if before_ns and (may_idle or last_ns <= unusual_ns + timeout_ns):  # a timeout may still end the pause
+    # A fault that began long after the last commit is named only if no earlier one explains the stop.
+    for since_ns in sorted({lasting_begins_ns(setup, each)[-1] for each in (by_ns - 1, metrics.duration_ns - 1)}):
+        if (stop := _stop_for_good(setup, metrics, at_s, since_ns)) is not None:
+            return stop
+    if before_ns and (may_idle or last_ns <= _familiar_pause_ns(setup, metrics)):
         return None
-    cause = _too_few_leaders(setup, metrics, _gone(setup, by_ns)) or _too_few_routes(setup, metrics)
-    if cause is None and before_ns and busy_share > at_ns / metrics.duration_ns:
-        busy = f"the median replica's processor was busy for {100 * busy_share:.0f} % of the run"
-        cause = Cause(busy, "lower the load or the block size, or use faster processors")
-    if cause is not None:
-        return Stop(at_s, cause)
     patience_ns = _patience_ns(setup, metrics, at_ns, by_ns)
-    if patience_ns is None or last_ns > unusual_ns + patience_ns:
-        return Stop(at_s)
-    if last_ns <= max(before_ns, default=-1):  # the chain has come through such a pause before
-        return None
+    if (cause := _too_few_routes(setup, metrics)) is not None or (patience_ns is None and not before_ns):
+        return Stop(at_s, cause or Cause())
+    is_busy = bool(before_ns) and busy_share > at_ns / metrics.duration_ns
+    if patience_ns is None or is_busy:
+        patience_ns = timeout_ns
+    if last_ns > unusual_ns + patience_ns:
+        busy = f"the median replica's processor was busy for {100 * busy_share:.0f} % of the run"
+        remedy = "lower the load or the block size, or use faster processors"
+        return Stop(at_s, Cause(busy, remedy) if is_busy else Cause())
     needed_s = ceil(max(at_ns + unusual_ns + patience_ns + 1, 2 * metrics.duration_ns) / 1e9)
     if (short := find_short_run(setup, metrics)) is not None:  # its warning gives the same advice
         _, needed_s = short
     return Stop(at_s, Cause(remedy=f"try --set duration_s={needed_s}"), needed_s=float(needed_s))
 
 
-def _without_quorum(setup: Setup, metrics: BlockMetrics, at_s: float | None, by_ns: int) -> Stop | None:
-    gone = _gone(setup, by_ns)
+def _unusual_pause_ns(setup: Setup, metrics: BlockMetrics, pauses_ns: Sequence[int]) -> float:
+    """Return the length beyond which a pause is unusual for the chain's pace, and after `pauses_ns`."""
+    interval_ns = 1e9 * setup.pace.interval_s if pauses_ns else 0
+    if setup.facts.reverts:
+        return max(STALL_FACTOR * usual_pause_ns(pauses_ns, None), MISSED_BLOCKS * interval_ns)
+    return STALL_FACTOR * max(usual_pause_ns(pauses_ns, metrics.finality_ms), interval_ns)
+
+
+def _familiar_pause_ns(setup: Setup, metrics: BlockMetrics) -> float:
+    """Return the longest last pause that is like those which the run came through."""
+    lengths_ns = metrics.pauses_ns
+    ends_ns = metrics.duration_ns - lengths_ns.sum() + lengths_ns.cumsum()
+    disturbed = _meets_passing_fault(setup, ends_ns - lengths_ns, ends_ns)
+    # The pauses during a fault that is over say nothing about a pause without it.
+    alike_ns = lengths_ns[:-1][disturbed[-1] | ~disturbed[:-1]].tolist() or [0]
+    usual_ns = _unusual_pause_ns(setup, metrics, alike_ns)
+    if isinstance(shape := setup.facts.shape, Checkpoints):
+        usual_ns = MISSED_EPOCHS * 1e9 * shape.epoch_s(setup.scenario.consensus.delta_ms)
+    return float(max(usual_ns, *alike_ns))
+
+
+def _meets_passing_fault(setup: Setup, begins_ns: IntArray, ends_ns: IntArray) -> BoolArray:
+    """Mark the periods from `begins_ns` to `ends_ns` that overlap an episode with an end."""
+    windows = [each.window for episodes in setup.world.episodes for each in episodes if each.window.end_ns is not None]
+    begun = np.searchsorted(sorted(each.begin_ns for each in windows), ends_ns, side="left")
+    over = np.searchsorted(sorted(each.end_ns or 0 for each in windows), begins_ns, side="right")
+    return np.greater(begun, over)
+
+
+def _stop_for_good(setup: Setup, metrics: BlockMetrics, at_s: float | None, since_ns: int) -> Stop | None:
+    """Return a stop if the faults that have begun by `since_ns`, and never end, rule out further final blocks."""
+    episodes = lasting_episodes(setup, since_ns)
+    inactive = inactive_hosts(setup, episodes)
+    if setup.facts.reverts:
+        has_miners = any(weight and host not in inactive for host, weight in enumerate(setup.committee.weights))
+        return None if has_miners else Stop(at_s, Cause("no miner is left", FEWER_FAULTS))
+    gone = inactive | cut_off_hosts(setup, episodes)
     if (cause := _too_few_votes(setup, metrics, gone)) is not None:
         return Stop(at_s, cause, lacks_votes=True)
-    cause = _divided(setup, gone, by_ns)
+    cause = _divided(setup, metrics, gone, since_ns) or _too_few_leaders(setup, metrics, gone)
     return None if cause is None else Stop(at_s, cause)
+
+
+def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_ns: int) -> Cause | None:
+    """Return a cause if a lasting cut leaves no side with a quorum, or with enough leaders."""
+    voters = _voters(setup, metrics)
+
+    def stops(sides: Sides) -> bool:
+        absent = _outside_strongest(sides, voters, _votes(setup), gone)
+        is_cut = not absent.issubset(gone)
+        return is_cut and bool(_count_votes(setup, voters, absent) or _too_few_leaders(setup, metrics, absent))
+
+    if (found := find_lasting_cut(setup, since_ns, metrics.duration_ns, stops, only_faults=True)) is None:
+        return None
+    cut, sides = found
+    absent = _outside_strongest(sides, voters, _votes(setup), gone)
+    if (votes := _count_votes(setup, voters, absent)) is None:
+        return _too_few_leaders(setup, metrics, absent)
+    left, total, quorum = votes
+    leaves = f"at most {left} of {total} votes connected"
+    others = absent.difference(gone)
+    if len(set(sides.of[list(others)])) == 1 and (fewer := _count_votes(setup, voters, set(voters) - others)):
+        leaves = f"{fewer[0]} and {left} of {total} votes on its two sides"
+    return Cause(f"{cut.subject} leaves {leaves}, and it needs {quorum}", cut.remedy)
+
+
+def _outside_strongest(
+    sides: Sides, voters: Sequence[int], weights: Sequence[float], gone: Collection[int]
+) -> set[int]:
+    """Return the voters that are `gone`, or not on the side whose other voters have the most weight."""
+    side_of, is_gone = sides.of[list(voters)], np.isin(voters, list(gone))
+    strongest = np.bincount(side_of, weights=np.where(is_gone, 0, weights)).argmax()
+    return set(np.array(voters)[is_gone | (side_of != strongest)].tolist())
+
+
+def _absent_at_end(setup: Setup, metrics: BlockMetrics) -> set[int]:
+    """Return the voters that are down, silent or outside the strongest side when the run ends, even if only briefly."""
+    sides, inactive = sides_at(setup, max(0, metrics.duration_ns - 1), may_wait=not setup.facts.reverts)
+    return _outside_strongest(sides, _voters(setup, metrics), _votes(setup), inactive)
 
 
 def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) -> float | None:
     """Return how long a correct protocol may pause from `at_ns`, or None if too few hosts are left at the end."""
     end_ns = metrics.duration_ns
-    voters = _committees(setup)[_last_epoch(setup, metrics)]
-    absent = _absent(setup, voters, max(0, end_ns - 1))
+    voters, absent = _voters(setup, metrics), _absent_at_end(setup, metrics)
     weights = setup.committee.weights
-    live_weight = sum_in_order(weights[seat] for seat, host in enumerate(voters) if host not in absent)
-    live_share = live_weight / sum_in_order(weights)
+    working = (seat for seat, host in enumerate(voters) if host not in absent and host in setup.honest)
+    live_share = sum_in_order(weights[seat] for seat in working) / sum_in_order(weights)
     if not live_share or _count_votes(setup, voters, absent) is not None:
         return None
     interval_ns = 1e9 * setup.pace.interval_s
@@ -127,42 +207,14 @@ def _timeouts_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, turns: int) ->
     return STALL_FACTOR * turns * int(np.diff([at_ns, *changes_ns]).max(initial=usual_ns))
 
 
-def _absent(setup: Setup, voters: Sequence[int], at_ns: int) -> set[int]:
-    """Return the voters that are down or silent at `at_ns`, or outside the connected group with the most weight."""
-    gone = _silent(setup, at_ns)
-    gone |= {host for host in voters for begin, end in setup.down[host] if begin <= at_ns < (end or NEVER_NS)}
-    if setup.facts.reverts or setup.world.network.contacts is not None:  # these need no route at any one time
-        return gone
-    if setup.scenario.network.loss == 1:
-        return set(voters)
-    joined = setup.world.all_delays.at(at_ns).reachable[np.ix_(voters, voters)] & ~np.isin(voters, list(gone))
-    for episode in partitions_at(setup, at_ns):
-        side = np.isin(voters, list(episode.target.replicas))
-        joined &= side[:, None] == side
-    votes = np.array(setup.committee.stakes or [1] * len(voters), dtype=np.float64)
-    largest = max(joined, key=lambda row: votes[row].sum())
-    return {host for host, is_joined in zip(voters, largest, strict=True) if not is_joined}
-
-
-def partitions_at(setup: Setup, at_ns: int) -> Iterator[Episode]:
-    """Yield the episodes of the partitions that block both directions at `at_ns`."""
-    for fault, episodes in zip(setup.scenario.fault, setup.world.episodes, strict=True):
-        if fault.kind == "partition":
-            yield from (each for each in episodes if at_ns in each.window)
-
-
-def _misses_checkpoints(setup: Setup, pause_ns: int) -> bool:
-    shape, delta_ms = setup.facts.shape, setup.scenario.consensus.delta_ms
-    return isinstance(shape, Checkpoints) and pause_ns / 1e9 > MISSED_EPOCHS * shape.epoch_s(delta_ms)
-
-
 def lost_quorum_warning(setup: Setup, until_ns: int = NEVER_NS) -> Iterator[str]:
     """Yield a warning for the first committee that permanent faults leave without a quorum by `until_ns`."""
     membership = setup.config.membership
     for epoch, voters in enumerate(_committees(setup)):
         end_ns = min(until_ns, (membership and membership.end_ns(epoch)) or NEVER_NS)
-        crashed = _crashed(setup, end_ns).intersection(voters)
-        cut_off = _cut_off(setup, end_ns).intersection(voters) - crashed
+        episodes = lasting_episodes(setup, end_ns)
+        crashed = crashed_hosts(setup, episodes).intersection(voters)
+        cut_off = cut_off_hosts(setup, episodes).intersection(voters) - crashed
         if (votes := _count_votes(setup, voters, crashed | cut_off)) is not None:
             few = "only {} of {} votes are left, fewer than the quorum of {}".format(*votes)
             how = " or ".join([*(["crash"] if crashed else []), *(["are cut off"] if cut_off else [])])
@@ -186,26 +238,8 @@ def _too_few_votes(setup: Setup, metrics: BlockMetrics, gone: Collection[int]) -
     if (votes := _count_votes(setup, _committees(setup)[epoch], gone)) is None:
         return None
     left, total, quorum = votes
-    return Cause(
-        f"{when}{left} of {total} votes {'is' if left == '1' else 'are'} left, and it needs {quorum}",
-        "let fewer replicas fail, or end the fault with fault.window_s",
-    )
-
-
-def _divided(setup: Setup, gone: Collection[int], by_ns: int) -> Cause | None:
-    """Return a cause if a partition that has begun by `by_ns`, and never ends, leaves neither side a quorum."""
-    if setup.scenario.consensus.epochs is not None:
-        return None
-    voters, faults = _committees(setup)[0], setup.scenario.fault
-    for partition in (fault for fault in faults if fault.kind == "partition"):
-        if not (side := _struck_for_good(setup, by_ns, [fault is partition for fault in faults])):
-            continue
-        one, other = (_count_votes(setup, voters, {*gone, *lost}) for lost in (set(voters) - side, side))
-        if one is not None and other is not None:
-            left, total, quorum = one
-            text = f"a partition leaves {left} and {other[0]} of {total} votes on its two sides, and it needs {quorum}"
-            return Cause(text, "end the partition with fault.window_s")
-    return None
+    text = f"{when}{left} of {total} votes {'is' if left == '1' else 'are'} left, and it needs {quorum}"
+    return Cause(text, FEWER_FAULTS)
 
 
 def _count_votes(setup: Setup, voters: Sequence[int], gone: Collection[int]) -> tuple[str, ...] | None:
@@ -228,14 +262,12 @@ def _too_few_leaders(setup: Setup, metrics: BlockMetrics, gone: Collection[int])
     needed = shape.chain + (not shape.returned) if isinstance(shape, Chained) else LOCKSTEP_LEADERS
     epoch = _last_epoch(setup, metrics)
     leader, voters = setup.terms(epoch).leaders, _committees(setup)[epoch]
-    first = 1
-    if len(rows := metrics.chain.rows):
-        last = metrics.ledger.blocks[rows[-1]]
-        if epoch_of(last) == epoch:  # each epoch counts its own views
-            first = last.view + needed
     entered = (view - (epoch << VIEW_BITS) for view in metrics.ledger.views if view >> VIEW_BITS == epoch)
-    views = range(first, max(first, *entered, 0) + 2 * committee.n * setup.facts.views_per_turn)
-    turns = groupby(voters[leader(committee, View(view))] not in gone for view in views)
+    now, period = max(entered, default=1), committee.n * setup.facts.views_per_turn
+    leaders = [voters[leader(committee, View(view))] for view in range(now, now + 3 * period)]
+    if leaders[period:] != leaders[:-period]:  # drawn leaders may yet come in a better order
+        return None
+    turns = groupby(host not in gone for host in leaders)
     longest = max((len(list(each)) for live, each in turns if live), default=0)
     if longest >= needed:
         return None
@@ -266,34 +298,11 @@ def _committees(setup: Setup) -> Sequence[Sequence[int]]:
     return [range(setup.committee.n)] if membership is None else membership.committees
 
 
-def _gone(setup: Setup, by_ns: int) -> set[int]:
-    return _crashed(setup, by_ns) | _cut_off(setup, by_ns) | _silent(setup, by_ns)
+def _voters(setup: Setup, metrics: BlockMetrics) -> Sequence[int]:
+    return _committees(setup)[_last_epoch(setup, metrics)]
 
 
-def _crashed(setup: Setup, by_ns: int) -> set[int]:
-    """Return the hosts that have crashed by `by_ns`, and never restart."""
-    return {
-        host
-        for host in range(setup.hosts)
-        if any(restart_ns is None and crash_ns <= by_ns for crash_ns, restart_ns in setup.down[host])
-    }
-
-
-def _cut_off(setup: Setup, by_ns: int) -> set[int]:
-    return _struck_for_good(setup, by_ns, [FAULTS[fault.kind].harms == "places" for fault in setup.scenario.fault])
-
-
-def _silent(setup: Setup, by_ns: int) -> set[int]:
-    return _struck_for_good(setup, by_ns, [fault.behaviour == "silent" for fault in setup.scenario.fault])
-
-
-def _struck_for_good(setup: Setup, by_ns: int, chosen: Sequence[bool]) -> set[int]:
-    """Return the hosts that the `chosen` among the scenario's faults have struck by `by_ns`, without an end."""
-    return {
-        replica
-        for counts, episodes in zip(chosen, setup.world.episodes, strict=True)
-        if counts
-        for episode in episodes
-        if episode.window.end_ns is None and episode.window.begin_ns <= by_ns
-        for replica in episode.target.replicas
-    }
+def _votes(setup: Setup) -> Sequence[float]:
+    """Return what each seat adds to the strength of its side."""
+    committee = setup.committee
+    return committee.weights if setup.facts.reverts else committee.stakes or [1] * committee.n

@@ -12,8 +12,7 @@ from quorbit.measure.statistics import MS, Summary
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 
 STALL_FACTOR: Final = 4
-"""A stall is reported if the last pause exceeds this multiple of the usual pause. With mined blocks, about 1 run in
-3,000 ends in such a pause at random."""
+"""A pause is unusual if it exceeds this multiple of the usual pause."""
 
 
 def pauses_ns(committed_ns: IntArray, honest: BoolArray, finality_ms: Summary | None, until_ns: int) -> IntArray:

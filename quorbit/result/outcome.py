@@ -32,9 +32,9 @@ class Outcome(ReportPart, frozen=True, kw_only=True):
     """What happened to the chain, whatever the scenario expects."""
 
     kind: str
-    """The first that applies of: unsafe (a safety check failed), split (each side builds a chain),
-    stopped (the run ends in a pause that timeouts cannot explain), undecided (it ends in a long pause that may still
-    end), uneven (some honest replicas lose far more blocks than the others) and healthy."""
+    """The first that applies of: unsafe (a safety check failed), split (each side of a lasting cut builds a chain),
+    stopped (the quorum is lost for good, or timeouts cannot explain the last pause), undecided (an unusual last pause
+    may still end), uneven (some honest replicas lose far more blocks than the others) and healthy."""
     at_s: Annotated[float | None, Unit("s")] = None
     """Time of the first violation, of the split, or of the last commit before the pause. Only if there is one."""
     replicas: Sequence[int] = ()

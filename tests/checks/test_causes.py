@@ -209,7 +209,10 @@ def test_transactions_that_wait_for_a_route_for_ever_are_not_blamed_on_the_load(
     [
         ({"workload": {"share": "none"}}, 'with workload.share = "all" they would be passed on'),
         ({"fault": [fault("partition", "replica/1", 0.2)]}, "they stay at replicas such as replica 1"),
-        ({"fault": [fault("partition", ["replica/1", "replica/2"], 0.65, 1)]}, "no block became final for 0.3"),
+        (
+            {"fault": [fault("partition", ["replica/1", "replica/2"], *each) for each in ((0.05, 0.3), (0.65, 1))]},
+            "no block became final for 0.3",
+        ),
         (
             {"fault": [fault("byzantine", "replica/0", 0, behaviour="censor", victims="lab/1")]},
             "censors leave out the transactions of client[0]",

@@ -1,10 +1,14 @@
-"""Warnings of faults that leave fewer votes than a quorum, for good, where the run is too short to show a stop."""
+"""Faults that leave fewer votes than a quorum for good: the outcome tells of them, or else a warning."""
 
 from __future__ import annotations
 
 import pytest
 
 from quorbit import load_scenario, simulate
+from quorbit.consensus.protocols.pbft import Pbft
+from quorbit.diagnosis.stop_causes import lost_quorum_warning
+from quorbit.world.build import build_world
+from quorbit.world.run_settings import Setup
 
 LEFT = "permanently: only 2 of 4 votes are left, fewer than the quorum of 3, and nothing becomes final after that"
 TWO = '["replica/1", "replica/2"]'
@@ -23,8 +27,11 @@ TWO = '["replica/1", "replica/2"]'
 )
 def test_faults_that_leave_no_quorum_are_told(faults: list[str], happens: str) -> None:
     settings = [f"fault.{number}={fault}" for number, fault in enumerate(faults)]
-    result = simulate(load_scenario("smoke", ["duration_s=1", "expect.progress=false", *settings]))
-    assert f"too many replicas {happens} {LEFT}" in result.warnings
+    scenario = load_scenario("smoke", ["duration_s=1", *settings])
+    assert list(lost_quorum_warning(Setup(build_world(scenario), Pbft))) == [f"too many replicas {happens} {LEFT}"]
+    result = simulate(scenario)
+    assert (result.outcome.kind, result.outcome.detail) == ("stopped", "2 of 4 votes are left, and it needs 3")
+    assert not [warning for warning in result.warnings if warning.startswith("too many")]
 
 
 @pytest.mark.parametrize(

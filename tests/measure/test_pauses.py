@@ -41,8 +41,8 @@ def test_a_run_that_stops_says_since_when() -> None:
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize(
     "faults",
-    [(), (cut_off(1, 1.5),), (cut_off(3.9),)],
-    ids=["no fault", "a fault that is over", "a fault at the very end"],
+    [(), (cut_off(1, 1.5),), (cut_off(3.9, 4),)],
+    ids=["no fault", "a fault that is over", "a passing fault at the very end"],
 )
 def test_a_run_that_goes_on_says_nothing(faults: tuple[dict[str, Any], ...]) -> None:
     assert told(run(4, *faults)) == []

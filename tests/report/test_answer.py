@@ -128,8 +128,11 @@ def test_a_fault_that_stops_nobody_is_no_pause() -> None:
 def test_a_fault_that_lasts_for_most_of_a_run_is_a_pause() -> None:
     away = {"kind": "partition", "target": ["replica/2", "replica/3"], "window_s": [0.1, 2]}
     result = run_matrix("pbft", constant(4, 10), 2, fault=[away])
-    assert " Nothing new was committed for up to 1.9" in answer(result).text
+    assert "whether the chain goes on: nothing new was committed after 0.09 s" in answer(result).text
     assert has_stalled(result)
+    longer = run_matrix("pbft", constant(4, 10), result.outcome.needed_s, fault=[away])
+    assert " Nothing new was committed for up to " in answer(longer).text
+    assert has_stalled(longer)
 
 
 def test_who_never_committed_anything_is_named() -> None:

@@ -90,7 +90,7 @@ def test_a_run_that_ends_during_timeouts_is_undecided_and_leaves_the_success_rat
 
 def test_a_chain_that_is_silent_long_after_its_timeouts_has_stopped():
     def outcome(duration_s):
-        return run("pbft", duration_s, fault("loss", 0.2, 0, 1, rate=1)).outcome
+        return run("pbft", duration_s, fault("slow", 0.2, 0, 1, delay_ms=60_000)).outcome
 
     assert outcome(outcome(0.8).needed_s).kind == "stopped"
 

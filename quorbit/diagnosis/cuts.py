@@ -1,0 +1,246 @@
+"""Finds the sides into which faults and missing routes divide the hosts when a run ends, and whether that lasts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import numpy as np
+
+from quorbit.consensus.byzantine.withholding import Silent
+from quorbit.diagnosis.gossip_splits import has_fixed_peers, has_listed_peers, peers_remedy
+from quorbit.network.arrays import SECOND_NS
+from quorbit.network.delay_map import Outage
+from quorbit.network.model import DAY_NS
+from quorbit.network.routes.contacts import links_in_contact
+from quorbit.network.routes.crossings import count_crossings
+from quorbit.network.spreading.peer_mesh import adjacency
+from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.features import Feature
+from quorbit.world.fault_windows import outages_of
+from quorbit.world.network_objects import build_delay_map, network_model_of
+
+if TYPE_CHECKING:
+    from quorbit.network.arrays import BoolArray, IntArray
+    from quorbit.network.delay_map import DelayMap
+    from quorbit.network.model import ContactSource
+    from quorbit.world.fault_targets import Target
+    from quorbit.world.fault_windows import Episodes
+    from quorbit.world.run_settings import Setup
+
+ROUTE_SAMPLES: Final = 16
+"""Routes that change are looked up at about this many times, before a missing one counts as lasting."""
+LEAST_AHEAD_NS: Final = 60 * SECOND_NS
+"""They are looked up for the run's length after its end, or for this long, in which links are usually chosen anew."""
+
+
+class Cut(NamedTuple):
+    """What keeps hosts apart, as the singular subject of a clause."""
+
+    subject: str
+    remedy: str = "end the fault with fault.window_s"
+
+
+class Sides:
+    """The groups of hosts within which messages can get from each to each, directly or through other hosts."""
+
+    def __init__(self, passes: BoolArray) -> None:
+        """`passes[source, target]` is True if a message can arrive. A host that is gone is a side of its own."""
+        self.passes = passes
+        self.of: IntArray = np.zeros(len(passes), np.int64)
+        """The number of each host's side."""
+        if not passes.all():
+            from scipy.sparse import csgraph  # slow to import, and most runs do not need it
+
+            self.of[:] = csgraph.connected_components(_graph(np.argwhere(passes), len(passes)), connection="strong")[1]
+
+    def reached_from(self, host: int) -> BoolArray:
+        """Mark the hosts that a block of `host` can reach, even if none can come back."""
+        links = np.argwhere(self.passes)
+        return _reached(links, len(self.passes), [host]).ravel()
+
+
+def lasting_episodes(setup: Setup, by_ns: int) -> list[Episodes]:
+    """Return, for each fault, the episodes that have begun by `by_ns` and never end."""
+    return [
+        tuple(each for each in episodes if each.window.end_ns is None and by_ns in each.window)
+        for episodes in setup.world.episodes
+    ]
+
+
+def lasting_begins_ns(setup: Setup, by_ns: int) -> list[int]:
+    """Return 0, and the times up to `by_ns` at which faults without an end began, ascending."""
+    return sorted({0, *(each.window.begin_ns for episodes in lasting_episodes(setup, by_ns) for each in episodes)})
+
+
+def crashed_hosts(setup: Setup, episodes: Sequence[Episodes]) -> set[int]:
+    return _struck(episodes, [FAULTS[fault.kind].stops_nodes for fault in setup.scenario.fault])
+
+
+def cut_off_hosts(setup: Setup, episodes: Sequence[Episodes]) -> set[int]:
+    return _struck(episodes, [FAULTS[fault.kind].harms == "places" for fault in setup.scenario.fault])
+
+
+def inactive_hosts(setup: Setup, episodes: Sequence[Episodes]) -> set[int]:
+    """Return the hosts that send nothing during `episodes`."""
+    silent = _struck(episodes, [fault.behaviour == Silent.name for fault in setup.scenario.fault])
+    return crashed_hosts(setup, episodes) | silent
+
+
+def _struck(episodes: Sequence[Episodes], chosen: Sequence[bool]) -> set[int]:
+    counted = (each for some, counts in zip(episodes, chosen, strict=True) if counts for each in some)
+    return {host for each in counted for host in each.target.replicas}
+
+
+def sides_at(setup: Setup, at_ns: int, *, may_wait: bool) -> tuple[Sides, set[int]]:
+    """Return the sides at one moment, and the hosts that send nothing then.
+
+    With `may_wait`, a missing route divides no hosts if messages are stored until the next contact.
+    """
+    episodes = [tuple(each for each in some if at_ns in each.window) for some in setup.world.episodes]
+    passes = _among_active(setup, episodes)
+    for _, open_pairs in _fault_cuts(setup, episodes, at_ns):
+        passes &= open_pairs
+    if not may_wait or setup.world.network.contacts is None:
+        passes &= setup.world.all_delays.at(at_ns).reachable[: setup.hosts, : setup.hosts]
+    return _sides(setup, passes), inactive_hosts(setup, episodes)
+
+
+def find_lasting_cut(
+    setup: Setup, since_ns: int, end_ns: int, matters: Callable[[Sides], bool], *, only_faults: bool = False
+) -> tuple[Cut, Sides] | None:
+    """Return the first cut that has held since `since_ns`, will not end, and leaves sides of which `matters` is true.
+
+    Each cut adds to those before it. `end_ns` is the end of the run. With `only_faults`, the gossip graph does not
+    count, nor do routes unless a fault has taken a link or a relay away.
+    """
+    episodes = lasting_episodes(setup, since_ns)
+    if not any(episodes) and not only_faults and _is_whole(setup, since_ns):
+        return None
+    cuts = list(_fault_cuts(setup, episodes, since_ns))
+    if not only_faults and has_fixed_peers(setup):
+        cuts.append((Cut("a lack of gossip peers", peers_remedy(setup)), adjacency(setup.messaging.peers())))
+    harmed = {FAULTS[fault.kind].harms for fault, some in zip(setup.scenario.fault, episodes, strict=True) if some}
+    counts_routes = not only_faults or not harmed.isdisjoint(("places", "relays"))
+    if not cuts and not counts_routes:
+        return None
+    passes = _among_active(setup, episodes)
+    for cut, open_pairs in cuts:
+        passes &= open_pairs
+        if matters(sides := _sides(setup, passes)):
+            return cut, sides
+    if not counts_routes:
+        return None
+    routed = np.zeros_like(passes)
+    for routes in _routes_ahead(setup, episodes, since_ns, end_ns):
+        routed |= routes
+        if not matters(sides := _sides(setup, passes & routed)):
+            return None
+    if "relays" in harmed:
+        return Cut("a blackhole"), sides
+    return Cut("an outage") if "places" in harmed else Cut("a lack of routes", "quorbit sky shows the links"), sides
+
+
+def _is_whole(setup: Setup, at_ns: int) -> bool:
+    """Return True if all hosts are certainly connected without faults. A matrix of 10,000 hosts would take too long."""
+    if setup.config.conditions.loss == 1 or has_listed_peers(setup):
+        return False
+    return not setup.messaging.counts_traffic or setup.world.all_delays.detour_ns(at_ns) is not None
+
+
+def _among_active(setup: Setup, episodes: Sequence[Episodes]) -> BoolArray:
+    return _pairs_without(setup, inactive_hosts(setup, episodes))
+
+
+def _pairs_without(setup: Setup, hosts: set[int]) -> BoolArray:
+    others = ~np.isin(np.arange(setup.hosts), list(hosts))
+    return others[:, None] & others
+
+
+def _sides(setup: Setup, passes: BoolArray) -> Sides:
+    needs_both_directions = setup.config.conditions.transport is not None
+    return Sides(passes & passes.T if needs_both_directions else passes)
+
+
+def _fault_cuts(setup: Setup, episodes: Sequence[Episodes], at_ns: int) -> Iterator[tuple[Cut, BoolArray]]:
+    """Yield each fault with `episodes` that drops all messages between some hosts, and the pairs that it spares."""
+    config, hosts = setup.config, setup.hosts
+    if config.conditions.loss == 1:
+        yield Cut("message loss", "lower network.loss"), np.eye(hosts, dtype=np.bool_)
+    for spec in config.conditions.faults:
+        kind = FAULTS[spec.kind]
+        if not episodes[spec.number] or kind.harms != "messages":
+            continue
+        cut = Cut("a partition", "end the partition with fault.window_s") if kind.divides else Cut("message loss")
+        for each in spec.fault(len(setup.world.all_delays.endpoints), config.rng).impairments(at_ns):
+            if each.loss >= 1:
+                yield cut, ~np.array([each.touched[host][:hosts] for host in range(hosts)])
+    if cut_off := cut_off_hosts(setup, episodes):
+        yield Cut("an outage"), _pairs_without(setup, cut_off)
+
+
+def _routes_ahead(setup: Setup, episodes: Sequence[Episodes], since_ns: int, end_ns: int) -> Iterator[BoolArray]:
+    """Yield the pairs that have a route despite `episodes`, at times from `since_ns` until well after the run."""
+    world, hosts = setup.world, setup.hosts
+    outages = outages_of(setup.scenario, episodes)
+    if world.network.contacts is not None:
+        yield from _contacts_ahead(world.network.contacts, outages, hosts, end_ns)
+        return
+    delays = world.all_delays
+    if outages != outages_of(setup.scenario, world.episodes):
+        delays = build_delay_map(setup.scenario, world.hosts, world.topology, outages)
+    holes = _blackholes(setup, episodes)
+    relays = {relay for hole in holes for relay in hole.endpoints}
+    links = {link for hole in holes for link in hole.links}
+    for at_ns in _samples_ns(delays, since_ns, end_ns + max(end_ns, LEAST_AHEAD_NS)):
+        routes = np.ones((hosts, hosts), np.bool_)
+        if delays.detour_ns(at_ns) is None:  # otherwise all routes exist, and need not be computed
+            routes &= delays.at(at_ns).reachable[:hosts, :hosts]
+        if holes:
+            mesh = network_model_of(setup.scenario, delays).mesh()
+            routes &= count_crossings(mesh, at_ns, hosts, relays, links)[:hosts, :hosts] == 0
+        yield routes
+
+
+def _blackholes(setup: Setup, episodes: Sequence[Episodes]) -> list[Target]:
+    """Return the targets of the blackholes that drop everything, and that neither routing nor a flood avoids."""
+    if Feature.FLOODING in setup.features:
+        return []
+    return [
+        each.target
+        for fault, some in zip(setup.scenario.fault, episodes, strict=True)
+        if FAULTS[fault.kind].harms == "relays" and fault.avoid_after_s is None and fault.values.get("rate", 1) >= 1
+        for each in some
+    ]
+
+
+def _samples_ns(delays: DelayMap, since_ns: int, until_ns: int) -> Iterator[int]:
+    yield since_ns
+    if not delays.constant:
+        later_ns = sorted(at_ns for at_ns in delays.choices_ns(until_ns) if at_ns > since_ns)
+        yield from later_ns[:: 1 + len(later_ns) // ROUTE_SAMPLES]
+        yield until_ns
+
+
+def _contacts_ahead(source: ContactSource, outages: Sequence[Outage], hosts: int, end_ns: int) -> Iterator[BoolArray]:
+    """Yield the pairs that contacts join despite `outages`: those of the run's second half, and then later ones."""
+    # Recent contacts are taken to recur, because a file often lists only those within the run.
+    from_start = [Outage(0, None, each.endpoints, each.links) for each in outages]
+    for until_ns in (end_ns, end_ns + max(end_ns, DAY_NS)):
+        plan = source(until_ns)
+        nodes = plan.members[:hosts]
+        yield _reached(links_in_contact(plan, from_start, end_ns // 2), len(plan.names), nodes)[:, nodes]
+
+
+def _reached(links: IntArray, nodes: int, sources: Sequence[int]) -> BoolArray:
+    """Return a matrix [source, node] that is True if a path of `links`, which are rows of (from, to), leads there."""
+    from scipy.sparse import csgraph
+
+    found: BoolArray = np.isfinite(csgraph.dijkstra(_graph(links, nodes), indices=sources, unweighted=True))
+    return found
+
+
+def _graph(links: IntArray, nodes: int) -> Any:
+    from scipy.sparse import csr_matrix
+
+    return csr_matrix((np.ones(len(links)), (links[:, 0], links[:, 1])), shape=(nodes, nodes))
