@@ -78,7 +78,7 @@ def test_a_run_in_format_7_gets_the_same_figures(name, tmp_path):
     result.write(tmp_path)
     stored = json.loads((tmp_path / "result.json").read_text())
     del stored["running"], stored["preset_changes"], stored["network"]["sent_bytes"]
-    (tmp_path / "result.json").write_text(json.dumps(stored | {"schema": stored["schema"].replace("8", "7")}))
+    (tmp_path / "result.json").write_text(json.dumps(stored | {"schema": "quorbit/result/7"}))
     loaded = Result.read(tmp_path)
     assert (loaded.running, loaded.network.sent_bytes) == (result.running, result.network.sent_bytes)
 
