@@ -28,8 +28,9 @@ if TYPE_CHECKING:
     from quorbit.world.fault_windows import Episodes
     from quorbit.world.run_settings import Setup
 
-ROUTE_SAMPLES: Final = 16
-"""Routes that change are looked up at about this many times, before a missing one counts as lasting."""
+MOST_SAMPLES, LEAST_SAMPLES, FEW_SATELLITES = 2_000, 16, 25
+"""Routes that change are looked up at up to this many times, before a missing one counts as lasting. Few satellites
+have short passes. With more of them, each look-up costs more, and fewer are needed."""
 LEAST_AHEAD_NS: Final = 60 * SECOND_NS
 """They are looked up for the run's length after its end, or for this long, in which links are usually chosen anew."""
 
@@ -112,7 +113,7 @@ def find_lasting_cut(
     """Return the first cut that has held since `since_ns`, will not end, and leaves sides of which `matters` is true.
 
     Each cut adds to those before it. `end_ns` is the end of the run. With `only_faults`, the gossip graph does not
-    count, nor do routes unless a fault has taken a link or a relay away.
+    count, nor do routes that would be missing without those faults too.
     """
     episodes = lasting_episodes(setup, since_ns)
     if not any(episodes) and not only_faults and _is_whole(setup, since_ns):
@@ -121,7 +122,8 @@ def find_lasting_cut(
     if not only_faults and has_fixed_peers(setup):
         cuts.append((Cut("a lack of gossip peers", peers_remedy(setup)), adjacency(setup.messaging.peers())))
     harmed = {FAULTS[fault.kind].harms for fault, some in zip(setup.scenario.fault, episodes, strict=True) if some}
-    counts_routes = not only_faults or not harmed.isdisjoint(("places", "relays"))
+    has_lost_routes = not harmed.isdisjoint(("places", "relays"))
+    counts_routes = has_lost_routes or not only_faults
     if not cuts and not counts_routes:
         return None
     passes = _among_active(setup, episodes)
@@ -131,14 +133,20 @@ def find_lasting_cut(
             return cut, sides
     if not counts_routes:
         return None
-    routed = np.zeros_like(passes)
-    for routes in _routes_ahead(setup, episodes, since_ns, end_ns):
-        routed |= routes
-        if not matters(sides := _sides(setup, passes & routed)):
-            return None
-    if "relays" in harmed:
-        return Cut("a blackhole"), sides
-    return Cut("an outage") if "places" in harmed else Cut("a lack of routes", "quorbit sky shows the links"), sides
+
+    def sides_despite(outages: Sequence[Episodes]) -> Sides | None:
+        routed = np.zeros_like(passes)
+        for routes in _routes_ahead(setup, outages, since_ns, end_ns):
+            routed |= routes
+            if not matters(sides := _sides(setup, passes & routed)):
+                return None
+        return sides
+
+    if (unrouted := sides_despite(episodes)) is None:
+        return None
+    if has_lost_routes and sides_despite([() for _ in episodes]) is None:
+        return Cut("a blackhole" if "relays" in harmed else "an outage"), unrouted
+    return None if only_faults else (Cut("a lack of routes", "quorbit sky shows the links"), unrouted)
 
 
 def _is_whole(setup: Setup, at_ns: int) -> bool:
@@ -192,7 +200,9 @@ def _routes_ahead(setup: Setup, episodes: Sequence[Episodes], since_ns: int, end
     holes = _blackholes(setup, episodes)
     relays = {relay for hole in holes for relay in hole.endpoints}
     links = {link for hole in holes for link in hole.links}
-    for at_ns in _samples_ns(delays, since_ns, end_ns + max(end_ns, LEAST_AHEAD_NS)):
+    satellites = 0 if world.constellation is None else len(world.constellation)
+    samples = max(LEAST_SAMPLES, MOST_SAMPLES * FEW_SATELLITES // (FEW_SATELLITES + satellites))
+    for at_ns in _samples_ns(delays, since_ns, end_ns + max(end_ns, LEAST_AHEAD_NS), samples):
         routes = np.ones((hosts, hosts), np.bool_)
         if delays.detour_ns(at_ns) is None:  # otherwise all routes exist, and need not be computed
             routes &= delays.at(at_ns).reachable[:hosts, :hosts]
@@ -214,11 +224,11 @@ def _blackholes(setup: Setup, episodes: Sequence[Episodes]) -> list[Target]:
     ]
 
 
-def _samples_ns(delays: DelayMap, since_ns: int, until_ns: int) -> Iterator[int]:
+def _samples_ns(delays: DelayMap, since_ns: int, until_ns: int, samples: int) -> Iterator[int]:
     yield since_ns
     if not delays.constant:
         later_ns = sorted(at_ns for at_ns in delays.choices_ns(until_ns) if at_ns > since_ns)
-        yield from later_ns[:: 1 + len(later_ns) // ROUTE_SAMPLES]
+        yield from later_ns[:: 1 + len(later_ns) // samples]
         yield until_ns
 
 

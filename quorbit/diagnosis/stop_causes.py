@@ -139,6 +139,8 @@ def _stop_for_good(setup: Setup, metrics: BlockMetrics, at_s: float | None, sinc
 
 def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_ns: int) -> Cause | None:
     """Return a cause if a lasting cut leaves no side with a quorum, or with enough leaders."""
+    if _has_gone_on(setup, metrics, since_ns):  # some protocols need no quorum that can answer
+        return None
     voters = _voters(setup, metrics)
 
     def stops(sides: Sides) -> bool:
@@ -158,6 +160,15 @@ def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_n
     if len(set(sides.of[list(others)])) == 1 and (fewer := _count_votes(setup, voters, set(voters) - others)):
         leaves = f"{fewer[0]} and {left} of {total} votes on its two sides"
     return Cause(f"{cut.subject} leaves {leaves}, and it needs {quorum}", cut.remedy)
+
+
+def _has_gone_on(setup: Setup, metrics: BlockMetrics, since_ns: int) -> bool:
+    """Return True if the present committee has finalised a block that was proposed after `since_ns`."""
+    rows = metrics.chain.rows
+    if not len(rows) or metrics.ledger.proposed_ns[rows[-1]] <= since_ns:
+        return False
+    last = metrics.ledger.blocks[rows[-1]]
+    return setup.scenario.consensus.epochs is None or epoch_of(last) == _last_epoch(setup, metrics)
 
 
 def _outside_strongest(

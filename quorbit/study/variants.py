@@ -139,7 +139,8 @@ def _name_table(key: str, scenarios: Collection[Scenario]) -> str:
 def _of_one_table(factor: Factor, table: str) -> Factor:
     where = f"{'in' if factor.label.counts else 'for'} {table}"
     levels = [Level(each.text, f"{each.phrase} {where}", each.number) for each in factor.levels]
-    return Factor(factor.key, replace(factor.label, text=f"{factor.label.text} of {table}"), levels, factor.numeric)
+    text = factor.label.text.replace("Client load", "Load")
+    return Factor(factor.key, replace(factor.label, text=f"{text} of {table}"), levels, factor.numeric)
 
 
 def _make_factor(key: str, texts: Sequence[str], label: Label) -> tuple[Factor, list[str]]:

@@ -23,7 +23,7 @@ MAY_TEST = {
     "quorbit/world/network_objects.py": "the factory of delay maps and models",
     "quorbit/world/resource_estimate.py": "estimates the cost of a scenario before anything is built",
     "quorbit/virtual/sensitivity_cost.py": "plans a study from scenarios, before anything is built",
-    "quorbit/study/sensitivity/changes.py": "likewise",
+    "quorbit/study/metrics/defaults.py": "likewise",
     "quorbit/study/paces.py": "likewise",
     "quorbit/study/worlds/host_moves.py": "likewise",
     "quorbit/world/missing_routes.py": "advises which of the scenario's keys to change",

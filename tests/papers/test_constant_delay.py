@@ -273,14 +273,14 @@ def test_mysticeti_proposes_n_blocks_every_delay_and_a_leaders_is_final_first(n:
     [
         ("mysticeti", {"disconnect_ms": 1000}, 2 * 2 * DELTA_MS),
         ("mysticeti", {"disconnect_ms": 31}, 2 * 2 * DELTA_MS),
-        ("mysticeti", {"disconnect_ms": 30}, 0),
+        ("mysticeti", {"disconnect_ms": 29.999}, 0),
         ("mysticeti", {}, 0),
         ("mahi_mahi", {}, 0),
     ],
 )
 def test_a_dead_leader_costs_mysticeti_two_deltas_until_its_connection_is_lost(n, protocol, parameters, wait_ms):
     """At 30 ms the others decide whether to wait for its block before they go on to the next round."""
-    dead = {"kind": "crash", "target": "replica/3", "window_s": [0.0]}
+    dead = {"kind": "crash", "target": "replica/3", "window_s": [1e-6]}  # at 0 it would never have been connected
     consensus = {"delta_ms": 2 * DELTA_MS, "parameters": parameters}
     result = run_matrix(protocol, constant(n, DELTA_MS), 0.1, consensus=consensus, fault=[dead])
     assert result.ok

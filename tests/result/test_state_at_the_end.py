@@ -237,3 +237,41 @@ def test_a_study_tells_a_split_from_a_partition_that_healed(window_s, footnote, 
     study = analyse([row_of(result, "", "a", 1)], "consensus.stale_rate.value", ())
     (caveat,) = (each for each in study.caveats if each.kind == "partitioned")
     assert (footnote in caveat.text, caveat.comparable) == (True, comparable)
+
+
+# Cuts that are none
+
+
+LONE_SATELLITES = {
+    "ground_stations": ["London"],
+    "shell": [{"planes": 1, "satellites_per_plane": 2, "altitude_km": 550, "inclination_deg": 53, "isl": "none"}],
+    "committee": [{"on": "s1", "count": 1}, {"on": "ground"}],
+    "network": {"update_interval_s": 30},
+    "compute": {"signatures": "modelled"},
+    "workload": {"transactions_per_s": 0},
+}
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("duration_s", [100_000, 172_800])
+def test_a_miner_between_two_short_passes_has_not_split(duration_s):
+    consensus = {"protocol": "longest_chain", "parameters": {"block_interval_s": 600}}
+    result = simulate(make_scenario(LONE_SATELLITES | {"consensus": consensus, "duration_s": duration_s}))
+    assert result.consensus.stale_blocks
+    assert result.outcome.kind in ("healthy", "uneven")
+
+
+@pytest.mark.parametrize("protocol", ["pbft", "longest_chain"])
+def test_an_outage_is_not_blamed_for_routes_that_would_be_missing_without_it(protocol):
+    paces = {"block_interval_s": 0.2} if protocol == "longest_chain" else {}
+    tables = LONE_SATELLITES | {"consensus": {"protocol": protocol, "parameters": paces}, "duration_s": 10}
+    plain = simulate(make_scenario(tables))
+    struck = simulate(make_scenario(tables | {"fault": [{"kind": "outage", "target": "sat/s1/00/01"}]}))
+    assert plain.outcome.kind in ("stopped", "split")
+    assert told(struck) == told(plain)
+
+
+def test_a_chain_that_finalises_blocks_behind_a_cut_has_not_stopped():
+    result = run("minimmit", 6, fault("one_way_partition", 1, 0, 1), committee__0__count=6)
+    assert max(result.blocks.filter(result.blocks["final"])["proposed_ns"].to_pylist()) > 4e9
+    assert result.outcome.kind != "stopped"

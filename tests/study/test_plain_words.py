@@ -65,7 +65,7 @@ CLIENT = {"at": "lab/0", "transactions_per_s": 5}
         (
             {"workload": {}, "client": [CLIENT] * 2},
             "client.1.transactions_per_s=4,7",
-            "Client load of client 1 (tx/s)",
+            "Load of client 1 (tx/s)",
             "4 tx/s for client 1",
         ),
     ],
@@ -138,6 +138,9 @@ def test_a_run_and_a_study_that_are_too_short_for_finality_show_their_propagatio
     assert re.match(r"Median propagation time is \d", printed.out)
     assert "failed run" not in printed.err
     assert main([*sweep, "consensus.transactions_per_s"]) == 1
+    assert "Median propagation time (ms)" in capsys.readouterr().out
+    assert main(sweep[:-1]) == 0
+    assert re.match(r"Median propagation time is \d", capsys.readouterr().out)
 
 
 @pytest.mark.validate
