@@ -79,12 +79,14 @@ def suggest_sensitivity(
     result: "Result", file: Path, settings: Sequence[str], cpu_s: float, cheaper: str
 ) -> Iterator[str]:
     """Yield the lines that suggest a study after a run of `file` that took `cpu_s`, with the clause `cheaper`."""
-    from quorbit.study.metrics.defaults import Question, choose_metrics, clock_sets_finality
+    from quorbit.scenario.checks.protocol import clock_sets_finality
     from quorbit.virtual.sensitivity_cost import duration_for_propagation_s, estimate_runs
 
     scenario, subject, options = result.scenario, "it", ["--sensitivity"]
     may_shorten = not any(each.startswith("duration_") for each in settings)
     if clock_sets_finality(scenario):  # no assumption would change it
+        from quorbit.study.metrics.defaults import Question, choose_metrics
+
         subject, options = "its propagation", [*options, "--metric", choose_metrics([scenario], Question.NETWORK)[0]]
         if may_shorten and (duration_s := duration_for_propagation_s(scenario)) < scenario.duration_s:
             settings = [*settings, f"duration_s={duration_s:g}", "expect.progress=false"]

@@ -29,6 +29,11 @@ DESCRIPTIONS = {
         {"real_chain.name": "Other", "real_chain.nodes": 1000, "real_chain.validation": "Nothing was fitted."},
         given={"real_chain": {"name": "Own", "nodes": 100}},
     ),
+    "it records where values came from, which only a later change asks": trials(
+        LAB,
+        {"real_chain.preset": "cardano", "origin": {"swapped": True}},
+        given={"real_chain": {"name": "Own", "nodes": 100}},
+    ),
     "it records which program ran": trials(
         replicas.EXTERNAL, {"consensus.command_files": ["*.py"], "consensus.command_hash": "0" * 16}
     ),

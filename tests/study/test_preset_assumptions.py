@@ -19,6 +19,8 @@ TRIED = {
     "consensus.delta_ms": lambda value: 2 * value,
     "consensus.parameters.aggregators": lambda value: 2 * value,
     "workload.transaction_bytes": lambda value: 2 * value,
+    "workload.block_bytes_of": lambda _: "block",
+    "workload.share_interval_ms": lambda _: 50,
     "network.terrestrial_rate_of": lambda _: "link",
     "network.gossip.retry_ms": lambda _: 1000,
     "network.gossip.replace_ms": lambda value: 2 * value,
@@ -28,8 +30,8 @@ TRIED = {
 SMALL_SHARE = 0.1
 
 
-def without_numbers(key):
-    return re.sub(r"\.\d+\b", "", key)
+def without_tables(key):
+    return re.sub(r"\.(\d+|producers|relays)\b", "", key)
 
 
 def uncertain_keys(chain):
@@ -57,7 +59,7 @@ def keys_without_row(chain):
     scenario, varied = load_scenario(chain), set()
     for other in alternatives(scenario):
         assert load_scenario(chain, other.settings) != scenario, other.name
-        varied.update(without_numbers(setting.partition("=")[0]) for setting in other.settings)
+        varied.update(without_tables(setting.partition("=")[0]) for setting in other.settings)
     uncertain = uncertain_keys(chain)
     assert len(uncertain) > 8
     return {key for key in uncertain if REPLACED_BY.get(key, key) not in varied}

@@ -49,6 +49,7 @@ class Fatal(Pbft):
     def on_start(self, recovered):
         os.kill(os.getpid(), signal.SIGKILL)
 """
+ALL_LOST = "(message loss leaves at most 1 of 4 votes connected, and it needs 3)"
 
 
 def test_a_row_is_the_run_that_its_scenario_gives() -> None:
@@ -292,7 +293,9 @@ def test_runs_that_fail_can_be_repeated_and_warnings_are_said(
     assert main(["sweep", "smoke", "--vary", "network.loss=0,1", *short, "--repeat", "4", "--until", "99%"]) == 0
     found = capsys.readouterr()
     text = " ".join(found.out.split())
-    assert text.startswith("Message loss 100 %: the chain never started in 4 of 4 runs. Median finality is ")
+    assert text.startswith(
+        f"Message loss 100 %: the chain never started in 4 of 4 runs {ALL_LOST}. Median finality is "
+    )
     assert "No value in 4 of 4 repetitions" in text
     command = next(line for line in found.err.splitlines() if "run of message" in line).partition("quorbit ")[2]
     assert main(command.split()) == 1
@@ -315,7 +318,7 @@ def test_a_study_without_any_value_says_why(
     monkeypatch.chdir(tmp_path)
     assert main(["sweep", "smoke", "--set", "network.loss=1", "duration_s=0.5", "--repeat", "2"]) == 1
     text = " ".join(capsys.readouterr().out.split())
-    assert text.startswith("The chain never started in 2 of 2 runs. No run has a value of median finality.")
+    assert text.startswith(f"The chain never started in 2 of 2 runs {ALL_LOST}. No run has a value of median finality.")
     assert main(["report", "studies/smoke"]) == 0
     assert "<svg" not in Path("studies/smoke/report.html").read_text()
     assert main(["plot", "studies/smoke"]) == 2

@@ -249,6 +249,12 @@ def reverts(name: str) -> bool:
     return facts is not None and facts.reverts
 
 
+def clock_sets_finality(scenario: Scenario) -> bool:
+    """Return True if blocks become final at the end of an epoch of slots. The first epoch is then a warm-up."""
+    facts = facts_of(scenario.consensus.protocol)
+    return facts is not None and isinstance(facts.shape, Checkpoints)
+
+
 def parameters_of(name: str) -> tuple[str, ...]:
     """Return the names of a protocol's parameters, or an empty tuple for an unknown protocol."""
     try:

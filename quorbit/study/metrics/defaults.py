@@ -6,9 +6,8 @@ from collections.abc import Collection
 from enum import Enum, auto
 from typing import Final
 
-from quorbit.consensus.replica import Checkpoints
 from quorbit.scenario import Scenario
-from quorbit.scenario.checks.protocol import facts_of, reverts
+from quorbit.scenario.checks.protocol import clock_sets_finality, reverts
 
 PROPAGATION: Final = "propagation.pooled_ms.p50"
 FINALITY: Final = "consensus.finality_ms.p50"
@@ -52,12 +51,6 @@ def metric_of_runs(*, mined: bool, warms_up: bool) -> str:
     if mined:
         return COUNTED_STALE
     return RUNNING_FINALITY if warms_up else FINALITY
-
-
-def clock_sets_finality(scenario: Scenario) -> bool:
-    """Return True if blocks become final at the end of an epoch of slots. The first epoch is then a warm-up."""
-    facts = facts_of(scenario.consensus.protocol)
-    return facts is not None and isinstance(facts.shape, Checkpoints)
 
 
 def _wait_of_clients(scenario: Scenario, *, warms_up: bool) -> str:

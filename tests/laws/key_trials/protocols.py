@@ -52,7 +52,7 @@ TRIALS = [
     *parameter_trials("alpenglow", LAB, block_interval_ms=200),
     *parameter_trials("alpenglow", with_fault("partition", 1), standstill_deltas=5),
     *parameter_trials("mysticeti", LAB, leaders=2, round_interval_ms=100, family="cordial_miners"),
-    *parameter_trials("mysticeti", with_fault("crash", 1), disconnect_ms=1000),
+    *parameter_trials("mysticeti", with_fault("crash", 1, 0.01), disconnect_ms=1000),
     *parameter_trials("mysticeti", with_fault("partition", 1, 0.1, 0.6), free_jumps=True),
     *parameter_trials("mahi_mahi", LAB, leaders=2, round_interval_ms=100, family="mahi_mahi_5"),
     *parameter_trials("mahi_mahi", with_fault("partition", 1, 0.1, 0.6), free_jumps=True),
