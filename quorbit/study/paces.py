@@ -26,8 +26,7 @@ def note_capacities(scenarios: Collection[Scenario]) -> list[Caveat]:
         return []
     names = join_words([*dict.fromkeys(label_of("consensus.protocol").value(each.consensus.protocol) for each in dags)])
     clause = f"under {names}, each replica may fill a block, so the limit on throughput is that many times higher"
-    advice = "for the same limit, divide workload.block_max_bytes by their number"
-    return [Caveat(PACES, [], clause, f"U{clause[1:]}; {advice}.", marked=False)]
+    return [Caveat(PACES, [], clause, f"U{clause[1:]}.", marked=False)]
 
 
 def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) -> list[Caveat]:

@@ -21,7 +21,7 @@ _LONGEST_WAIT_BLOCKS: Final = 6
 """Where finality takes more blocks, the wait for a transaction's first block must stay right as well."""
 _ENOUGH_BLOCKS: Final = 20
 _ENOUGH_FINALITIES: Final = 10
-"""In a run of this many times to finality, the unfinished blocks lower the throughput of all protocols alike."""
+"""In a run of this many times to finality, the unfinished blocks lower the throughput of all protocols similarly."""
 _LEAST_S: Final = 30
 _LEAST_TRANSACTIONS: Final = 30
 """A run is not shortened below these: a time, and the time in which its clients submit so many transactions."""
