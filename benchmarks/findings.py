@@ -17,10 +17,10 @@ from quorbit.node.capacity import usable_cores
 from quorbit.study.comparison import Comparison
 from quorbit.study.metrics.defaults import FINALITY, PREDICTED_STALE, PROPAGATION, WRONG_VOTES
 from quorbit.study.run_table import rows_in_table
-from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, ON_GROUND
 from quorbit.study.stored_study import read_stored_study
 from quorbit.study.tables import make_tables
 from quorbit.study.units import format_interval
+from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 
 FIGURES: Final = {
     "bitcoin": {PROPAGATION: "Bitcoin: propagation (ms)", PREDICTED_STALE: "Bitcoin: stale blocks (%)"},

@@ -29,6 +29,7 @@ from quorbit.study.ranking import (
 )
 from quorbit.study.row import Row
 from quorbit.study.success import estimate_success, widen_ratio
+from quorbit.study.worlds.placements import NETWORK
 
 LEAST_IN_GRID: Final = 6
 """The number of variants from which a study of several varied keys adds `row` and `column` to its JSON and CSV."""
@@ -179,7 +180,7 @@ class Comparison:
 
     def _locate_in_grid(self, name: str) -> dict[str, Any]:
         design, count = self.design, len(self.design.factors)
-        worlds = design.factors[-1].key == "Network"
+        worlds = design.factors[-1].key == NETWORK
         if count < 2 or (len(self.values) < LEAST_IN_GRID and not worlds):
             return {}
         split = count - 1 if worlds else 1

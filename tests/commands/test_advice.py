@@ -51,7 +51,7 @@ ELSEWHERE = {
     ),  # below
     *("diagnosis/cross_check.py", "study/cross_checks.py"),  # test_cross_check.py follows their advice
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
-    "study/worlds/orbit_study.py",  # test_orbit_study.py follows its advice
+    *("study/worlds/orbit_study.py", "study/worlds/notes.py"),  # test_orbit_study.py follows their advice
     "scenario/checks/committee.py",  # test_merge.py follows its advice
     "diagnosis/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
     "study/caveats.py",  # it repeats that advice

@@ -11,10 +11,11 @@ from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import PROPAGATION
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Row
-from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, STILL
 from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
 from quorbit.study.worlds.network_variants import worlds_of
-from quorbit.study.worlds.orbit_study import check_movable, note_move
+from quorbit.study.worlds.notes import MOVE, STILL, note_move
+from quorbit.study.worlds.orbit_study import check_movable
+from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 from quorbit.world.build import build_world
 
 SMALL = ("committee.0.count=10", "duration_blocks=12")

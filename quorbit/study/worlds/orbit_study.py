@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from math import inf
 from pathlib import Path
 from typing import Final
@@ -15,19 +14,16 @@ from quorbit.scenario.files.data_files import read_rtts
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.unused.keys import excuse, unused_keys
 from quorbit.study.design import join_words
-from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import Question, choose_metrics
-from quorbit.study.sentences.orbit_verdict import FILED, FLOWN, MOVE, ON_GROUND, STILL, STILL_BIAS
 from quorbit.study.study_file import Study
 from quorbit.study.study_options import MergedStudy
 from quorbit.study.variants import Variant
 from quorbit.study.worlds.host_moves import (
     PLACE_TARGETS,
     gateways_of,
-    has_laser_rate,
-    has_rates_per_message,
     move_hosts,
 )
+from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 
 CONSTELLATIONS: Final = {ON_GROUND: "", FILED: "starlink", FLOWN: "starlink_2026"}
 ORBIT_REPEAT: Final = 6
@@ -88,26 +84,3 @@ def with_defaults(study: Study, scenario: Scenario, *, has_repeat: bool) -> Stud
         metrics=study.metrics if has_metrics else choose_metrics([scenario], Question.NETWORK),
         repeat=study.repeat if has_repeat else ORBIT_REPEAT,
     )
-
-
-def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
-    """Yield what the comparison assumes."""
-    text = "Each repetition draws the satellites" + ("." if share is None else ", and which hosts move.")
-    if scenario.network.limits_hosts:
-        text += " Hosts keep their stakes, uplinks, processors and parameters."
-    elif has_rates_per_message(scenario):
-        rate = "the rate of network.isl_rate_gbps" if has_laser_rate(scenario) else "the fibre's rate"
-        text += f" Hosts keep their stakes, processors and parameters, and lasers get {rate}."
-    else:
-        text += " Hosts keep their stakes, processors and parameters, but without a transport only links have rates."
-    if gateways := gateways_of(scenario, share):
-        text += f" Gateways in {join_words([each.city_name for each in gateways])} join the satellites to the fibre."
-    yield Caveat(MOVE, [], "", text, marked=False)
-    if stands_still(scenario) or scenario.network.reconfiguration_interval_s == inf:
-        text = (
-            "Satellites stand still during a run, so there are no handovers. That makes the filed model up to"
-            f" {100 * STILL_BIAS:g} % too fast; --set network.update_interval_s=1 lets them move."
-        )
-        yield Caveat(STILL, [], "", text, marked=False)
-    if scenario.real_chain is not None and (text := scenario.real_chain.validation_for(scenario.consensus.protocol)):
-        yield Caveat("model", [], "", text, marked=False)

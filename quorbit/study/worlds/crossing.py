@@ -1,0 +1,43 @@
+"""Combines each variant of a study with each world."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+
+from quorbit.scenario import Scenario
+from quorbit.study.design import Design
+from quorbit.study.study_options import MergedStudy
+from quorbit.study.sweep import Sweep
+from quorbit.study.worlds import orbit_study
+from quorbit.study.worlds.network_variants import worlds_of
+from quorbit.study.worlds.placements import NETWORK
+
+
+def cross_with_worlds(variants: Mapping[str, Scenario], design: Design, over: Sequence[str]) -> tuple[Sweep, Design]:
+    """Combine every variant with the three networks of `--worlds`: fibre, satellite relay and replicas in orbit."""
+    worlds = worlds_of(next(iter(variants.values())))
+    grid, design = _grid_of(worlds, variants, design)
+    scenarios = {each: variants[variant] for each, (variant, _) in grid.items()}
+    return Sweep.of(scenarios, over, {each: worlds[world] for each, (_, world) in grid.items()}), design
+
+
+def cross_with_starlink(merged: MergedStudy, variants: Mapping[str, Scenario], design: Design) -> tuple[Sweep, Design]:
+    """Combine every variant with the ground and the two models of Starlink."""
+    study, chosen = merged.study, {one.name: one for one in merged.variants()}
+    for scenario in variants.values():
+        orbit_study.check_movable(scenario, study.share)
+    grid, design = _grid_of(orbit_study.CONSTELLATIONS, variants, design)
+    scenarios = {each: orbit_study.load_world(merged, chosen[one], world) for each, (one, world) in grid.items()}
+    finish = partial(orbit_study.finish_move, share=study.share)
+    return Sweep.of(scenarios, study.over, dict.fromkeys(grid, finish)), design
+
+
+def _grid_of(
+    worlds: Iterable[str], variants: Mapping[str, Scenario], design: Design
+) -> tuple[dict[str, tuple[str, str]], Design]:
+    """Return each (variant, world) by its name, and their design."""
+    alone = len(variants) == 1
+    # Variants of one world follow each other, so that they can share its network.
+    grid = {world if alone else f"{variant} {world}": (variant, world) for world in worlds for variant in variants}
+    return grid, Design.of_names(grid, NETWORK) if alone else design.crossed(NETWORK, grid).with_main()
