@@ -29,7 +29,7 @@ from tests.releases.forked_commands import command_server
 ROOT = Path(__file__).parent.parent
 PAGES = {
     "first_hour": ROOT / "docs/first-hour.md",
-    "own_chain": ROOT / "docs/recipes.md",
+    "own_chain": ROOT / "docs/moving-to-orbit.md",
     "timing": ROOT / "docs/recipes.md",
     "fault_bound": ROOT / "docs/recipes.md",
     "study_chart": ROOT / "docs/studies.md",

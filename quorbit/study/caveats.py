@@ -353,7 +353,7 @@ def _find_unfilled_blocks(runs: Runs, design: Design) -> Iterator[Caveat]:
         sizes = {
             name: mean(found)
             for name, rows in runs.items()
-            if (found := [size for row in rows if (size := _mean_block_bytes(row.numbers)) is not None])
+            if (found := [size for row in rows if (size := mean_block_bytes(row.numbers)) is not None])
         }
         unfilled = {
             name: size for name, size in sizes.items() if size < FILLED * (design.level(name, index).number or 0)
@@ -365,7 +365,7 @@ def _find_unfilled_blocks(runs: Runs, design: Design) -> Iterator[Caveat]:
             yield Caveat("unfilled", list(unfilled), clause, f"B{clause[1:]}.")
 
 
-def _mean_block_bytes(numbers: Numbers) -> float | None:
+def mean_block_bytes(numbers: Numbers) -> float | None:
     blocks_per_s = numbers.get("consensus.chain_growth_per_s")
     return numbers.get("workload.goodput_bytes_per_s", 0.0) / blocks_per_s if blocks_per_s else None
 

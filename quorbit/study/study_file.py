@@ -57,6 +57,8 @@ class Study(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     satellites runs on the ground and on both models of Starlink."""
     share: Annotated[float, msgspec.Meta(gt=0, le=1)] | None = None
     """With `worlds`, the share of the stake that moves to Starlink. The default moves all hosts."""
+    relay: bool = False
+    """With `worlds`, the hosts stay on the ground and send through Starlink, with one antenna and with many."""
     over: tuple[str, ...] = ()
     """The random inputs that repetitions vary. The default is all that apply to the scenario."""
     x: str = ""
@@ -84,7 +86,7 @@ _FORMS: Final = {
     "until": "a percentage above 0, without its sign",
     **dict.fromkeys(("question", "metric", "x"), "text in quotes"),
     **dict.fromkeys(("labels", "columns", "aliases"), "a table of texts"),
-    **dict.fromkeys(("saturate", "sensitivity", "worlds"), "true or false"),
+    **dict.fromkeys(("saturate", "sensitivity", "worlds", "relay"), "true or false"),
     **dict.fromkeys(("x_scale", "y_scale"), '"auto", "linear" or "log"'),
 }
 """The form that each key of `[study]` must have, for error messages."""

@@ -58,6 +58,11 @@ class Sweep:
         return cls(variants, tuple(varied), finish)
 
     def jobs(self, number: int) -> list[Job]:
+        scenarios = excuse_among(self.scenarios(number))
+        return [Job(run_key(each), name, number, each, code=user_code(each)) for name, each in scenarios.items()]
+
+    def scenarios(self, number: int) -> dict[str, Scenario]:
+        """Return each variant's scenario as one repetition draws it."""
         found = {}
         seed = next(iter(self.variants.values())).seed
         for name, scenario in self.variants.items():
@@ -65,9 +70,7 @@ class Sweep:
             if self.finish is not None:
                 drawn = self.finish[name](drawn)
             found[name] = without_nodes(drawn)
-        return [
-            Job(run_key(each), name, number, each, code=user_code(each)) for name, each in excuse_among(found).items()
-        ]
+        return found
 
 
 def _is_variable(what: str, scenario: Scenario) -> bool:

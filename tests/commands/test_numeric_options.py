@@ -17,6 +17,7 @@ REFUSED = [
     "compare smoke five_satellites --repeat",
     "compare smoke five_satellites --until",
     "compare cardano --worlds --share",
+    "sweep cardano --worlds --share",
     "run smoke --seed",
     "bound smoke --seed",
     "sky smoke --seed",

@@ -127,7 +127,8 @@ def test_running_solana_names_its_protocol():
 
 def test_the_scenarios_of_the_manual_load(tmp_path):
     (tmp_path / "validators.csv").write_text("lat,lon,stake\n1,2,3\n4,5,6\n7,8,9\n9,8,7")
-    page = (Path(__file__).parents[2] / "docs/real-chains.md").read_text("utf-8")
+    docs = Path(__file__).parents[2] / "docs"
+    page = "".join((docs / name).read_text("utf-8") for name in ("real-chains.md", "moving-to-orbit.md"))
     shown = re.findall(r"^```toml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     assert len(shown) == 6
     for text in shown:

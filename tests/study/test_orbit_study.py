@@ -7,18 +7,25 @@ import pytest
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
+from quorbit.study.design import Design
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import PROPAGATION
 from quorbit.study.plan import plan_study
 from quorbit.study.row import Row
+from quorbit.study.study_file import Study
 from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
 from quorbit.study.worlds.network_variants import worlds_of
-from quorbit.study.worlds.notes import MOVE, STILL, note_move
+from quorbit.study.worlds.notes import MOVE, STILL, note_worlds
 from quorbit.study.worlds.orbit_study import check_movable
-from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
+from quorbit.study.worlds.placements import FILED, FLOWN, NETWORK, ON_GROUND
 from quorbit.world.build import build_world
 
 SMALL = ("committee.0.count=10", "duration_blocks=12")
+
+
+def notes_of(scenario):
+    notes = note_worlds(Study(scenario=""), [scenario], {}, Design.of_names(["one"]))
+    return {note.kind: note.text for note in notes}
 
 
 @pytest.mark.parametrize(
@@ -26,7 +33,7 @@ SMALL = ("committee.0.count=10", "duration_blocks=12")
     [
         ([120] * 3, [150] * 3, [MOVE], "the chain is slower"),
         ([97] * 3, [80] * 3, [MOVE], "the chain is faster"),
-        ([97] * 3, [80] * 3, [MOVE, STILL], "it is not known"),
+        ([97] * 3, [80] * 3, [MOVE, STILL], "it is not known whether the chain is faster or slower, since still"),
         ([90] * 3, [80] * 3, [MOVE, STILL], "the chain is faster"),
         ([80] * 3, [120] * 3, [MOVE], "it is not known whether the chain is faster or slower, since the models"),
         ([90, 110, 160], [150] * 3, [MOVE], "it is not known"),
@@ -40,8 +47,9 @@ def test_the_verdict_needs_both_models(filed, flown, kinds, verdict):
         for name, values in {ON_GROUND: [100] * len(filed), FILED: filed, FLOWN: flown}.items()
         for number, value in enumerate(values, 1)
     ]
-    found = analyse(rows, PROPAGATION, (), notes=[Caveat(kind, [], "", kind, marked=False) for kind in kinds])
-    assert found.answer.startswith(f"In orbit, {verdict}")
+    notes = [Caveat(kind, [], "", kind, marked=False) for kind in kinds]
+    found = analyse(rows, PROPAGATION, (), Design.of_names([ON_GROUND, FILED, FLOWN], NETWORK), notes=notes)
+    assert found.answer.startswith(f"On random satellites, {verdict}")
     assert reanalyse(found, rows).answer == found.answer
 
 
@@ -85,6 +93,10 @@ def test_the_ground_is_the_unchanged_chain():
     ("name", "given", "why"),
     [
         ("ground_relay_pbft", {"share": 0.3}, "without satellites"),
+        ("ground_relay_pbft", {"relay": True}, "without satellites"),
+        ("cardano", {"relay": True, "worlds": False}, "needs --worlds"),
+        ("cardano", {"relay": True, "share": 0.3}, "cannot be combined with --share"),
+        ("cardano", {"relay": True, "settings": ("network.gsl_best=2",)}, "chooses the number of antennas"),
         ("internet_gossip", {}, "hosts with places"),
         ("cardano", {"settings": ("fault=[{kind='outage',target='link/net/Paris 1~net/Tokyo 1'}]",)}, "into orbit"),
     ],
@@ -100,7 +112,7 @@ def test_one_command_gives_the_verdict_the_losses_the_gateways_and_a_page(tmp_pa
     assert main(["compare", "cardano", "--worlds", *options]) == 0
     printed = capsys.readouterr()
     text = " ".join(printed.out.split())
-    assert text.startswith("With 30 % of the stake in orbit, ")
+    assert text.startswith("With 30 % of the stake on random satellites, ")
     for part in ("The moved hosts lose a predicted", "Gateways in New York", "Satellites stand still"):
         assert part in text
     assert "no effect" not in printed.err
@@ -112,7 +124,7 @@ def test_one_command_gives_the_verdict_the_losses_the_gateways_and_a_page(tmp_pa
     [("seed=2", True), ("network.update_interval_s=1", False), ("network.reconfiguration_interval_s=inf", True)],
 )
 def test_satellites_that_stand_still_are_named(setting, still):
-    assert (STILL in [note.kind for note in note_move(load_scenario("cardano", [*SMALL, setting]), None)]) == still
+    assert (STILL in notes_of(load_scenario("cardano", [*SMALL, setting]))) == still
 
 
 def test_gateways_need_round_trips_or_modelled_fibre(tmp_path):
@@ -139,7 +151,8 @@ def test_a_moved_host_leaves_no_follower_behind(share):
 def test_lasers_keep_a_rate_that_the_user_gave_them():
     usual, own = own_chain(network={"terrestrial_rate_gbps": 2}), own_chain(network={"isl_rate_gbps": 0.001})
     assert [move_hosts(each, None).network.isl_rate_gbps for each in (usual, own)] == [2, 0.001]
-    assert ["the fibre's rate" in next(note_move(each, None)).text for each in (usual, own)] == [True, False]
+    on_ground = [each.model_copy(update={"shell": ()}) for each in (usual, own)]
+    assert ["the fibre's rate" in notes_of(each)[MOVE] for each in on_ground] == [True, False]
 
 
 @pytest.mark.validate

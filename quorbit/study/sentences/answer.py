@@ -20,8 +20,9 @@ from quorbit.study.paces import PACES
 from quorbit.study.repetition import CAN_VARY
 from quorbit.study.row import Row
 from quorbit.study.sentences.main_results import compare_across, describe_effect, describe_ranking, describe_trends
-from quorbit.study.sentences.orbit_verdict import describe_move
+from quorbit.study.sentences.orbit_verdict import describe_move, find_worlds
 from quorbit.study.sentences.wording import Writer
+from quorbit.study.worlds.traded_rates import RATES
 from quorbit.time_units import format_duration
 
 MOST_SENTENCES: Final = 3
@@ -60,12 +61,13 @@ def write_answer(
     writer = Writer(comparison)
     opening, following = describe_outcomes(writer)
     moved = describe_move(writer, notes)
-    results = dict.fromkeys(moved) if moved else _describe_results(writer)
+    results = _with_move(writer, moved, find_worlds(comparison.design, notes)) if moved else _describe_results(writer)
     main, *further = results
+    main = "".join([main.removesuffix("."), *(f", but {note.summary}" for note in notes if note.kind == RATES), "."])
     offered = [
         *opening,
         Sentence(Importance.ESSENTIAL, main),
-        *(Sentence(Importance.ESSENTIAL if moved else Importance.COMPARISON, text) for text in further),
+        *(Sentence(Importance.ESSENTIAL if text in moved else Importance.COMPARISON, text) for text in further),
         *(Sentence(Importance.ESSENTIAL, text) for text in new_leaders),
         *following,
         *_mention_timers(writer),
@@ -89,18 +91,33 @@ def choose_sentences(offered: Sequence[Sentence], notes: Sequence[Caveat] = ()) 
     return [each.text for each in offered if each in kept]
 
 
+def _with_move(writer: Writer, moved: Sequence[str], worlds: int | None) -> dict[str, int | None]:
+    """Join the sentences on a move with those on other factors. Only a comparison of protocols comes before them."""
+    design, (first, *further) = writer.design, moved
+    own: dict[str, int | None] = dict.fromkeys([with_mining_interval(first, writer.comparison), *further])
+    others = _describe_factors(writer, without=worlds)
+    leading = {text: None for text, index in others.items() if design.factors[index].key == PROTOCOL}
+    return leading | own | {text: index for text, index in others.items() if text not in leading}
+
+
+def _describe_factors(writer: Writer, without: int | None = None) -> dict[str, int]:
+    """Return a sentence for each factor of a study with several or with a numeric one, with the factor's index."""
+    design = writer.design
+    categories = [index for index in design.categories if index != without] if design.others else []
+    found = [(compare_across(writer, index), index) for index in categories]
+    if design.axis.numeric:
+        protocols_first = len(design.factors) == 2 and design.factors[design.others[0]].key == PROTOCOL
+        found.insert(int(protocols_first), (describe_trends(writer), design.main))
+    return {text: index for text, index in found if text}
+
+
 def _describe_results(writer: Writer) -> dict[str, int | None]:
     """Return the sentences on the results, the main one first, each with the index of its factor if it has one."""
-    design = writer.design
     if not any(estimate.count for estimate in writer.estimates.values()):
         return {f"No run has a value of {writer.noun}.": None}
     if writer.metric.is_success and len(writer.estimates) > 1 and _has_open_rates(writer.comparison):
         return {"The success rates cannot be compared, because the undecided runs may all have failed.": None}
-    found = [(compare_across(writer, index), index) for index in design.categories] if design.others else []
-    if design.axis.numeric:
-        protocols_first = len(design.factors) == 2 and design.factors[design.others[0]].key == PROTOCOL
-        found.insert(int(protocols_first), (describe_trends(writer), design.main))
-    factors = {text: index for text, index in found if text}
+    factors = _describe_factors(writer)
     first, *others = factors or describe_ranking(writer)
     return {with_mining_interval(first, writer.comparison): None} | {text: factors.get(text) for text in others}
 

@@ -1,54 +1,133 @@
-"""The verdict on a move to orbit: faster, slower or not known, and what the moved hosts lose."""
+"""The verdict on each placement of `--worlds`: faster, slower or not known, and the paired differences behind that."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import math
+from collections.abc import Mapping, Sequence
+from typing import Final
 
-from quorbit.study.comparison import Comparison
+from quorbit.study.design import Design
 from quorbit.study.findings import Caveat
-from quorbit.study.ranking import NEGLIGIBLE
+from quorbit.study.ranking import NEGLIGIBLE, Contender
 from quorbit.study.sentences.moved_losses import describe_moved_losses, table_stakes
 from quorbit.study.sentences.wording import Writer
+from quorbit.study.units import count_decimals, format_interval
 from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
-from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
+from quorbit.study.worlds.placements import FILED, NETWORK, PLACEMENTS, Placement
+
+_SMALLEST_PERCENT: Final = 0.1
+_Point = Mapping[str, str]
+"""The variants that differ only in their world, by the name of that world."""
+
+
+def find_worlds(design: Design, notes: Sequence[Caveat]) -> int | None:
+    """Return the index of the factor that `--worlds` has added, or None in any other study."""
+    if all(note.kind != MOVE for note in notes):
+        return None
+    return max((index for index, factor in enumerate(design.factors) if factor.key == NETWORK), default=None)
 
 
 def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
-    """Return the main sentences of a comparison of the ground with orbit by a time; none for any other comparison."""
-    comparison, kinds = writer.comparison, {note.kind for note in notes}
-    if MOVE not in kinds or comparison.runs.keys() != {ON_GROUND, FILED, FLOWN} or writer.metric.label.unit != "ms":
+    """Return a sentence for each placement of hosts; none without `--worlds`, without values, or for a success rate."""
+    design, factor = writer.design, find_worlds(writer.design, notes)
+    if factor is None or writer.metric.is_success or not any(each.count for each in writer.estimates.values()):
         return []
-    if not all(each.count for each in writer.estimates.values()):
-        return []
-    shares = [share for row in comparison.runs[FILED] if (share := sum(table_stakes(row, moved=True).values()))]
-    percents = " to ".join(dict.fromkeys(f"{100 * end(shares, default=0):.3g}" for end in (min, max)))
-    where = f"With {percents} % of the stake in orbit" if shares else "In orbit"
-    figures = (
-        f"{writer.subject} is {writer.value(FILED)} on {FILED} and {writer.value(FLOWN)} as flown,"
-        f" against {writer.value(ON_GROUND)} {ON_GROUND}"
-    )
-    verdict = judge_move(comparison, STILL_BIAS if STILL in kinds else 0.0)
-    return list(filter(None, [f"{where}, {verdict}: {figures}.", describe_moved_losses(comparison)]))
+    points = [{design.level(name, factor).text: name for name in group} for group in design.groups(factor)]
+    placements = [each for each in PLACEMENTS if points[0].keys() >= {each.reference, *each.worlds}]
+    bias = STILL_BIAS if any(note.kind == STILL for note in notes) else 0.0
+    sentences = []
+    for placement in placements:
+        if points[1:]:
+            clause = _judge_points(writer, placement, points, bias)
+        else:
+            clause = f"{judge_move(writer, placement, points[0], bias)}: {_list_values(writer, placement, points[0])}"
+        sentences.append(design.qualify("", f"{_name_placement(writer, placement, points)}, {clause}"))
+    if len(points) == 1 and FILED in points[0]:
+        sentences += filter(None, [describe_moved_losses(writer.comparison)])
+    return sentences
 
 
-def judge_move(comparison: Comparison, bias: float) -> str:
-    """Say "faster" or "slower" only if both models do. The filed model may be too fast by the share `bias`."""
-    unknown = "it is not known whether the chain is faster or slower"
+def _name_placement(writer: Writer, placement: Placement, points: Sequence[_Point]) -> str:
+    rows = [row for point in points for row in writer.comparison.runs[point[placement.reference]]]
+    shares = [share for row in rows if (share := sum(table_stakes(row, moved=True).values()))]
+    if FILED not in placement.worlds or not shares:
+        return placement.phrase
+    percents = " to ".join(dict.fromkeys(f"{100 * end(shares):.3g}" for end in (min, max)))
+    return f"with {percents} % of the stake {placement.phrase}"
+
+
+def judge_move(writer: Writer, placement: Placement, point: _Point, bias: float) -> str:
+    """Say "faster" or "slower" only if all worlds of a placement do. The first may be too fast by the share `bias`."""
+    comparison, is_time = writer.comparison, writer.metric.label.unit == "ms"
+    subject, lower, higher = ("the chain", "faster", "slower") if is_time else (writer.subject, "lower", "higher")
+    unknown = f"it is not known whether {subject} is {lower} or {higher}"
+    reference, *names = (point[world] for world in (placement.reference, *placement.worlds))
     if comparison.repetitions < 2:
         return f"{unknown} after one repetition"
-    if comparison.caveats.unranked or any(None in values for values in comparison.values.values()):
+    if any(name in comparison.caveats.unranked or None in comparison.values[name] for name in (reference, *names)):
         return f"{unknown}, since some runs cannot be compared"
-    filed, flown = (comparison.against(name, ON_GROUND) for name in (FILED, FLOWN))
-    lows, highs = (filed.low, flown.low), (filed.high / (1 - bias), flown.high)
-    if min(lows) > 1 - NEGLIGIBLE and max(filed.high, flown.high) < 1 + NEGLIGIBLE and not bias:
-        return "the chain is as fast as before, within 1 %"
-    if min(lows) > 1:
-        return "the chain is slower"
-    if max(highs) < 1:
-        return "the chain is faster"
-    if max(lows) > 1 or min(highs) < 1:
-        clear = (
-            "the models of Starlink disagree" if max(lows) > 1 > min(highs) else "only one model shows a clear change"
-        )
-        return f"{unknown}, since {clear}"
-    return unknown
+    paired = [comparison.against(name, reference) for name in names]
+    if not bias and all(each.low > 1 - NEGLIGIBLE and each.high < 1 + NEGLIGIBLE for each in paired):
+        return f"{subject} is as {'fast' if is_time else 'high'} as before, within 1 %"
+    signs = [_sign_of(writer, each, reference) for each in paired]
+    if set(signs) == {1}:
+        return f"{subject} is {higher}"
+    if set(signs) == {-1} and paired[0].high >= 1 - bias:
+        return f"{unknown}, since still satellites could explain the filed model's gain"
+    if set(signs) == {-1}:
+        return f"{subject} is {lower}"
+    if set(signs) == {-1, 1}:
+        return f"{unknown}, since the models of Starlink disagree"
+    return f"{unknown}, since only one model shows a clear change" if any(signs) else unknown
+
+
+def _sign_of(writer: Writer, paired: Contender, reference: str) -> int:
+    """Return 1 if a variant's value is clearly higher than that of the reference, -1 if lower, and otherwise 0."""
+    if math.isnan(paired.ratio):  # the reference is 0
+        return int(bool(writer.comparison.find_differences([paired.name, reference])))
+    return (paired.low > 1) - (paired.high < 1)
+
+
+def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
+    def value(world: str) -> str:
+        return writer.value(point[world], interval=False) if writer.estimates[point[world]].count else "missing"
+
+    parts = []
+    for world, words in placement.worlds.items():
+        change = _format_change(writer, placement, world, [point])
+        parts.append(" ".join(filter(None, (value(world), words, change and f"({change})"))))
+    return f"{writer.subject} is {' and '.join(parts)}, against {value(placement.reference)} {placement.reference}"
+
+
+def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point], bias: float) -> str:
+    """Give the verdicts of a study that also varies other keys, each once, with the points at which it holds."""
+    alike: dict[str, list[_Point]] = {}
+    for point in points:
+        alike.setdefault(judge_move(writer, placement, point, bias).partition(", since")[0], []).append(point)
+    clauses: list[str] = []
+    for verdict, some in alike.items():
+        named = writer.design.name_briefly([name for point in some for name in point.values()])
+        where = f"at {len(some)} of {len(points)} points" if named is None else named and f"with {named}"
+        changes = {words: _format_change(writer, placement, world, some) for world, words in placement.worlds.items()}
+        listed = ", ".join(f"{change} {words}".rstrip() for words, change in changes.items() if change)
+        against = f"{writer.noun} against that {placement.reference}: " * (not clauses)
+        clauses.append(f"{verdict} {where or 'at every point'}" + (f" ({against}{listed})" if listed else ""))
+    return "; ".join(clauses)
+
+
+def _format_change(writer: Writer, placement: Placement, world: str, points: Sequence[_Point]) -> str:
+    """Format a world's paired difference from the reference: with its interval, or as a range over several points."""
+    paired = (writer.comparison.against(point[world], point[placement.reference]) for point in points)
+    known = sorted((each for each in paired if math.isfinite(each.ratio)), key=lambda each: each.ratio)
+    if not known:
+        return ""
+    # Beside a rate, a bare percentage would read as percentage points.
+    unit = "% of that rate" if writer.unit.name == "%" else "%"
+    if known[1:]:
+        return f"{' to '.join(dict.fromkeys(f'{100 * (known[at].ratio - 1):+z,.0f}' for at in (0, -1)))} {unit}"
+    change, low, high = (100 * (ratio - 1) for ratio in (known[0].ratio, known[0].low, known[0].high))
+    decimals = min(1, count_decimals([max(abs(change), _SMALLEST_PERCENT)], [(high - low) / 2]))
+    # `format_interval` would not let ± cross 0, which a difference may.
+    half = format_interval(change + 100, low + 100, high + 100, decimals)
+    interval = f"[{low:+z,.{decimals}f} to {high:+z,.{decimals}f}]" if half.startswith("(") else half
+    return " ".join(filter(None, (f"{change:+z,.{decimals}f}", interval, unit)))

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from quorbit.scenario import Scenario
 from quorbit.study.design import Design
 from quorbit.study.study_options import MergedStudy
@@ -26,10 +28,13 @@ def cross_with_starlink(merged: MergedStudy, variants: Mapping[str, Scenario], d
     """Combine every variant with the ground and the two models of Starlink."""
     study, chosen = merged.study, {one.name: one for one in merged.variants()}
     for scenario in variants.values():
-        orbit_study.check_movable(scenario, study.share)
-    grid, design = _grid_of(orbit_study.CONSTELLATIONS, variants, design)
-    scenarios = {each: orbit_study.load_world(merged, chosen[one], world) for each, (one, world) in grid.items()}
-    finish = partial(orbit_study.finish_move, share=study.share)
+        orbit_study.check_movable(scenario, study.share, relay=study.relay)
+    worlds = orbit_study.RELAYS if study.relay else orbit_study.MOVES
+    grid, design = _grid_of(worlds, variants, design)
+    scenarios = {
+        each: orbit_study.load_world(merged, chosen[one], worlds[world]) for each, (one, world) in grid.items()
+    }
+    finish = partial(orbit_study.finish_move, study=study)
     return Sweep.of(scenarios, study.over, dict.fromkeys(grid, finish)), design
 
 
@@ -40,4 +45,7 @@ def _grid_of(
     alone = len(variants) == 1
     # Variants of one world follow each other, so that they can share its network.
     grid = {world if alone else f"{variant} {world}": (variant, world) for world in worlds for variant in variants}
-    return grid, Design.of_names(grid, NETWORK) if alone else design.crossed(NETWORK, grid).with_main()
+    if not alone:
+        return grid, design.crossed(NETWORK, grid).with_main()
+    design = Design.of_names(grid, NETWORK)
+    return grid, replace(design, factors=[replace(design.axis, named=False)])  # so sentences may capitalise them

@@ -6,18 +6,23 @@ The replicas are in cities connected by fibre, in cities connected through satel
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import Final
 
 import numpy as np
 
 from quorbit.escaping import command_line
-from quorbit.network.space.ground import positions_itrs_km
+from quorbit.network.space.constellation import Constellation
+from quorbit.network.space.ground import GroundStation, positions_itrs_km, range_and_sine, up_vectors
 from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.cities import ALL_CITIES, cities
 from quorbit.scenario.host_values import values_of_hosts
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
-from quorbit.study.worlds.host_moves import PLACE_TARGETS, seats_of, with_faults_on_hosts
+from quorbit.study.worlds.host_moves import PLACE_TARGETS, seats_of, with_faults_on_hosts, with_own_rates
+from quorbit.study.worlds.placements import IN_ORBIT, OVER_FIBRE, RELAYED
 from quorbit.world.build import constellation_of
 from quorbit.world.network_objects import stations_of
+
+_DAY_MINUTES: Final = 24 * 60
 
 
 def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]]:
@@ -39,7 +44,7 @@ def worlds_of(scenario: Scenario) -> Mapping[str, Callable[[Scenario], Scenario]
         raise ValueError(
             f"--worlds needs a satellite for each of {places.replicas} replicas, and there are {satellites}"
         )
-    return {"over fibre": over_fibre, "relayed by satellites": relayed, "in orbit": in_orbit}
+    return {OVER_FIBRE: over_fibre, RELAYED: relayed, IN_ORBIT: in_orbit}
 
 
 def over_fibre(scenario: Scenario) -> Scenario:
@@ -53,6 +58,7 @@ def over_fibre(scenario: Scenario) -> Scenario:
 
 def relayed(scenario: Scenario) -> Scenario:
     """Return a copy of the scenario whose replicas stay at their ground stations, but talk through satellites."""
+    scenario = with_own_rates(scenario)
     hosts = {seat.host.station.name: seat.host.station for seat in seats_of(scenario)}
     if scenario.real_chain is None and not any(station.fibre_only for station in hosts.values()):
         return _reattach_stations(scenario, GROUND)
@@ -72,17 +78,9 @@ def in_orbit(scenario: Scenario) -> Scenario:
 
     Each replica takes the nearest satellite that is not yet taken, judged by the positions at the start of the run.
     """
-    constellation = constellation_of(scenario)
-    assert constellation is not None, "a scenario with three worlds has satellites"
-    seats, stations = seats_of(scenario), stations_of(scenario)
-    names = [station.name for station in stations]
-    ground_km = positions_itrs_km(stations)[[names.index(seat.host.station.name) for seat in seats]]
-    satellites_km = constellation.positions_itrs_km(0.0)
-    taken: list[int] = []
-    for place_km in ground_km:
-        range_km = np.linalg.norm(satellites_km - place_km, axis=1)
-        range_km[taken] = np.inf
-        taken.append(int(np.nanargmin(range_km)))
+    scenario = with_own_rates(scenario)
+    seats = seats_of(scenario)
+    constellation, _, taken = _nearest_satellites(scenario)
     committee = []
     for number, table in enumerate(scenario.committee):
         own = [seat for seat in seats if seat.table == number]
@@ -91,6 +89,32 @@ def in_orbit(scenario: Scenario) -> Scenario:
         place = {"on": shells, "select": select, "keep_order": True, "count": None, "offset": None}
         committee.append(table.model_copy(update=place | values_of_hosts(scenario, [seat.host for seat in own])))
     return _with_moving_faults(scenario).model_copy(update={"committee": tuple(committee)})
+
+
+def minutes_above_cities(scenario: Scenario) -> int | None:
+    """Return when half of the hosts `in_orbit` are below their cities' horizons; None if that takes over a day."""
+    constellation, stations, taken = _nearest_satellites(scenario)
+    satellites, ground_km, up = constellation.subset(np.array(taken)), positions_itrs_km(stations), up_vectors(stations)
+    for minute in range(1, _DAY_MINUTES):
+        _, sine = range_and_sine(ground_km, up, satellites.positions_itrs_km(60.0 * minute))
+        if 2 * np.count_nonzero(sine < 0) >= len(taken):
+            return minute
+    return None
+
+
+def _nearest_satellites(scenario: Scenario) -> tuple[Constellation, list[GroundStation], list[int]]:
+    """Return the constellation, and for each replica its station and the index of its satellite."""
+    constellation = constellation_of(scenario)
+    assert constellation is not None, "a scenario with three worlds has satellites"
+    by_name = {station.name: station for station in stations_of(scenario)}
+    stations = [by_name[seat.host.station.name] for seat in seats_of(scenario)]
+    satellites_km = constellation.positions_itrs_km(0.0)
+    taken: list[int] = []
+    for place_km in positions_itrs_km(stations):
+        range_km = np.linalg.norm(satellites_km - place_km, axis=1)
+        range_km[taken] = np.inf
+        taken.append(int(np.nanargmin(range_km)))
+    return constellation, stations, taken
 
 
 def _with_moving_faults(scenario: Scenario) -> Scenario:

@@ -1,26 +1,61 @@
-"""The notes of a comparison with `--worlds`: what it assumes."""
+"""The notes of a comparison with `--worlds`: where the hosts are, and what that assumes."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 from math import inf
 from typing import Final
 
 from quorbit.scenario import Scenario
-from quorbit.study.design import join_words
+from quorbit.scenario.assumptions.alternatives import has_access_delay, uses_ground_links
+from quorbit.scenario.labels import Label
+from quorbit.scenario.name_lookup import TERRESTRIAL
+from quorbit.study.design import Design, join_words
 from quorbit.study.findings import Caveat
+from quorbit.study.study_file import Study
 from quorbit.study.worlds.host_moves import gateways_of, has_laser_rate, has_rates_per_message
-from quorbit.study.worlds.orbit_study import stands_still
+from quorbit.study.worlds.network_variants import minutes_above_cities
+from quorbit.study.worlds.orbit_study import has_own_access, stands_still
 
-MOVE, STILL = "move", "still"
-"""The kinds of the caveats that say how the hosts were moved, and that the satellites stood still."""
+MOVE, STILL, GROUND_LINKS, FIBRE = "move", "still", "ideal_ground_links", "estimated_fibre"
+"""The kinds of notes: the placement, satellites that stand still, and what the ground links and the fibre assume."""
 STILL_BIAS: Final = 0.05
 """Still satellites acquire no lasers, which lowered the presets' propagation by 4 to 5 % on the filed model."""
 
 
-def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
-    """Yield what the comparison assumes."""
-    text = "Each repetition draws the satellites" + ("." if share is None else ", and which hosts move.")
+def note_worlds(
+    study: Study, before: Collection[Scenario], moved: Mapping[str, Scenario], design: Design
+) -> list[Caveat]:
+    """Return what a comparison assumes. `before` are the user's scenarios, and `moved` those of all worlds by name."""
+    first = next(iter(before))
+    has_own_satellites = bool(first.shell)
+    texts = {
+        MOVE: _describe_start(before) if has_own_satellites else _describe_move(first, study),
+        STILL: "" if has_own_satellites else _describe_stillness(before),
+        GROUND_LINKS: " ".join(_describe_ground_links(moved, design)),
+        FIBRE: _describe_fibre(moved.values()),
+        "model": first.real_chain.validation_for(first.consensus.protocol) if first.real_chain else "",
+    }
+    return [Caveat(kind, [], "", text, marked=False) for kind, text in texts.items() if text]
+
+
+def _describe_start(scenarios: Collection[Scenario]) -> str:
+    text = "In orbit, each host starts on the satellite nearest to its city."
+    distinct = {repr((each.shell, each.ground_station, each.committee)): each for each in scenarios}
+    minutes = [minutes_above_cities(each) for each in distinct.values()]
+    if not (passing := [each for each in minutes if each is not None]):
+        return text
+    some = "" if len(passing) == len(minutes) else " in some variants"
+    return f"{text} That does not last{some}: within {max(passing)} min, half of them are below their cities' horizons."
+
+
+def _describe_move(scenario: Scenario, study: Study) -> str:
+    if study.relay:
+        access = "the scenario's" if has_own_access(scenario) else "Starlink's"
+        up = Label("", "Mbit/s").value(scenario.network.gsl_rate_mbps.up)
+        text = f"Hosts send everything through the satellites, with {access} access delay and at most {up}."
+    else:
+        text = "Each repetition draws the satellites" + ("." if study.share is None else ", and which hosts move.")
     if scenario.network.limits_hosts:
         text += " Hosts keep their stakes, uplinks, processors and parameters."
     elif has_rates_per_message(scenario):
@@ -28,14 +63,40 @@ def note_move(scenario: Scenario, share: float | None) -> Iterator[Caveat]:
         text += f" Hosts keep their stakes, processors and parameters, and lasers get {rate}."
     else:
         text += " Hosts keep their stakes, processors and parameters, but without a transport only links have rates."
-    if gateways := gateways_of(scenario, share):
+    if gateways := gateways_of(scenario, study.share, relay=study.relay):
         text += f" Gateways in {join_words([each.city_name for each in gateways])} join the satellites to the fibre."
-    yield Caveat(MOVE, [], "", text, marked=False)
-    if stands_still(scenario) or scenario.network.reconfiguration_interval_s == inf:
-        text = (
-            "Satellites stand still during a run, so there are no handovers. That makes the filed model up to"
-            f" {100 * STILL_BIAS:g} % too fast; --set network.update_interval_s=1 lets them move."
-        )
-        yield Caveat(STILL, [], "", text, marked=False)
-    if scenario.real_chain is not None and (text := scenario.real_chain.validation_for(scenario.consensus.protocol)):
-        yield Caveat("model", [], "", text, marked=False)
+    return text
+
+
+def _describe_stillness(scenarios: Collection[Scenario]) -> str:
+    still = [stands_still(each) or each.network.reconfiguration_interval_s == inf for each in scenarios]
+    if not any(still):
+        return ""
+    return (
+        f"Satellites stand still during {'a run' if all(still) else 'some runs'}, so there are no handovers. That makes"
+        f" the filed model up to {100 * STILL_BIAS:g} % too fast; --set network.update_interval_s=1 lets them move."
+    )
+
+
+def _describe_ground_links(moved: Mapping[str, Scenario], design: Design) -> Iterator[str]:
+    variants: dict[str, list[str]] = {}
+    for name, scenario in moved.items():
+        stations = [each for each in scenario.ground_station if each.has_antenna]
+        if not (stations and uses_ground_links(scenario)):
+            continue
+        is_unlimited = scenario.network.gsl_policy == "all" and not all(each.antennas for each in stations)
+        lacks = ["unlimited antennas"] * is_unlimited + ["no access delay"] * (not has_access_delay(scenario))
+        if lacks:
+            variants.setdefault(f"stations have {join_words(lacks)}, which favours the satellites", []).append(name)
+    return (design.qualify(design.describe(names), clause) for clause, names in variants.items())
+
+
+def _describe_fibre(scenarios: Collection[Scenario]) -> str:
+    on_fibre = (each for each in scenarios if any(table.on == TERRESTRIAL for table in each.committee))
+    if all(each.network.terrestrial != "fibre" for each in on_fibre):
+        return ""
+    # WonderNetwork's round trips between Europe and East Asia are 1.4 to 2.4 times the estimate.
+    return (
+        "Delays over fibre are estimated from distance. Real routes, as from Europe to East Asia, can take twice as"
+        " long; network.terrestrial takes measured round trips."
+    )

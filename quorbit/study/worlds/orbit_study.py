@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from math import inf
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -22,29 +23,70 @@ from quorbit.study.worlds.host_moves import (
     PLACE_TARGETS,
     gateways_of,
     move_hosts,
+    on_fibre_only,
 )
-from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
+from quorbit.study.worlds.network_variants import relayed
+from quorbit.study.worlds.placements import (
+    FILED,
+    FILED_ALL,
+    FILED_ONE,
+    FLOWN,
+    FLOWN_ALL,
+    FLOWN_ONE,
+    ON_GROUND,
+    OVER_FIBRE,
+)
 
-CONSTELLATIONS: Final = {ON_GROUND: "", FILED: "starlink", FLOWN: "starlink_2026"}
+
+class StarlinkWorld(NamedTuple):
+    constellation: str = ""
+    one_antenna: bool = False
+
+
+MOVES: Final = {ON_GROUND: StarlinkWorld(), FILED: StarlinkWorld("starlink"), FLOWN: StarlinkWorld("starlink_2026")}
+RELAYS: Final = {
+    OVER_FIBRE: MOVES[ON_GROUND],
+    FILED_ONE: MOVES[FILED]._replace(one_antenna=True),
+    FLOWN_ONE: MOVES[FLOWN]._replace(one_antenna=True),
+    FILED_ALL: MOVES[FILED],
+    FLOWN_ALL: MOVES[FLOWN],
+}
 ORBIT_REPEAT: Final = 6
 STILL_FROM_S: Final = 60
 """In longer runs, finding new links and routes would take most of the time."""
 _MOTION: Final = ("update_interval_s", "reconfiguration_interval_s")
 
 
-def load_world(merged: MergedStudy, variant: Variant, world: str) -> Scenario:
-    """Load a variant with the satellites of `world`. Its hosts are still on the ground."""
-    if not CONSTELLATIONS[world]:
-        return merged.scenario_of(variant)
-    scenario = merged.scenario_of(variant, [f"constellation={CONSTELLATIONS[world]}"])
+def load_world(merged: MergedStudy, variant: Variant, world: StarlinkWorld) -> Scenario:
+    """Load a variant with the satellites of `world`. Its hosts are still on the fibre."""
+    ground = merged.scenario_of(variant)
+    if not world.constellation:
+        return ground
+    links = _ground_links(ground, world) if merged.study.relay else ()
+    scenario = merged.scenario_of(variant, [f"constellation={world.constellation}", *links])
     if stands_still(scenario):
         return scenario.model_copy(update={"network": scenario.network.model_copy(update=dict.fromkeys(_MOTION, inf))})
     return scenario
 
 
-def finish_move(scenario: Scenario, share: float | None) -> Scenario:
+def _ground_links(scenario: Scenario, world: StarlinkWorld) -> Iterator[str]:
+    """Yield the settings of a relay. The user's own access delay stays, and so does a policy for the one antenna."""
+    if not has_own_access(scenario):
+        yield "network.access_preset=starlink_2025"
+    if not world.one_antenna:
+        yield "network.gsl_policy=all"
+    elif scenario.network.gsl_policy == "all":
+        yield "network.gsl_policy=best"
+
+
+def has_own_access(scenario: Scenario) -> bool:
+    return not scenario.network.model_fields_set.isdisjoint(("access_delay_ms", "access_jitter_ms"))
+
+
+def finish_move(scenario: Scenario, study: Study) -> Scenario:
     """Move the hosts of one repetition. The keys that the move itself leaves unused get no warning."""
-    moved = move_hosts(scenario, share)
+    is_relayed = study.relay and scenario.shell
+    moved = relayed(on_fibre_only(scenario)) if is_relayed else move_hosts(scenario, study.share)
     return excuse(moved, unused_keys(moved).keys() - unused_keys(scenario).keys())
 
 
@@ -52,7 +94,7 @@ def stands_still(scenario: Scenario) -> bool:
     return scenario.duration_s > STILL_FROM_S and scenario.network.model_fields_set.isdisjoint(_MOTION)
 
 
-def check_movable(scenario: Scenario, share: float | None) -> None:
+def check_movable(scenario: Scenario, share: float | None, *, relay: bool = False) -> None:
     """Raise ValueError if more than the places would differ between the worlds."""
     network = scenario.network
     if any(table.on != TERRESTRIAL for table in scenario.committee):
@@ -64,8 +106,10 @@ def check_movable(scenario: Scenario, share: float | None) -> None:
     numbered = network.rules(GossipRules).peers_file or any(client.replica is not None for client in scenario.client)
     if share is not None and (numbered or scenario.consensus.epochs):
         raise ValueError("--share renumbers the replicas; leave out epochs, peers_file and replicas in client.to")
+    if relay and (network.gsl_best > 1 or any(station.antennas for station in scenario.ground_station)):
+        raise ValueError("--relay chooses the number of antennas; leave out network.gsl_best and stations' antennas")
     if isinstance(network.terrestrial, Path):
-        matrix, gateways = read_rtts(network.terrestrial), gateways_of(scenario, share)
+        matrix, gateways = read_rtts(network.terrestrial), gateways_of(scenario, share, relay=relay)
         if lacking := [each.city_name for each in gateways if not matrix.label_of(each.name, each.id, each.city_name)]:
             raise ValueError(
                 f"{network.terrestrial.name} has no round-trip times for the gateways in {join_words(lacking)};"
@@ -77,6 +121,7 @@ def with_defaults(study: Study, scenario: Scenario, *, has_repeat: bool) -> Stud
     """Fill in the question, the metrics and the number of repetitions, unless the user has chosen them."""
     name = "the chain" if scenario.real_chain is None else scenario.real_chain.name
     where = "in orbit" if study.share is None else f"with {100 * study.share:g} % of its stake in orbit"
+    where = "over Starlink's lasers" if study.relay else where
     has_metrics = study.metric or study.metrics or study.columns or study.saturate
     return replace(
         study,

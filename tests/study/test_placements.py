@@ -1,0 +1,269 @@
+"""Each placement of `--worlds`: what runs, and what the verdict and its notes say of it."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from quorbit import load_scenario, make_scenario, run_study, simulate
+from quorbit.cli import main
+from quorbit.study.analysis import analyse, reanalyse
+from quorbit.study.design import Design, Factor
+from quorbit.study.findings import Caveat
+from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PROPAGATION
+from quorbit.study.plan import plan_study
+from quorbit.study.row import Row
+from quorbit.study.worlds.network_variants import minutes_above_cities, worlds_of
+from quorbit.study.worlds.notes import FIBRE, GROUND_LINKS, MOVE
+from quorbit.study.worlds.orbit_study import MOVES, RELAYS
+from quorbit.study.worlds.placements import (
+    FILED_ALL,
+    FILED_ONE,
+    FLOWN_ALL,
+    FLOWN_ONE,
+    IN_ORBIT,
+    NETWORK,
+    OVER_FIBRE,
+    RELAYED,
+)
+from quorbit.study.worlds.traded_rates import RATES, note_traded_rates
+from quorbit.world.build import build_world
+from quorbit.world.host_rates import uplinks_gbps
+
+CHAIN = {
+    "duration_s": 3,
+    "ground_stations": ["Paris", "Tokyo", "New York", "Sydney", "London"],
+    "committee": [{"on": "terrestrial", "select": "first", "count": 4, "weight": [4, 5, 6, 7]}],
+    "consensus": {"protocol": "tendermint", "parameters": {"block_interval_ms": 500}},
+    "workload": {"block_bytes": 200_000},
+    "network": {"terrestrial_rate_gbps": 0.05, "transport": {"kind": "tcp", "warm": True}},
+    "compute": {"signatures": "modelled"},
+}
+NOTES = [Caveat(MOVE, [], "", "Moved.", marked=False)]
+
+
+@pytest.fixture
+def small_starlink(monkeypatch):
+    """Let the first shell stand for both models, which take seconds to build."""
+    for worlds in (MOVES, RELAYS):
+        for name, world in list(worlds.items())[1:]:
+            monkeypatch.setitem(worlds, name, world._replace(constellation="starlink_shell1"))
+
+
+def rows_of(values, metric=FINALITY):
+    return [
+        Row(key=f"{name}{number}", variant=name, repetition=number, ok=value is not None, numbers={metric: value or 0})
+        for name, some in values.items()
+        for number, value in enumerate(some, 1)
+    ]
+
+
+def judge(values, metric=FINALITY):
+    return analyse(rows_of(values, metric), metric, (), Design.of_names(values, NETWORK), notes=NOTES).sentences
+
+
+def plan_of(*settings, **given):
+    return plan_study(make_scenario(CHAIN, settings), {"worlds": True, **given})
+
+
+def notes_of(plan):
+    return {note.kind: note.text for note in plan.notes}
+
+
+# Verdicts
+
+
+def test_the_verdict_gives_the_paired_difference():
+    """The ratios are 1.1, 1.11 and 1.09: with t = 4.30, that is ±2.5 %, although the means' own intervals overlap."""
+    values = dict(zip(MOVES, ([100, 200, 400], [110, 222, 436], [200, 400, 800]), strict=True))
+    assert judge(values)[0] == (
+        "On random satellites, the chain is slower: median finality is 220 ms on Starlink as filed (+10.0 ± 2.5 %) and"
+        " 400 ms as flown (+100.0 %), against 200 ms on the ground."
+    )
+
+
+def test_a_relay_is_judged_for_each_number_of_antennas():
+    factors = {OVER_FIBRE: 1, FILED_ONE: 0.9, FLOWN_ONE: 1.3, FILED_ALL: 0.8, FLOWN_ALL: 0.9}
+    one, many = judge({name: [factor * each for each in (100, 110, 120)] for name, factor in factors.items()})
+    assert one.startswith("Relayed from the ground with one antenna, it is not known whether the chain is faster")
+    assert "since the models of Starlink disagree" in one
+    assert many.startswith("Relayed with an antenna for each satellite in view, the chain is faster")
+    assert re.findall(r"\(([-+]\d+)", one + many) == ["-10", "+30", "-20", "-10"]
+
+
+def test_a_world_without_values_leaves_only_its_own_placement_open():
+    found = " ".join(judge({OVER_FIBRE: [100, 110, 120], RELAYED: [None] * 3, IN_ORBIT: [50, 55, 60]}))
+    assert "above the hosts' cities, the chain is faster" in found
+    assert "by satellites, it is not known whether the chain is faster or slower, since some runs cannot" in found
+
+
+def test_a_rate_is_judged_as_a_rate():
+    values = {OVER_FIBRE: [0.1, 0.11, 0.12], RELAYED: [0.2, 0.22, 0.24], IN_ORBIT: [0.05, 0.055, 0.06]}
+    above, relayed = judge(values, COUNTED_STALE)[:2]
+    assert re.search(r"stale rate is lower: .* \(-50\.?0? % of that rate\)", above)
+    assert "stale rate is higher" in relayed
+
+
+def test_other_varied_keys_get_a_verdict_for_each_value():
+    sizes = {"small": [100, 50, 60], "large": [100, 200, 300]}
+    grid = {f"{size} {world}": (size, world) for world in MOVES for size in sizes}
+    values = {name: [sizes[size][list(MOVES).index(world)]] * 3 for name, (size, world) in grid.items()}
+    design = Design([Factor.of_names("Blocks", sizes)], {"small": [0], "large": [1]}).crossed(NETWORK, grid)
+    found = analyse(rows_of(values), FINALITY, (), design, notes=NOTES)
+    assert found.answer == (
+        "On random satellites, the chain is faster with small (median finality against that on the ground: -50 % on"
+        " Starlink as filed, -40 % as flown); the chain is slower with large (+100 % on Starlink as filed, +200 % as"
+        " flown)."
+    )
+    assert reanalyse(found, rows_of(values)).sentences == found.sentences
+
+
+# The relay
+
+
+@pytest.mark.validate
+@pytest.mark.usefixtures("small_starlink")
+@pytest.mark.parametrize("preset", [False, True])
+def test_a_relay_leaves_the_hosts_in_their_cities_and_takes_them_off_the_fibre(preset):
+    scenario = load_scenario("cardano", ["committee.0.count=4"]) if preset else make_scenario(CHAIN)
+    moved = plan_study(scenario, {"worlds": True, "relay": True}).sweep.scenarios(1)
+    assert list(moved) == [OVER_FIBRE, FILED_ONE, FLOWN_ONE, FILED_ALL, FLOWN_ALL]
+    ground = build_world(moved[OVER_FIBRE])
+    for name, policy in ((FILED_ONE, "best"), (FLOWN_ALL, "all")):
+        world, network = build_world(moved[name]), moved[name].network
+        assert list(world.hosts) == [host.replace("net/", "gs/") for host in ground.hosts]
+        assert list(world.weights) == list(ground.weights)
+        assert uplinks_gbps(world) == pytest.approx([min(network.terrestrial_rate_gbps, 0.16)] * len(world.hosts))
+        assert world.delays.at(0).hops[0, 1:].min() >= 2
+        assert (network.gsl_policy, network.access_delay_ms, network.access_jitter_ms) == (policy, 1.33, 2.5)
+        assert not [text for text in world.warnings if "no effect" in text]
+
+
+@pytest.mark.validate
+def test_a_relay_runs_on_both_models_of_starlink():
+    variants = plan_of(relay=True).sweep.variants
+    assert [len(variants[name].shell) for name in (OVER_FIBRE, FILED_ONE, FILED_ALL)] == [0, 5, 5]
+    assert [variants[name].network.isl_delay_us for name in (FLOWN_ONE, FLOWN_ALL)] == [900, 900]
+
+
+@pytest.mark.usefixtures("small_starlink")
+def test_a_relay_keeps_the_users_own_ground_links():
+    plan = plan_of("network.access_delay_ms=0", "network.gsl_policy=visibility", relay=True)
+    networks = {name: each.network for name, each in plan.sweep.variants.items()}
+    assert [networks[name].gsl_policy for name in (FILED_ONE, FILED_ALL)] == ["visibility", "all"]
+    assert networks[FILED_ONE].access_delay_ms == networks[FILED_ONE].access_jitter_ms == 0
+    assert "the scenario's access delay" in notes_of(plan)[MOVE]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(("at", "gateways"), [("net/Paris", False), ("net/London", True)])
+def test_clients_and_faults_follow_a_relay(at, gateways):
+    extras = (f"client=[{{at='{at}',transactions_per_s=5}}]", "fault=[{kind='crash',target='net/Paris',window_s=[2]}]")
+    chain = {key: value for key, value in CHAIN.items() if key != "workload"}
+    plan = plan_study(make_scenario(chain, extras), {"worlds": True, "relay": True})
+    assert ("Gateways in" in notes_of(plan)[MOVE]) == gateways
+    moved = plan.sweep.scenarios(1)[FILED_ALL]
+    assert moved.fault[0].targets == ("replica/0",)
+    assert simulate(moved).consensus.transaction_latency_ms.count > 0
+
+
+@pytest.mark.validate
+@pytest.mark.usefixtures("small_starlink")
+def test_plain_worlds_ends_with_the_command_for_the_relay(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    Path("my chain.toml").write_text(make_scenario(CHAIN).toml())
+    quick = ["--repeat", "1", "--workers", "1", "--no-cross-check"]
+    assert main(["compare", "my chain.toml", "--worlds", *quick, "--set", "duration_s=2"]) == 0
+    command = shlex.split(capsys.readouterr().err.splitlines()[-1].partition(": ")[2])
+    assert command == ["quorbit", "compare", "my chain.toml", "--worlds", "--relay", "--set", "duration_s=2"]
+    assert main([*command[1:], *quick]) == 0
+    printed = capsys.readouterr()
+    assert printed.out.startswith("Relayed from the ground with one antenna, ")
+    assert "--relay" not in printed.err
+    assert "<svg" in Path("studies/my chain-worlds-relay/report.html").read_text()
+
+
+# Notes
+
+
+def test_a_scenarios_own_satellites_get_the_notes_too():
+    notes = notes_of(plan_of("constellation=iridium"))
+    assert re.search(r"nearest to its city\. That does not last: within \d min", notes[MOVE])
+    assert notes[GROUND_LINKS].startswith("Relayed by satellites: stations have unlimited antennas and no access delay")
+    assert "estimated from distance" in notes[FIBRE]
+
+
+def test_no_note_names_an_assumption_that_the_user_has_replaced(tmp_path):
+    cities = CHAIN["ground_stations"]
+    (file := tmp_path / "trips.csv").write_text(
+        "source,target,rtt_ms\n" + "".join(f"{one},{other},300\n" for one in cities for other in cities if one < other)
+    )
+    real = ("network.gsl_policy=best", "network.access_preset=starlink_2025", f"network.terrestrial='{file}'")
+    assert notes_of(plan_of("constellation=iridium", *real)).keys() == {MOVE}
+
+
+def test_a_satellite_stays_above_a_city_for_as_long_as_its_orbit_allows():
+    """From the zenith at 550 km, the horizon is 23° along an orbit of 96 min, which takes 6.1 min."""
+    assert minutes_above_cities(make_scenario(CHAIN, ["constellation=starlink_shell1"])) in (6, 7, 8)
+    ring = {"planes": 1, "satellites_per_plane": 12, "altitude_km": 35_786, "inclination_deg": 0}
+    assert minutes_above_cities(make_scenario(CHAIN | {"shell": [ring]})) is None
+
+
+def test_gateways_with_unlimited_antennas_are_named():
+    assert "unlimited antennas" in notes_of(plan_of(share=0.5))[GROUND_LINKS]
+    assert GROUND_LINKS not in notes_of(plan_of())
+
+
+# Rates
+
+
+@pytest.mark.parametrize("world", [RELAYED, IN_ORBIT])
+def test_hosts_keep_the_fibres_rate_on_a_scenarios_own_satellites(world):
+    scenario = make_scenario(CHAIN, ["constellation=iridium"])
+    assert uplinks_gbps(build_world(worlds_of(scenario)[world](scenario), warn=False)) == [0.05] * 4
+    plain = make_scenario(CHAIN, ["constellation=iridium", "network.transport={kind='none'}"])
+    assert worlds_of(plain)[world](plain).network.isl_rate_gbps == 0.05
+
+
+@pytest.mark.parametrize(
+    ("settings", "block_bytes", "is_unfair"),
+    [
+        ((), 200_000, True),  # three copies take 96 ms
+        ((), 2000, False),
+        (("network.terrestrial_rate_of=host",), 200_000, False),
+        (("committee.0.uplink_mbps=50",), 200_000, False),
+        (("network.isl_rate_gbps=0.05",), 200_000, False),
+        (("network.terrestrial_rate_gbps=100",), 200_000, False),
+        (("network.transport={kind='none'}",), 200_000, True),  # one copy takes 32 ms
+    ],
+)
+def test_a_study_says_so_if_hosts_trade_their_uplinks_for_lasers(settings, block_bytes, is_unfair):
+    moves = {"fibre": (), "orbit": ("constellation=iridium", "committee.0.on=orbit")}
+    scenarios = {name: make_scenario(CHAIN, [*settings, *move]) for name, move in moves.items()}
+    numbers = {PROPAGATION: 200, "consensus.chain_growth_per_s": 1, "workload.goodput_bytes_per_s": block_bytes}
+    rows = [Row(key=name, variant=name, repetition=1, ok=True, numbers=numbers) for name in scenarios]
+    notes = note_traded_rates(scenarios, rows, is_move=False)
+    assert ["trade its 50 Mbit/s for 100 Gbit/s" in note.summary for note in notes] == [True] * is_unfair
+
+
+@pytest.mark.validate
+def test_only_the_unfair_move_says_so_in_its_verdict(tmp_path):
+    chain = make_scenario(CHAIN, ["constellation=iridium", "network.transport.restart_after_idle=false"])
+    unfair = run_study(chain, vary={"committee.0.on": ["terrestrial", "orbit"]}, repeat=2, out=tmp_path / "unfair")
+    fair = run_study(chain, worlds=True, repeat=2, out=tmp_path / "fair")
+    assert unfair.answer.endswith(", but hosts that leave the fibre also trade its 50 Mbit/s for 100 Gbit/s.")
+    stored = (fair.folder / "study.json").read_text()
+    assert "On satellites that start above the hosts' cities, " in stored
+    assert RATES not in stored
+
+
+def test_sweep_and_compare_take_the_same_options(monkeypatch):
+    asked = []
+    monkeypatch.setattr("quorbit.commands.study._sweep", lambda _, given, __: asked.append(given) or 0)
+    for command in ("sweep", "compare"):
+        for options in (["--relay"], ["--share", "0.3"]):
+            assert main([command, "cardano", "--worlds", *options]) == 0
+    assert asked == [{"worlds": True, "relay": True}, {"worlds": True, "share": 0.3}] * 2
+    with pytest.raises(ValueError, match="share=30: must be above 0 and at most 1"):
+        run_study("cardano", worlds=True, share=30)
