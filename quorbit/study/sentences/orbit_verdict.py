@@ -94,7 +94,7 @@ def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
 
     parts = []
     for world, words in placement.worlds.items():
-        change = _format_change(writer, placement, world, [point])
+        change = _describe_change(writer, placement, world, [point])
         parts.append(" ".join(filter(None, (value(world), words, change and f"({change})"))))
     return f"{writer.subject} is {' and '.join(parts)}, against {value(placement.reference)} {placement.reference}"
 
@@ -108,14 +108,14 @@ def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point]
     for verdict, some in alike.items():
         named = writer.design.name_briefly([name for point in some for name in point.values()])
         where = f"at {len(some)} of {len(points)} points" if named is None else named and f"with {named}"
-        changes = {words: _format_change(writer, placement, world, some) for world, words in placement.worlds.items()}
+        changes = {words: _describe_change(writer, placement, world, some) for world, words in placement.worlds.items()}
         listed = ", ".join(f"{change} {words}".rstrip() for words, change in changes.items() if change)
         against = f"{writer.noun} against that {placement.reference}: " * (not clauses)
         clauses.append(f"{verdict} {where or 'at every point'}" + (f" ({against}{listed})" if listed else ""))
     return "; ".join(clauses)
 
 
-def _format_change(writer: Writer, placement: Placement, world: str, points: Sequence[_Point]) -> str:
+def _describe_change(writer: Writer, placement: Placement, world: str, points: Sequence[_Point]) -> str:
     """Format a world's paired difference from the reference: with its interval, or as a range over several points."""
     paired = (writer.comparison.against(point[world], point[placement.reference]) for point in points)
     known = sorted((each for each in paired if math.isfinite(each.ratio)), key=lambda each: each.ratio)
@@ -125,9 +125,14 @@ def _format_change(writer: Writer, placement: Placement, world: str, points: Seq
     unit = "% of that rate" if writer.unit.name == "%" else "%"
     if known[1:]:
         return f"{' to '.join(dict.fromkeys(f'{100 * (known[at].ratio - 1):+z,.0f}' for at in (0, -1)))} {unit}"
-    change, low, high = (100 * (ratio - 1) for ratio in (known[0].ratio, known[0].low, known[0].high))
+    return f"{format_change(known[0])} {unit}"
+
+
+def format_change(paired: Contender) -> str:
+    """Format a paired difference in percent, with its interval: "+3.0 ± 2.5"."""
+    change, low, high = (100 * (ratio - 1) for ratio in (paired.ratio, paired.low, paired.high))
     decimals = min(1, count_decimals([max(abs(change), _SMALLEST_PERCENT)], [(high - low) / 2]))
     # `format_interval` would not let ± cross 0, which a difference may.
     half = format_interval(change + 100, low + 100, high + 100, decimals)
     interval = f"[{low:+z,.{decimals}f} to {high:+z,.{decimals}f}]" if half.startswith("(") else half
-    return " ".join(filter(None, (f"{change:+z,.{decimals}f}", interval, unit)))
+    return f"{change:+z,.{decimals}f} {interval}".rstrip()
