@@ -32,7 +32,7 @@ def _run_page(run: Path, run_protocol: bool) -> str:
 
     result = read_run(run)
     if run_protocol:
-        load_run_protocol(result)
+        load_run_protocol(result.scenario)
     with ProgressLine("drawing") as line:
         return report_page(result, resolve_run_folder(run), line)
 

@@ -106,7 +106,7 @@ def read_run(folder: Path) -> "Result":
         raise typer.BadParameter(f"{folder}: {why}{hint}", param_hint="RUN") from error
 
 
-def load_run_protocol(result: "Result") -> None:
+def load_run_protocol(scenario: "Scenario") -> None:
     """Load a stored run's protocol and application, after printing which code will run. Raises ScenarioError."""
     from quorbit.node.applications.registry import application_needs_import, load_application
     from quorbit.node.external.command import command_of
@@ -114,16 +114,16 @@ def load_run_protocol(result: "Result") -> None:
     from quorbit.scenario import ScenarioError
     from quorbit.scenario.checks.protocol import load_scenario_protocol
 
-    name, folder = result.scenario.consensus.protocol, result.scenario.consensus.protocol_folder
+    name, folder = scenario.consensus.protocol, scenario.consensus.protocol_folder
     if (command := command_of(name)) is not None:
         print(f"running the program of this run: {str(command)!r} in {command.folder!r}", file=sys.stderr, flush=True)
     elif needs_import(name, folder) and (file := file_to_import(name, folder)) is not None:
         print(f"running the protocol of this run: {str(file)!r}", file=sys.stderr, flush=True)
     try:
-        load_scenario_protocol(result.scenario)
+        load_scenario_protocol(scenario)
     except ScenarioError as error:
         raise ScenarioError([f"repeating this run takes its protocol, and {error.problems[0]}"]) from None
-    if (table := result.scenario.application) is not None and application_needs_import(table.name):
+    if (table := scenario.application) is not None and application_needs_import(table.name):
         if (file := file_to_import(table.name, table.folder)) is not None:
             print(f"running the application of this run: {str(file)!r}", file=sys.stderr, flush=True)
         try:

@@ -71,7 +71,7 @@ def trace(
     else:
         with ProgressLine("reading the run") as line:
             result = _result(run, line)
-        load_run_protocol(result)
+        load_run_protocol(result.scenario)
         with ProgressLine("reading the run") as line:
             found = _excerpt(result, block, frozenset(replica or ()), window_s, around is not None, line)
     warn([found.doubt] if found.doubt else [])

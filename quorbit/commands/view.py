@@ -42,7 +42,7 @@ def view(
     if (why := why_no_globe(result.scenario)) is not None:
         raise typer.BadParameter(f"{folder}: {why}", param_hint="RUN")
     if run_protocol and isinstance(result, Result):
-        load_run_protocol(result)
+        load_run_protocol(result.scenario)
     file = out or folder / "view.html"
     with ProgressLine("drawing"):
         page = globe_page(result) if isinstance(result, Result) else render_scene_page(emulation_scene(result))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 _SMALLEST_SHOWN: Final = 0.0005
 """Smaller non-zero numbers are displayed as "<0.0005"."""
+_MARKS: Final = "†‡§¶"
 NAMED: Final = 6
 """Maximum number of replicas, or ranges of replicas, that a list names. The rest are counted."""
 
@@ -96,6 +97,12 @@ def format_seconds(time_s: float, width_s: float = 0.0) -> str:
     `width_s` is the width of the duration's confidence interval. If it is given, uncertain digits are rounded away.
     """
     return f"{number(time_s, width_s)} s" if unit_of(1e3 * time_s).ms <= SECONDS.ms else format_duration(time_s)
+
+
+def mark_footnotes(texts: Iterable[str]) -> dict[str, str]:
+    """Give each distinct text a footnote symbol. When the symbols run out, they are doubled."""
+    distinct = dict.fromkeys(texts)
+    return {text: _MARKS[index % len(_MARKS)] * (1 + index // len(_MARKS)) for index, text in enumerate(distinct)}
 
 
 def counted(count: int, what: str) -> str:

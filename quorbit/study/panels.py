@@ -13,7 +13,7 @@ from matplotlib.text import Annotation
 from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 from matplotlib.transforms import ScaledTranslation
 
-from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES
+from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES, series_style
 from quorbit.study.design import Design
 from quorbit.study.findings import AxisScale, Findings, Measure
 from quorbit.study.metric import SUCCESS
@@ -31,8 +31,6 @@ DODGE_PT: Final = 3.0
 MOST_TICKS: Final = 7
 MARK_GAP: Final = 0.07
 """The smallest distance between two equal footnote marks, as a share of the panel's size."""
-_MARKERS: Final = "osD^vP<"
-_DASHES: Final = ("-", (0, (4, 1.5)), (0, (5, 1.5, 1, 1.5)), (0, (8, 2)))
 
 Place = tuple[float, float, float]
 """A coordinate, with the lower and the upper end of its interval."""
@@ -50,12 +48,7 @@ def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
             places[series][0],
             sorted({tuple(each[1:]) for each in places}).index(tuple(places[series][1:])),
         )
-    return {
-        "color": SERIES[colour % len(SERIES)],
-        "marker": _MARKERS[series % len(_MARKERS)],
-        "markersize": 4.5,
-        "linestyle": _DASHES[dashes % len(_DASHES)] if line else "",
-    }
+    return series_style(colour, series, dashes) | ({} if line else {"linestyle": ""})
 
 
 @dataclass(frozen=True)

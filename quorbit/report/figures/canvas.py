@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import textwrap
 from collections.abc import Callable, Mapping, Sequence
-from functools import wraps
+from functools import partial, wraps
 from io import BytesIO
 from itertools import pairwise, product
 from pathlib import Path
@@ -97,6 +97,8 @@ MAX_LABEL_SHARE: Final = 0.6
 """Largest share of a figure's width that the labels left of its axes may take."""
 DASHES: Final = (0, (4, 2))
 """Dash pattern of lines that show computed values, such as lower bounds, rather than measurements."""
+_MARKERS: Final = "osD^vP<"
+_SERIES_DASHES: Final = ("-", (0, (4, 1.5)), (0, (5, 1.5, 1, 1.5)), (0, (8, 2)))
 MAX_WIDENINGS: Final = 3
 """Maximum number of times that an axis is extended to make space for line labels."""
 _MARGINS_IN: Final = (0.46, 0.2, 0.3, 0.42)
@@ -160,6 +162,16 @@ def new_figure(width_in: float, height_in: float, *, left_in: float = _MARGINS_I
     figure = Drawing(figsize=(width_in, height_in))
     size = (width_in - left_in - right) / width_in, (height_in - top - bottom) / height_in
     return figure, figure.add_axes((left_in / width_in, bottom / height_in, *size))
+
+
+def series_style(colour: int, marker: int, dashes: int) -> dict[str, Any]:
+    """Return the looks of a data series, from the numbers of its colour, marker and dash pattern. Each wraps around."""
+    return {
+        "color": SERIES[colour % len(SERIES)],
+        "marker": _MARKERS[marker % len(_MARKERS)],
+        "markersize": 4.5,
+        "linestyle": _SERIES_DASHES[dashes % len(_SERIES_DASHES)],
+    }
 
 
 def shorten_labels(names: Sequence[str], width_in: float) -> tuple[list[str], float]:
@@ -235,7 +247,7 @@ def evenly_spaced_indices(count: int, most: int) -> list[int]:
     return sorted({round(place) for place in np.linspace(0, count - 1, min(most, count)).tolist()})
 
 
-def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
+def add_legend(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legend:
     """Add a one-row legend above the axes.
 
     If the legend would overlap the title, it goes below the axes instead, and the figure grows to fit.
@@ -243,14 +255,15 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist]) -> Legend:
     figure = axes.get_figure()
     assert isinstance(figure, Figure)
     marks, names = list(entries.values()), list(entries)
-    above = axes.legend(marks, names, ncols=len(marks), loc="lower right", bbox_to_anchor=(1.0, 1.0))
+    # Matplotlib hides a label that begins with an underscore.
+    names = [f"\N{ZERO WIDTH SPACE}{name}" if name.startswith("_") else name for name in names]
+    legend = partial(axes.legend, marks, names, **looks)
+    above = legend(ncols=len(marks), loc="lower right", bbox_to_anchor=(1.0, 1.0))
     if above.get_window_extent().x0 > axes.title.get_window_extent().x1:
         return above
     corner = (0.1 / figure.get_figwidth(), 0.0)
     for columns in range(len(marks), 0, -1):
-        below = axes.legend(
-            marks, names, ncols=columns, loc="lower left", bbox_to_anchor=corner, bbox_transform=figure.transFigure
-        )
+        below = legend(ncols=columns, loc="lower left", bbox_to_anchor=corner, bbox_transform=figure.transFigure)
         if below.get_window_extent().x1 <= figure.bbox.x1 or columns == 1:
             _extend_bottom(figure, axes, below.get_window_extent().height / figure.dpi)
             break
