@@ -60,7 +60,7 @@ class RunForecast:
         if found := short_runs(scenario, progress.virtual_s / max(1, _heights(progress))):
             other = "start times" if scenario.shell else "seeds"
             command = command_line(*self._sweep, *found.options)
-            cost = _name_cost(found.cost_share * wall_s)
+            cost = name_cost(found.cost_share * wall_s)
             yield f"short runs at different {other} give the median sooner{cost}, but no tail or rare event: {command}"
 
 
@@ -93,7 +93,7 @@ def suggest_sensitivity(
             cpu_s *= duration_s / scenario.duration_s
         may_shorten = False
     sweep = command_line("quorbit", "sweep", file, *options, *(("--set", *settings) if settings else ()))
-    cost = _name_cost(cpu_s * estimate_runs(result, may_shorten=may_shorten))
+    cost = name_cost(cpu_s * estimate_runs(result, may_shorten=may_shorten))
     yield f"which assumptions decide {subject}{cost}: {sweep}"
     if cost and cheaper:
         yield f"  {cheaper}"
@@ -104,11 +104,11 @@ def describe_longer_run(result: "Result") -> str:
     needed_s = None if result.outcome is None else result.outcome.needed_s
     if needed_s is None or len(result.blocks) < _LEAST_BLOCKS:
         return ""
-    cost = _name_cost(result.engine.cpu_s * needed_s / result.engine.virtual_s)
+    cost = name_cost(result.engine.cpu_s * needed_s / result.engine.virtual_s)
     return f"--set duration_s={needed_s:.0f} makes a long run{cost}" if cost else ""
 
 
-def _name_cost(cpu_s: float) -> str:
+def name_cost(cpu_s: float) -> str:
     from quorbit.virtual.cost_advice import rough_duration
 
     return f" (about {rough_duration(cpu_s)} of CPU time)" if cpu_s > LONG_S else ""

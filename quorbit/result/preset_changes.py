@@ -18,7 +18,7 @@ from quorbit.scenario.name_lookup import place_of
 from quorbit.scenario.toml_line_numbers import KeyPath
 from quorbit.world.run_settings import Setup
 
-_NOT_THE_CHAIN: Final = ("title", "question", "expectation", "seed", "duration_s", "duration_blocks", "expect")
+_NOT_THE_CHAIN: Final = ("title", "question", "expectation", "seed", "duration_s", "duration_blocks", "expect", "mqtt")
 _OF_STATIONS: Final = {"weight": "stakes", "uplink_mbps": "uplinks"}
 _ARRAYS: Final = {"client": "clients", "follower": "followers", "shell": "satellites"}
 
