@@ -1,4 +1,4 @@
-"""`quorbit plot`: saves one figure of a run or a study as a PDF, SVG or PNG file for a paper."""
+"""`quorbit plot`: saves one figure of runs or a study as a PDF, SVG or PNG file for a paper."""
 
 import os
 import sys
@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, get_args
 import typer
 
 from quorbit.commands.options import StudyMetrics, complete_run
+from quorbit.commands.plot_several import draw_runs, draw_variants
 from quorbit.commands.progress import ProgressLine
 from quorbit.commands.run_folder import (
     LATEST_RUN,
+    RunProtocol,
     import_matplotlib,
     read_run,
     read_study_in,
@@ -39,8 +41,9 @@ def plot(
     words: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="[RUN] [FIGURE]",
-            help="A run's folder [default: runs/latest], and a figure's name. Omit the name to list the figures.",
+            metavar="[RUN …] [FIGURE]",
+            help="A run's folder [default: runs/latest], and a figure's name. Omit the name to list the figures."
+            " Several runs, or a study's variants, share one figure of finality or propagation.",
             autocompletion=complete_run,
         ),
     ] = None,
@@ -65,27 +68,44 @@ def plot(
     ] = None,
     x_scale: Annotated[str | None, typer.Option(metavar="auto|linear|log", help="For a study: scale of x.")] = None,
     y_scale: Annotated[str | None, typer.Option(metavar="auto|linear|log", help="For a study: scale of y.")] = None,
+    run_protocol: RunProtocol = False,
 ) -> int:
     """Draw a figure of a run or a study for a paper."""
     import_matplotlib()
     from quorbit.report.figures.registry import FIGURES
 
-    run, name = _run_and_figure(words or (), FIGURES)
+    runs, name = _runs_and_figure(words or (), FIGURES)
+    run, folder = runs[0], resolve_run_folder(runs[0])
     width_mm = None if width is None else _width_mm(width)
     if out is not None and out.suffix.lower() not in FORMATS:
         raise typer.BadParameter(f"{out}: must end in {', '.join(FORMATS)}", param_hint="--out")
     if name is None:
         tell_newer_study(run, "plot")
-    study = read_study_in(resolve_run_folder(run)) if name is None else None  # a study has one figure
-    if study is not None:
-        return _draw_study(select_in_study(resolve_run_folder(run), study, metric, x), out, width_mm, x_scale, y_scale)
+    is_run = len(runs) > 1 or (name is not None and (folder / "result.json").is_file())
+    study = None if is_run else read_study_in(folder)
+    if study is not None and name is None:
+        return _draw_study(select_in_study(folder, study, metric, x), out, width_mm, x_scale, y_scale)
     if any((metric, x, x_scale, y_scale)):
-        raise typer.BadParameter("--metric, --x, --x-scale and --y-scale go with the folder of a study")
-    result = read_run(run)
+        raise typer.BadParameter("--metric, --x, --x-scale and --y-scale go with the folder of a study, and no FIGURE")
     if name is None:
-        return _list_figures(result)
-    _draw(result, name, out or Path(f"{name}.pdf"), width_mm, block)
+        return _list_figures(read_run(run))
+    if block is not None and name != "messages":
+        raise typer.BadParameter("goes with the figure messages", param_hint="--block")
+    file, width_in = out or Path(f"{name}.pdf"), (width_mm or WIDTHS_MM["column"]) / INCH_MM
+    if study is not None:
+        _check_folder_of(file)
+        _save(draw_variants(folder, study, name, width_in, run_protocol=run_protocol), file)
+    elif len(runs) > 1:
+        _save(draw_runs(runs, name, width_in), file)
+    else:
+        _draw(read_run(run), name, file, width_mm, block)
     return DONE
+
+
+def _check_folder_of(file: Path) -> None:
+    """Raise BadParameter if the folder of `file` is missing, so that no runs are repeated in vain."""
+    with report_write_errors(file, "--out"):
+        file.parent.stat()
 
 
 def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block: str | None) -> None:
@@ -98,7 +118,7 @@ def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block
         raise typer.BadParameter(f"{name}: this run has no such figure; it has {has}", param_hint="FIGURE")
     if width_mm is None:
         width_mm = WIDTHS_MM["page" if entry.width_in >= FULL_IN else "column"]
-    options = {} if block is None else {"block": _block_row(result, name, block)}
+    options = {} if block is None else {"block": _block_row(result, block)}
     with ProgressLine("drawing"):
         try:
             figure = standalone_figure(result, name, width_in=width_mm / INCH_MM, **options)
@@ -136,19 +156,32 @@ def _save(figure: "Figure", file: Path) -> None:
     print_line(file)
 
 
-def _run_and_figure(words: Sequence[str], figures: Collection[str]) -> tuple[Path, str | None]:
-    """Parse `[RUN] [FIGURE]` into a folder and a figure name. A single word is the figure if it is in `figures`."""
-    if len(words) > 2:
-        raise typer.BadParameter(f"{words[2]}: give at most one run and one figure", param_hint="FIGURE")
+def _runs_and_figure(words: Sequence[str], figures: Collection[str]) -> tuple[list[Path], str | None]:
+    """Parse `[RUN …] [FIGURE]` into folders and a figure name. A single word is the figure if it is in `figures`."""
     *before, last = words or [str(LATEST_RUN)]
     if last in figures:
-        return Path(before[0]) if before else LATEST_RUN, last
+        return _distinct_runs(before, figures) or [LATEST_RUN], last
+    if before and Path(last).exists():
+        raise typer.BadParameter("several runs need finality or propagation as the last word", param_hint="FIGURE")
     if before:
         raise typer.BadParameter(f"{last}: must be one of {', '.join(figures)}", param_hint="FIGURE")
     if not Path(last).exists() and words:
         why = "no such folder" if os.path.dirname(last) else f"is neither a run nor one of {', '.join(figures)}"
         raise typer.BadParameter(f"{last}: {why}", param_hint="RUN")
-    return Path(last), None
+    return [Path(last)], None
+
+
+def _distinct_runs(words: Sequence[str], figures: Collection[str]) -> list[Path]:
+    """Return the runs that `words` name, each once. A pattern such as `runs/*` also matches `runs/latest`."""
+    runs: dict[str, Path] = {}
+    for word in words:
+        if word in figures and not Path(word).exists():
+            raise typer.BadParameter(f"{word}: give one figure, as the last word", param_hint="FIGURE")
+        folder = os.path.realpath(resolve_run_folder(Path(word)))
+        if folder in runs:
+            warn([f"{word}: is the same run as {runs[folder]}, and is drawn once"])
+        runs.setdefault(folder, Path(word))
+    return list(runs.values())
 
 
 def _list_figures(result: "Result") -> int:
@@ -175,10 +208,8 @@ def _width_mm(width: str) -> float:
     return width_mm
 
 
-def _block_row(result: "Result", figure: str, name: str) -> int:
+def _block_row(result: "Result", name: str) -> int:
     """Return the row in `result.blocks` of the block whose height or hash prefix is `name`."""
-    if figure != "messages":
-        raise typer.BadParameter("goes with the figure messages", param_hint="--block")
     from quorbit.report.trace.excerpts import find_blocks
 
     try:

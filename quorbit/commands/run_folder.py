@@ -23,7 +23,7 @@ RunProtocol = Annotated[
     bool,
     typer.Option(
         "--run-protocol",
-        help="Run the protocol and application stored with a run, to compute the parts of the page that it lacks.",
+        help="Run the protocol and application stored with a run or a study, for the parts that need it repeated.",
     ),
 ]
 

@@ -50,6 +50,14 @@ class Factor(msgspec.Struct, frozen=True):
         """Create a factor (one dimension of a study) whose values are the given `names`."""
         return cls(heading, Label(heading), [Level(name, name) for name in dict.fromkeys(names)], named=True)
 
+    def spell_out(self, level: Level) -> str:
+        """Return the phrase of a level, with the setting's name before a bare quantity or word: "altitude 550 km"."""
+        is_word = level.phrase == level.text and level.text.isalpha() and level.text.islower()
+        if is_word and "." in self.key and not self.named:
+            return f"{self.label.noun}: {level.text}"
+        is_bare = level.number is not None and self.label.unit not in ("", "%") and not self.label.counts
+        return f"{self.label.noun} {level.text}" if is_bare else level.phrase
+
 
 class Design(msgspec.Struct, frozen=True):
     """The settings that a study varies (its factors), and the value that each variant gives to each factor."""

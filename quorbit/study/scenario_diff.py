@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from textwrap import shorten
 from typing import Any
@@ -17,25 +17,38 @@ from quorbit.scenario.toml_line_numbers import KeyPath
 def differences(scenarios: Mapping[str, Scenario]) -> dict[str, list[str]]:
     """Return the settings in which the scenarios differ, as {key: [short text of each scenario's value]}."""
     # Lists of tables that differ in length are summarised by their lengths.
-    tables = [scenario.resolved() for scenario in scenarios.values()]
+    found = differing_values(scenarios.values(), split=object)
+    return {key_text(path): [_shown(value) for value in values] for path, values in found.items()}
+
+
+def differing_values(scenarios: Iterable[Scenario], split: type = Mapping) -> dict[KeyPath, Sequence[Any]]:
+    """Return each scenario's value, or None, for the keys in which they differ.
+
+    Lists of equal length are compared entry by entry if these are of the type `split`. Others count as one key.
+    """
+    tables = [scenario.resolved() for scenario in scenarios]
     for each in tables:
         for key in ("title", "question", "expectation"):  # descriptive text
             each.pop(key, None)
         each["consensus"].pop("protocol_folder", None)  # each run keeps the protocol in a folder of its own
         each.get("application", {}).pop("folder", None)
-    return dict(_differences(tables))
+    return dict(_differences(tables, split))
 
 
-def _differences(values: Sequence[Any], path: KeyPath = ()) -> Iterator[tuple[str, list[str]]]:
+def _differences(values: Sequence[Any], split: type, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Sequence[Any]]]:
     first = values[0]
     if all(isinstance(value, Mapping) for value in values):
         for key in dict.fromkeys(key for value in values for key in value):
-            yield from _differences([value.get(key) for value in values], (*path, key))
-    elif all(isinstance(value, list) and value and len(value) == len(first) for value in values):
+            yield from _differences([value.get(key) for value in values], split, (*path, key))
+    elif all(_is_list_of(split, value) and len(value) == len(first) for value in values):
         for place, entries in enumerate(zip(*values, strict=True)):
-            yield from _differences(entries, (*path, place))
+            yield from _differences(entries, split, (*path, place))
     elif any(value != first for value in values) and not _same_file(values):
-        yield key_text(path), [_shown(value) for value in values]
+        yield path, values
+
+
+def _is_list_of(kind: type, value: object) -> bool:
+    return isinstance(value, list) and bool(value) and isinstance(value[0], kind)
 
 
 def _same_file(values: Sequence[Any]) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from hashlib import blake2b
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -21,11 +21,14 @@ from quorbit.study.design import VARIANT
 from quorbit.study.findings import Caveat, Findings
 from quorbit.study.metric import Metric
 from quorbit.study.sentences.answer import INTERVALS
+from quorbit.study.side_by_side.first_runs import FIRST_RUNS, write_first_runs
 from quorbit.study.tables import make_tables
 from quorbit.study.variants import Variant, design_of
 
 if TYPE_CHECKING:
     from pyarrow import Table
+
+    from quorbit.study.row import Job
 
 STUDY_FILE: Final = "study.json"
 """Name of the file with a study's findings."""
@@ -155,11 +158,13 @@ def has_mismatched_runs(folder: Path, study: Findings) -> bool:
     return bool(about.get(b"runs") != study.runs.encode())
 
 
-def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str]) -> Path | None:
+def write_study(
+    folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str], jobs: Sequence[Job] = ()
+) -> Path | None:
     """Save a study's findings and its table of runs in `folder`. Raises OSError if writing fails.
 
-    `scenarios` holds extra files to write, as {file name: TOML text}. If `folder` holds a different study, that study
-    is backed up and the backup's path is returned.
+    `scenarios` holds extra files to write, as {file name: TOML text}. Of the `jobs`, the scenario of each variant's
+    first run is kept. If `folder` holds a different study, that study is backed up and the backup's path is returned.
     """
     # Older files of the same study are replaced, and an outdated HTML report is deleted.
     from pyarrow import parquet
@@ -172,6 +177,7 @@ def write_study(folder: Path, study: Findings, runs: Table, scenarios: Mapping[s
         parquet.write_table(runs.replace_schema_metadata(about), unfinished / TABLE_FILE, compression="zstd")
         for name, scenario in scenarios.items():
             (unfinished / name).write_text(scenario, encoding="utf-8")
+        write_first_runs(unfinished, runs, jobs)
         return _back_up_earlier_study(folder, unfinished, written)
 
 
@@ -207,6 +213,8 @@ def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, A
         for file in (folder / name for name in (STUDY_FILE, TABLE_FILE, PAGE_FILE)):
             if file.is_file():
                 shutil.copy2(file, unfinished / moved.name)
+        if (folder / FIRST_RUNS).is_dir():
+            shutil.copytree(folder / FIRST_RUNS, unfinished / moved.name / FIRST_RUNS, symlinks=True)
     # Delete the page first: an interruption then loses a page that can be rebuilt, but never leaves a stale one.
     (folder / PAGE_FILE).unlink(missing_ok=True)
     return moved

@@ -1,9 +1,9 @@
-"""Cumulative curves of finality and block propagation, each with its lower bound."""
+"""Cumulative curves of finality and block propagation: of one run with its lower bounds, or of several runs."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import numpy as np
 from matplotlib.ticker import PercentFormatter
@@ -23,15 +23,16 @@ from quorbit.report.figures.canvas import (
     evenly_spaced_indices,
     label_lines,
     new_figure,
+    series_style,
     set_axes_title,
     styled,
 )  # fmt: skip
-from quorbit.report.figures.scales import format_axis_ticks, set_time_range, with_unit
+from quorbit.report.figures.scales import format_axis_ticks, set_time_range, thin_time_labels, with_unit
 from quorbit.report.number_format import time_text
 from quorbit.report.replay import can_recompute_routes
 from quorbit.report.run_tables import IN_FLIGHT, MOST
 from quorbit.scenario.name_lookup import place_of
-from quorbit.time_units import unit_of
+from quorbit.time_units import TimeUnit, unit_of
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -50,6 +51,16 @@ BOUND_SAMPLE_BLOCKS: Final = 12
 """Number of blocks, spread over the run, for which the pure propagation delay is computed."""
 MAX_BOUND_REPLICAS: Final = 400
 """Largest committee for which the pure propagation delay is drawn; routing for more replicas takes seconds."""
+MARKERS_PER_CURVE: Final = 3
+
+
+class RunCurve(NamedTuple):
+    """The one curve that stands for a run beside others: by each of the times `ms`, it has risen to that `share`."""
+
+    ms: FloatArray
+    share: FloatArray
+    notes: Sequence[str] = ()
+    """Sentences on what the curve counts or leaves out."""
 
 
 # Finality
@@ -115,6 +126,17 @@ def finality_curves(result: Result) -> dict[str, FloatArray]:
     return {name: np.sort(ms) for name, ms in curves.items()}
 
 
+def finality_of_run(result: Result) -> RunCurve | None:
+    """Return the curve of a run's median replica, or None if it has no final block."""
+    running = result.running
+    if not final_after(result.blocks, running.warm_up_s).any():
+        return None
+    notes = [] if running.depth is None else [f"A block counts as final when it is {running.depth:,} deep."]
+    if running.warm_up_s:
+        notes.append("The first epoch is left out.")
+    return RunCurve(*_cdf_steps(finality_curves(result)["median"]), notes)
+
+
 def finality_summary(result: Result) -> str:
     took, bound = result.running.finality_ms, result.bound.finality_ms
     assert took is not None
@@ -144,7 +166,7 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
     for colour, (place, curve) in zip((HELD, VOTE, OTHER), curves.items(), strict=False):
         share, low, median, high = np.vstack((curve[:1] * [0, 1, 0, 1], curve)).T / [[1], [scale], [scale], [scale]]
         axes.fill_betweenx(share, low, high, step="pre", color=colour, alpha=0.2, lw=0)
-        name = place if len(curves) > 1 else _name_sample(result, share[-1])
+        name = place if len(curves) > 1 else _name_sample(result, share[-1]) or "this run"
         lines += axes.plot(median, share, drawstyle="steps-post", color=colour, lw=1.8, label=name)
         if place in light:
             share, way = np.vstack(([0, 0], light[place][:, [0, 2]])).T
@@ -152,23 +174,32 @@ def propagation(result: Result, width_in: float = HALF_IN) -> Figure:
             dashed[0].set_label("propagation delay only" if result.network.storage is None else "contacts only")
             lines += dashed if len(lines) == 1 else []  # one label is enough
     medians_ms = np.concatenate([curve[:, 2] for curve in (*curves.values(), *light.values())])
-    if 0 < LONG_TAIL_RATIO * typical_ms < slow_ms:
-        set_time_range(axes, medians_ms[medians_ms > 0].min() / scale, typical_ms / scale, slow_ms / scale, unit)
-    else:
-        format_axis_ticks(axes.xaxis, unit)
-        axes.set_xlim(0, None)
+    _set_range_from_zero(axes, medians_ms, typical_ms, slow_ms, unit)
     _label_percent_axes(axes, "Replicas reached (%)", with_unit(axes.xaxis, unit, "Time since proposal"))
     label_lines(axes, lines)
     return figure
 
 
 def _name_sample(result: Result, share: float) -> str:
-    """Return the label of a curve that ends at `share` of the replicas. It says so if many blocks are left out."""
+    """Count the blocks of a curve that ends at `share` of the replicas, or return "" unless many are left out."""
     times = block_times(result)
     count = int(np.isfinite(times_to_reach_shares(times.held_ms, times.base, np.array([share]))).sum())
-    return (
-        f"{count:,} of {len(result.blocks):,} blocks" if count + IN_FLIGHT < MOST * len(result.blocks) else "this run"
-    )
+    return f"{count:,} of {len(result.blocks):,} blocks" if count + IN_FLIGHT < MOST * len(result.blocks) else ""
+
+
+def propagation_of_run(result: Result) -> RunCurve | None:
+    """Return the curve of a run's median block over all its honest replicas, or None if no block spread."""
+    if result.propagation.t50_ms is None:
+        return None
+    times = block_times(result)
+    curve = _percentiles_over_blocks(times.held_ms, times.base)
+    if not len(curve):
+        return None
+    share, _, median_ms, _ = curve.T
+    notes = [] if share[-1] == 1 else [f"Most blocks reached no more than {100 * share[-1]:.3g} % of the replicas."]
+    if sample := _name_sample(result, share[-1]):
+        notes.append(f"Only {sample} got as far as the curve's end.")
+    return RunCurve(np.r_[median_ms[0], median_ms], np.r_[0.0, share], notes)
 
 
 def propagation_curves(result: Result) -> dict[str, FloatArray]:
@@ -244,13 +275,56 @@ def propagation_summary(result: Result) -> str:
 # Helpers of both figures
 
 
+def draw_run_curves(axes: Axes, curves: Sequence[RunCurve], title: str, *, from_zero: bool) -> list[Line2D]:
+    """Draw the curves of several runs, so that they stay apart in greyscale and where they coincide."""
+    slow_ms = max(float(curve.ms[-1]) for curve in curves)
+    medians_ms = [float(curve.ms[np.searchsorted(curve.share, curve.share[-1] / 2)]) for curve in curves]
+    typical_ms = min(filter(None, medians_ms), default=0.0)
+    unit = unit_of(slow_ms)
+    lines: list[Line2D] = []
+    for number, curve in enumerate(curves):
+        parts = (np.arange(MARKERS_PER_CURVE) + (number + 1) / (len(curves) + 1)) / MARKERS_PER_CURVE
+        ms, share, marked = _with_points_at(curve, parts)
+        looks = series_style(number, number, number)
+        lines += axes.plot(ms / unit.ms, share, drawstyle="steps-post", markevery=marked, **looks)
+    drawn_ms = np.concatenate([curve.ms for curve in curves])
+    if from_zero:
+        _set_range_from_zero(axes, drawn_ms, typical_ms, slow_ms, unit)
+    else:
+        set_time_range(axes, drawn_ms.min() / unit.ms, typical_ms / unit.ms, slow_ms / unit.ms, unit)
+    _label_percent_axes(axes, title, with_unit(axes.xaxis, unit, "Time since proposal"))
+    thin_time_labels(axes)
+    return lines
+
+
+def _with_points_at(curve: RunCurve, parts: FloatArray) -> tuple[FloatArray, FloatArray, list[int]]:
+    """Add points to a curve's steps, at `parts` of its rise. Returns its times, its shares, and the new indices."""
+    at_once = curve.share[curve.ms == 0].max(initial=0.0)  # the proposer's step lies on the axis, or off a log axis
+    heights = at_once + parts * (curve.share[-1] - at_once)
+    places = np.searchsorted(curve.share, heights)
+    added = places + np.arange(len(heights))
+    return np.insert(curve.ms, places, curve.ms[places]), np.insert(curve.share, places, heights), added.tolist()
+
+
+def _set_range_from_zero(axes: Axes, drawn_ms: FloatArray, typical_ms: float, slow_ms: float, unit: TimeUnit) -> None:
+    """Let the time axis begin at zero, or make it logarithmic if `slow_ms` would hide what happens at `typical_ms`."""
+    if 0 < LONG_TAIL_RATIO * typical_ms < slow_ms:
+        set_time_range(axes, drawn_ms[drawn_ms > 0].min() / unit.ms, typical_ms / unit.ms, slow_ms / unit.ms, unit)
+    else:
+        format_axis_ticks(axes.xaxis, unit)
+        axes.set_xlim(0, None)
+
+
 def _draw_cdf(axes: Axes, ascending: FloatArray, label: str, **looks: Any) -> Line2D:
     """Draw the empirical cumulative distribution of sorted values."""
+    (line,) = axes.plot(*_cdf_steps(ascending), drawstyle="steps-post", label=label, **looks)
+    return line
+
+
+def _cdf_steps(ascending: FloatArray) -> tuple[FloatArray, FloatArray]:
     reached = _finite(ascending)
     kept = np.array(evenly_spaced_indices(len(reached), MOST_STEPS))
-    x, y = [reached[0], *reached[kept]], [0.0, *(kept + 1) / len(ascending)]
-    (line,) = axes.plot(x, y, drawstyle="steps-post", label=label, **looks)
-    return line
+    return np.r_[reached[0], reached[kept]], np.r_[0.0, (kept + 1) / len(ascending)]
 
 
 def _finite(ms: FloatArray) -> FloatArray:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from itertools import count, pairwise
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
@@ -77,6 +78,17 @@ def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
     else:
         axis.set_major_locator(MaxNLocator("auto", steps=[1, 2, 5, 10]))
     axis.set_major_formatter(FuncFormatter(lambda value, _: f"{round(value, 9):,.10g}"))
+
+
+def thin_time_labels(axes: Axes) -> None:
+    """Keep only every second or third label of the x-axis if they would touch. Call this after `with_unit`."""
+    low, high = axes.get_xlim()
+    shown = [label for label in axes.get_xticklabels() if low <= label.get_position()[0] <= high]
+    boxes = [label.get_window_extent().padded(2) for label in shown]
+    step = next(step for step in count(1) if not any(one.overlaps(other) for one, other in pairwise(boxes[::step])))
+    if step > 1:
+        texts = ["" if number % step else label.get_text() for number, label in enumerate(shown)]
+        axes.set_xticks([label.get_position()[0] for label in shown], texts)
 
 
 def limits_for_equal_values(low: float, high: float) -> tuple[float, float] | None:

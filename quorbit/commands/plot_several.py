@@ -1,0 +1,184 @@
+"""`quorbit plot` with a curve for each of several stored runs, or for a repeated run of each variant of a study."""
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from quorbit.commands.forecasts import name_cost
+from quorbit.commands.progress import ProgressLine, progress_text
+from quorbit.commands.run_folder import load_run_protocol, read_run, resolve_run_folder
+from quorbit.commands.terminal import warn
+from quorbit.escaping import command_line
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+    from quorbit.report.figures.several_runs import LabelledRun
+    from quorbit.scenario import Scenario
+    from quorbit.study.findings import Findings
+    from quorbit.study.row import Row
+    from quorbit.virtual.event_loop import Progress
+
+
+def draw_runs(runs: Sequence[Path], name: str, width_in: float) -> "Figure":
+    """Draw the figure `name` with a curve for each stored run. Raises BadParameter."""
+    from quorbit.report.figures.several_runs import MOST_CURVES, SHARED_FIGURES, LabelledRun
+    from quorbit.study.side_by_side.run_labels import label_runs
+    from quorbit.study.stored_study import STUDY_FILE
+
+    if name not in SHARED_FIGURES:
+        why = f"{name}: shows one run; name only one, or draw {' or '.join(SHARED_FIGURES)}"
+        raise typer.BadParameter(why, param_hint="FIGURE")
+    if len(runs) > MOST_CURVES:
+        why = f"{len(runs)} curves could not be told apart; name at most {MOST_CURVES} runs"
+        raise typer.BadParameter(why, param_hint="RUN")
+    folders = [resolve_run_folder(run) for run in runs]
+    for folder in folders:
+        if (folder / STUDY_FILE).is_file() and not (folder / "result.json").is_file():
+            alone = command_line("quorbit", "plot", folder, name)
+            raise typer.BadParameter(f"{folder}: is a study, which is drawn alone: {alone}", param_hint="RUN")
+    names = [folder.resolve().name for folder in folders]
+    if len(set(names)) < len(names):
+        names = list(map(str, folders))
+    with ProgressLine("drawing"):
+        results = dict(zip(names, map(read_run, runs), strict=True))
+        labels, notes = label_runs(results)
+        labelled = [LabelledRun.of(label, each, name) for label, each in zip(labels, results.values(), strict=True)]
+    return _draw(labelled, name, width_in, notes)
+
+
+def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *, run_protocol: bool) -> "Figure":
+    """Repeat the first run of a study's variants, and draw the figure `name`. Raises BadParameter or ScenarioError."""
+    from quorbit.report.figures.several_runs import SHARED_FIGURES, LabelledRun
+    from quorbit.report.number_format import counted
+    from quorbit.study.side_by_side.first_runs import FIRST_RUNS
+    from quorbit.study.side_by_side.run_labels import label_variant
+
+    if name not in SHARED_FIGURES:
+        why = f"{name}: shows one run; for a study, draw {' or '.join(SHARED_FIGURES)}, or name no figure"
+        raise typer.BadParameter(why, param_hint="FIGURE")
+    metric, firsts = SHARED_FIGURES[name].metric, _read_first_runs(folder, study)
+    with_curve = [row for row in firsts if metric in row.numbers]
+    rows = _choose_rows(with_curve, metric)
+    scenarios = _load_scenarios(folder, study, rows, run_protocol=run_protocol)
+    each = (
+        "each variant"
+        if len(rows) == len(study.design.variants)
+        else f"{len(rows)} of {len(study.design.variants)} variants"
+    )
+    if rows:
+        cost = name_cost(sum(row.cpu_s for row in rows))
+        print(f"a study stores no curves, so this repeats the first run of {each}{cost}", file=sys.stderr)
+    notes = [f"One run of {each}, from a study of {counted(study.repetitions, 'repetition')}."]
+    if len(rows) < len(with_curve):
+        notes.append("They are spread from the fastest to the slowest.")
+        print(f"to draw others, quorbit run their files in {folder / FIRST_RUNS}, and plot these runs", file=sys.stderr)
+    notes += [caveat.text for caveat in study.caveats if not (caveat.variants or caveat.marked)]
+    runs = _repeat(study, rows, scenarios, name)
+    runs += [
+        LabelledRun(label_variant(study.design, row.variant), None, ()) for row in firsts if metric not in row.numbers
+    ]
+    if failed := study.design.variants.keys() - {row.variant for row in firsts}:
+        notes.append(study.design.qualify(study.design.describe(failed), "no run has a result"))
+        warn(notes[-1:])
+    return _draw(runs, name, width_in, notes)
+
+
+def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
+    """Return the first run of each variant that has one, in the order of the varied values."""
+    from pyarrow import parquet
+
+    from quorbit.study.cross_checks import with_measured_caveats
+    from quorbit.study.run_table import rows_in_table
+    from quorbit.study.side_by_side.first_runs import FIRST_RUNS, first_runs_in
+    from quorbit.study.stored_study import TABLE_FILE, has_mismatched_runs
+
+    if study.has_values and not (folder / FIRST_RUNS).is_dir():
+        raise _incomplete(folder, study, f"{FIRST_RUNS}/, which releases up to 1.2.0 did not store")
+    if not (folder / TABLE_FILE).is_file() or has_mismatched_runs(folder, study):
+        raise _incomplete(folder, study, f"the {TABLE_FILE} of its runs")
+    rows = rows_in_table(first_runs_in(parquet.read_table(folder / TABLE_FILE)), study.design)
+    rows = with_measured_caveats(rows, study.cross_checks)
+    return sorted(rows, key=lambda row: study.design.variants[row.variant])
+
+
+def _incomplete(folder: Path, study: "Findings", part: str) -> typer.BadParameter:
+    from quorbit.network.tables.text_files import without_controls
+
+    command = f": {without_controls(study.command)}" if study.command else ""
+    return typer.BadParameter(f"{folder}: lacks {part}; run the study again{command}", param_hint="STUDY")
+
+
+def _choose_rows(rows: "Sequence[Row]", metric: str) -> "Sequence[Row]":
+    """Return all `rows` if they fit into a figure. Otherwise keep the first, and others over the range of `metric`."""
+    from quorbit.report.figures.canvas import evenly_spaced_indices
+    from quorbit.report.figures.several_runs import MOST_CURVES
+
+    if len(rows) <= MOST_CURVES:
+        return rows
+    ascending = sorted(rows[1:], key=lambda row: row.numbers[metric])
+    kept = {ascending[index].variant for index in evenly_spaced_indices(len(ascending), MOST_CURVES - 1)}
+    return [rows[0], *(row for row in rows if row.variant in kept)]
+
+
+def _load_scenarios(folder: Path, study: "Findings", rows: "Sequence[Row]", *, run_protocol: bool) -> "list[Scenario]":
+    """Read the scenarios of `rows`, and check them all before any run starts."""
+    from quorbit.scenario import ScenarioError, stored_scenario
+    from quorbit.study.side_by_side.first_runs import FIRST_RUNS, check_repeatable, find_first_run
+
+    scenarios = []
+    for row in rows:
+        if (file := find_first_run(folder, row)) is None:
+            raise _incomplete(folder, study, f"a scenario in {FIRST_RUNS}/")
+        try:
+            scenario = stored_scenario(file)
+        except (ScenarioError, ValueError, TypeError, AttributeError, RecursionError):
+            raise _incomplete(folder, study, f"a readable {file.name}") from None
+        if run_protocol:
+            load_run_protocol(scenario)
+        check_repeatable(scenario)
+        scenarios.append(scenario)
+    return scenarios
+
+
+def _repeat(
+    study: "Findings", rows: "Sequence[Row]", scenarios: "Sequence[Scenario]", name: str
+) -> "list[LabelledRun]":
+    from quorbit.report.figures.several_runs import LabelledRun
+    from quorbit.study.side_by_side.first_runs import repeat_run
+    from quorbit.study.side_by_side.run_labels import label_variant
+
+    runs, changed = [], []
+    with ProgressLine("repeating") as line:
+        for number, (row, scenario) in enumerate(zip(rows, scenarios, strict=True), 1):
+            doing = f"run {number} / {len(rows)}"
+            line.begin(doing)
+            result = repeat_run(scenario, row, partial(_show_progress, line, doing))
+            is_other = result.digest != row.digest and not result.partial
+            changed += [row.variant] * is_other
+            notes = ["Repeated, this is not the run that the study counted."] * is_other
+            notes += [each.text for each in study.caveats if each.kind == "model" and row.variant in each.variants]
+            runs.append(LabelledRun.of(label_variant(study.design, row.variant), result, name, notes))
+    if changed:
+        why = "the protocol or Quorbit has changed since, or the protocol is random"
+        clause = f"repeated, this is not the study's run: {why}; run the study again, so that its table fits the figure"
+        warn([study.design.qualify(study.design.describe(changed), clause)])
+    return runs
+
+
+def _show_progress(line: ProgressLine, doing: str, progress: "Progress") -> None:
+    line.say(f"{doing}   {progress_text(progress)}")
+
+
+def _draw(runs: "Sequence[LabelledRun]", name: str, width_in: float, notes: Sequence[str]) -> "Figure":
+    from quorbit.report.figures.several_runs import SHARED_FIGURES, describe_missing, several_runs
+
+    if all(run.curve is None for run in runs):
+        why = f"{name}: no run has this figure, because {SHARED_FIGURES[name].lacking}"
+        raise typer.BadParameter(why, param_hint="FIGURE")
+    warn(describe_missing(runs, name))
+    return several_runs(runs, name, width_in, notes)
