@@ -22,6 +22,7 @@ from typing import ClassVar
 
 import msgspec
 
+from quorbit.consensus.certificate_rules import CarriedCertificate
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, Entered, Persist, Reason, Send, SetTimer
 from quorbit.consensus.messages import (
@@ -61,6 +62,7 @@ class ChainedReplica(ChainReplica):
 
     Parameters = BftParameters
     messages: ClassVar[tuple[type[Message], ...]] = (Proposal, Vote, Timeout, Fetch, Ancestors)
+    certificate_rule = CarriedCertificate(PHASE)
     _elected: dict[View, ReplicaId]
     """The leaders of views that begin with a certificate, as far as this replica knows them; only with `Seat.elect`."""
 

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Literal, NamedTuple, Protocol
 
 import msgspec
 
+from quorbit.consensus.certificate_rules import CertificateRule
 from quorbit.consensus.effects import Effect, Reason, Rejected
 from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.messages import AnyPayload, Block, Message
@@ -368,6 +369,8 @@ class Replica(ABC):
     facts: ClassVar[ProtocolFacts]
     Parameters: ClassVar[type[msgspec.Struct]]
     messages: ClassVar[tuple[type[Message], ...]]
+    certificate_rule: ClassVar[CertificateRule | None] = None
+    """How a run finds the validators that have signed a block. With None, it reports no missed signatures."""
     _unused_hooks: ClassVar[tuple[str, ...]] = ()
     """The `choose_` methods that a built-in protocol never calls, and that its variants therefore must not override."""
 

@@ -22,9 +22,11 @@ It receives events and emits effects. `docs/writing-a-protocol.md` walks through
 - numbers: `Committee`, `ReplicaId`, `View`, `Height`, `BlockId`;
 - time: `BftParameters`, `timeout_ns`, `epoch_ns`, `ProposalPace`; `PACE`, the mark of a block interval;
 - describing a protocol: `ProtocolFacts`, and the shapes `AllToAll`, `TwoPaths`, `PlaneByPlane`, `Chained`, `Star`,
-  `Lockstep`, `Dag`, `LaneCuts`, `Lottery`, `Checkpoints`.
+  `Lockstep`, `Dag`, `LaneCuts`, `Lottery`, `Checkpoints`; `CarriedCertificate` and `CollectedVotes`, the values of
+  `Replica.certificate_rule`.
 """
 
+from quorbit.consensus.certificate_rules import CarriedCertificate, CollectedVotes
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.chained import ChainedPromise, ChainedReplica
 from quorbit.consensus.checkpoints import Attestation, Checkpoint
@@ -101,6 +103,7 @@ __all__ = [
     "BlockId",
     "Broadcast",
     "CancelTimer",
+    "CarriedCertificate",
     "Certificate",
     "ChainReplica",
     "Chained",
@@ -108,6 +111,7 @@ __all__ = [
     "ChainedReplica",
     "Checkpoint",
     "Checkpoints",
+    "CollectedVotes",
     "Committed",
     "Committee",
     "Dag",

@@ -40,6 +40,7 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
+from quorbit.consensus.certificate_rules import CollectedVotes
 from quorbit.consensus.chain import ChainReplica
 from quorbit.consensus.effects import Adopted, Broadcast, Entered, Persist, Reason, Send, SetTimer
 from quorbit.consensus.key_roles import PROTOCOL_RULE, Varied
@@ -172,6 +173,10 @@ class TendermintParameters(BftParameters, frozen=True, forbid_unknown_fields=Tru
             if (getattr(self, name) or 0) < 0:
                 raise ValueError(f"`{name}` must not be negative")
 
+    def commit_wait_ns(self) -> int:
+        """Return how long after its commit a replica would wait, at most, if it led the first round."""
+        return round(1e6 * max(self.timeout_commit_ms, self.block_interval_ms))
+
 
 class Tendermint(ChainReplica):
     """One replica of Tendermint. Its attributes correspond to the per-process variables in the paper's algorithm 1."""
@@ -195,6 +200,7 @@ class Tendermint(ChainReplica):
     )
     Parameters = TendermintParameters
     messages = (TendermintProposal, Vote, Standing, Fetch, Ancestors)
+    certificate_rule = CollectedVotes(PRECOMMIT, TendermintParameters.commit_wait_ns)  # CometBFT's `LastCommit`
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)

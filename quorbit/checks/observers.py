@@ -35,12 +35,14 @@ from quorbit.measure.followers import FollowerRecord
 from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.heads import HeadVotes, VotingValidators
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
+from quorbit.measure.signatures import Signatures, Voters, watch_signatures
 from quorbit.node.keys import Notary
 from quorbit.node.trace_observers import Observer
 from quorbit.node.transactions.batches import BatchedLanes
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import can_aggregate
+from quorbit.scenario.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import committee_with, format_stake
 
@@ -69,6 +71,7 @@ class Watch:
     followers: FollowerRecord | None = None
     stranded: StrandedTransactions | None = None
     head_votes: HeadVotes | None = None
+    signatures: Signatures | None = None
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
@@ -77,11 +80,11 @@ class Watch:
             from quorbit.checks.chain_of_epochs import InEachEpoch
 
             across = [check for check in self.checks if not isinstance(check, InEachEpoch)]
-            optional = filter(None, (self.handovers, self.followers, self.stranded))
+            optional = filter(None, (self.handovers, self.followers, self.stranded, self.signatures))
             return [*first, *across, *self.router.observers(), *optional]
         if self.in_one_order:
             return [*first, DagAsChain(self.ledger, [self.recorder, *self.checks])]
-        return [*first, self.ledger, self.recorder, *self.checks, *filter(None, [self.head_votes])]
+        return [*first, self.ledger, self.recorder, *self.checks, *filter(None, [self.head_votes, self.signatures])]
 
 
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
@@ -103,6 +106,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         in_one_order=isinstance(facts.shape, Dag),
         executions=ExecutionCounter(honest) if setup.scenario.application else None,
         head_votes=HeadVotes(n, _voting_validators(setup)) if facts.forks_until_final else None,
+        signatures=_signatures(setup, ledger, notary),
     )
     membership, rules = setup.config.membership, setup.config.sync
     if membership is None or rules is None:
@@ -123,6 +127,18 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         followers=FollowerRecord(membership) if membership.followers else None,
         stranded=stranded,
     )
+
+
+def _signatures(setup: Setup, ledger: BlockLog, notary: Notary) -> Signatures | None:
+    """Create the observer of missed signatures, if several tables share one chain and one committee."""
+    rule = setup.protocol.certificate_rule
+    is_one_chain = setup.scenario.consensus.epochs is None and not isinstance(setup.facts.shape, Dag)
+    if rule is None or len(setup.scenario.committee) < 2 or not is_one_chain:
+        return None
+    voters = Voters(setup.committee, setup.honest, notary, partial(setup.config.parameters_of, protocol=setup.protocol))
+    # A sender learns only when the first of two copies arrives.
+    known = setup.messaging.arrivals_known and Feature.DUPLICATES not in setup.features
+    return watch_signatures(rule, ledger, voters, arrivals_known=known)
 
 
 def _voting_validators(setup: Setup) -> VotingValidators:

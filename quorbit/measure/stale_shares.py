@@ -21,7 +21,7 @@ FALSE_ALARM: Final = 0.001
 
 
 class CommitteeShare(ReportPart, frozen=True, kw_only=True):
-    """What became of the blocks that the replicas of one `[[committee]]` table proposed."""
+    """What became of the blocks and the votes of the replicas of one `[[committee]]` table."""
 
     power_share: Annotated[float, NEITHER]
     """Their share of all stake or hash power."""
@@ -34,6 +34,10 @@ class CommitteeShare(ReportPart, frozen=True, kw_only=True):
     heads: HeadMetrics | None = None
     """Their wrong votes for the head, reorganisations and commits; only with `consensus.main_chain`, which then takes
     the place of the final chain in this table."""
+    missed_signatures: Annotated[Rate | None, LESS] = None
+    """Share of the final blocks whose certificate lacks a validator's vote, over all pairs of a block and one of their
+    validators. Only with several tables, without epochs, and if the protocol has a `certificate_rule`. The interval
+    takes the validators of a table to miss the same blocks."""
 
 
 class BlockCounts(NamedTuple):
@@ -53,10 +57,11 @@ def committee_shares(
     tables: Sequence[int],
     names: Sequence[str | None],
     heads: Callable[[BoolArray], HeadMetrics] | None = None,
+    missed: Callable[[BoolArray], Rate] | None = None,
 ) -> dict[str, CommitteeShare]:
     """Return the shares of each table by its name, or else its number.
 
-    `tables` has that number for each host but the followers. `heads` measures a mask of hosts.
+    `tables` has that number for each host but the followers. `heads` and `missed` measure a mask of hosts.
     """
     return {
         names[table] or str(table): CommitteeShare(
@@ -64,6 +69,7 @@ def committee_shares(
             final_share=proportion(int(counts.final[hosts].sum()), int(counts.final.sum())),
             stale_rate=counts.stale_rate(hosts),
             heads=heads(hosts) if heads else None,
+            missed_signatures=missed(hosts) if missed else None,
         )
         for table, hosts in _hosts_by_table(tables, len(weights)).items()
     }

@@ -91,6 +91,7 @@ _PATTERNS: Final = {
     r"propagation\.by_place\.(.+)\.t(\d+)_ms": r"propagation to \2 % (\1)",
     r"consensus\.by_committee\.(.+)\.stale_rate": r"stale rate of committee table \1",
     r"consensus\.by_committee\.(.+)\.final_share": r"final blocks of committee table \1",
+    r"consensus\.by_committee\.(.+)\.missed_signatures": r"missed signatures of committee table \1",
     r"consensus\.heads\.wrong_vote_share": "share of wrong votes",
     r"consensus\.by_committee\.(.+)\.power_share": r"power of committee table \1",
     r"faults\.(.+)\.effect\.count": r"effects of fault \1",
@@ -124,7 +125,7 @@ _STATISTICS: Final = {
 }
 _SHARES: Final = re.compile(
     r"_share$|^success_rate$|utilisation(\.(p\d+|mean|max))?$"
-    r"|(_rate|final_share|revenue_total)\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
+    r"|(_rate|_signatures|final_share|revenue_total)\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
 )
 _PLURAL: Final = re.compile(
     r"((?:median|mean|p\d+|maximum|minimum|predicted) )?"

@@ -18,6 +18,7 @@ from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 _TABLES: Final = "consensus.by_committee."
 _LOSSES: Final = {
     "heads.wrong_vote_share": "cast {} of their votes wrongly",
+    "missed_signatures.value": "miss {} of their signatures",
     "stale_rate.predicted": "lose a predicted {} of their blocks",
     "stale_rate.value": "lose {} of their blocks",
 }

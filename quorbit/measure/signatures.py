@@ -1,0 +1,276 @@
+"""Measures missed signatures: the final blocks whose certificate lacks a validator's vote.
+
+A protocol's `certificate_rule` says how the certificate is read. `CollectedVotes` follows `LastCommit` in CometBFT
+(github.com/cometbft/cometbft at 5bba72c, consensus/state.go and types/vote_set.go):
+
+- `createProposalBlock` puts the proposer's `LastCommit` into the next block. That is its set of precommits of the round
+  in which it decided (`updateToState`), so a precommit of another round does not count.
+- `addVote` adds late precommits only during `RoundStepNewHeight`, which is the commit wait. The proposer of a later
+  round has therefore stopped collecting long before it proposes.
+- `MakeExtendedCommit` keeps precommits for nil, and drops those for another block. The Cosmos SDK counts only an absent
+  precommit as missed (`HandleValidatorSignature` in x/slashing/keeper/infractions.go).
+- A validator that sees a quorum of precommits before it has precommitted does so then, for nil if it lacks the block
+  (`enterPrecommit` in `addVote`). Quorbit's replicas decide without voting, which is common if blocks are large. That
+  vote is therefore estimated: it leaves when the quorum arrives, and takes as long as the proposer's precommit took in
+  the other direction. Without that time, the block does not count for the validator.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import numpy as np
+
+from quorbit.consensus.certificate_rules import CarriedCertificate, CertificateRule, CollectedVotes
+from quorbit.consensus.epochs.messages import InEpoch
+from quorbit.consensus.messages import NO_BLOCK, Block, Message, QuorumCertificate, Vote
+from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
+from quorbit.measure.statistics import Rate, proportion, reached_at
+from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
+from quorbit.network.bus import Directions
+from quorbit.node.trace_observers import Observer
+
+if TYPE_CHECKING:
+    from quorbit.measure.block_log import BlockLog
+    from quorbit.node.keys import Notary
+    from quorbit.node.wire import Envelope
+
+SIGNED, MISSED, UNKNOWN = range(3)
+_OPEN_HEIGHTS: Final = 2
+"""Number of committed heights whose votes are kept, because a proposer may still be collecting them."""
+
+
+@dataclass(frozen=True)
+class Voters:
+    """A run's committee, and what is needed to judge its votes."""
+
+    committee: Committee
+    honest: frozenset[int]
+    notary: Notary
+    parameters_of: Callable[[int], Any]
+
+
+class Signatures(Observer):
+    """The base of the observers that record, for each proposed block, who has signed its parent."""
+
+    def __init__(self, phase: str, ledger: BlockLog, voters: Voters) -> None:
+        self._phase, self._ledger, self._voters = phase, ledger, voters
+        self._marks: dict[BlockId, bytes] = {}
+        """By a block's id, whether each replica has `SIGNED` its parent, has `MISSED` that, or is `UNKNOWN`."""
+
+    def missed(self, final_rows: IntArray, hosts: BoolArray) -> Rate:
+        """Return the missed signatures of the validators in the mask `hosts`. `final_rows` are the final blocks."""
+        n = self._voters.committee.n
+        joined = b"".join(self._marks.get(block.id, b"") for block in self._successors(final_rows))
+        marks = np.frombuffer(joined, np.uint8).reshape(-1, n)[:, hosts[:n]]
+        # Validators in one place miss the same blocks, so the interval takes only the blocks as independent.
+        return proportion(int((marks == MISSED).sum()), int((marks != UNKNOWN).sum()), int(hosts.sum()))
+
+    def _successors(self, final_rows: IntArray) -> list[Block]:
+        """Return the block after each final one. For the last, that is the latest proposal that builds on it."""
+        final = [self._ledger.blocks[row] for row in final_rows.tolist()]
+        after = [each for each in self._ledger.blocks if final and each.parent == final[-1].id]
+        return [*final[1:], *after[-1:]]
+
+    def _certificates(self, message: Message) -> Iterator[QuorumCertificate]:
+        """Yield the certificates in `message` that prove a quorum's votes of the declared phase."""
+        committee = self._voters.committee
+        for each in _unwrapped(message).certificates():
+            if not isinstance(each, QuorumCertificate) or each.phase != self._phase:
+                continue
+            if each.proves(committee.quorum, committee.stakes):
+                yield each
+
+
+class CarriedSignatures(Signatures):
+    """Reads a block's signers from the certificate in the next proposal."""
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        voters = self._voters
+        if block.id in self._marks or not (replica in voters.honest or voters.notary.vouches(message.evidence())):
+            return
+        for certificate in self._certificates(message):
+            if certificate.block == block.parent:
+                marks = np.full(voters.committee.n, MISSED, np.uint8)
+                marks[list(certificate.signers)] = SIGNED
+                self._marks[block.id] = marks.tobytes()
+
+
+class _Sent(NamedTuple):
+    """Votes that travel in one message, and its arrival time at each replica; `NEVER_NS` if there is none."""
+
+    signers: Sequence[ReplicaId]
+    view: View
+    block: BlockId
+    arrivals_ns: IntArray
+
+
+class CollectedSignatures(Signatures):
+    """Finds the votes that the next proposer had, from the arrival times that are known when a vote is sent.
+
+    It does not observe `received`, so that large committees keep their batched votes.
+    """
+
+    def __init__(self, rule: CollectedVotes, ledger: BlockLog, voters: Voters) -> None:
+        super().__init__(rule.phase, ledger, voters)
+        self._wait_ns = rule.wait_ns
+        self._directions = Directions(voters.committee.n)
+        self._sent: defaultdict[Height, list[_Sent]] = defaultdict(list)
+        self._proposals: defaultdict[Height, dict[BlockId, tuple[Block, ReplicaId, int]]] = defaultdict(dict)
+        """The blocks on top of each open height, with their proposers and times."""
+        self._closed = self._highest = 0
+        """The height up to which the signers are known, and that of the highest proposed block."""
+        self._down_ns: defaultdict[int, list[int]] = defaultdict(list)
+        """Each replica's times of crashes and restarts, in turn."""
+
+    def missed(self, final_rows: IntArray, hosts: BoolArray) -> Rate:
+        self._close(self._highest)
+        return super().missed(final_rows, hosts)
+
+    # Events
+
+    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
+        for height, signers, view, block in self._votes_in(envelope):
+            targets = envelope.targets
+            if targets is None:
+                targets = self._directions.targets(envelope.sender, envelope.to)
+            arrivals_ns = np.full(self._voters.committee.n, NEVER_NS)
+            arrivals_ns[targets] = np.where(due_ns < 0, NEVER_NS, due_ns)
+            arrivals_ns[envelope.sender] = taken_ns
+            self._keep(height, _Sent(signers, view, block, arrivals_ns), envelope)
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        self._highest = max(self._highest, block.height)
+        if block.height - 1 > self._closed:
+            self._proposals[Height(block.height - 1)].setdefault(block.id, (block, replica, now_ns))
+
+    def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
+        if block.height - _OPEN_HEIGHTS > self._closed:
+            self._close(block.height - _OPEN_HEIGHTS)
+
+    def stopped(self, now_ns: int, replica: ReplicaId) -> None:
+        if len(self._down_ns[replica]) % 2 == 0:
+            self._down_ns[replica].append(now_ns)
+
+    def restarted(self, now_ns: int, replica: ReplicaId) -> None:
+        if len(self._down_ns[replica]) % 2 == 1:
+            self._down_ns[replica].append(now_ns)
+
+    def _votes_in(self, envelope: Envelope) -> list[tuple[Height, Sequence[ReplicaId], View, BlockId]]:
+        """List the valid votes of open heights in a message: its sender's own, or those of its certificates."""
+        if envelope.sender not in self._voters.honest and not self._voters.notary.check(envelope):
+            return []
+        message = _unwrapped(envelope.message)
+        found: list[tuple[Height, Sequence[ReplicaId], View, BlockId]] = []
+        if not isinstance(message, Vote):
+            found = [(each.height, each.signers, each.view, each.block) for each in self._certificates(message)]
+        elif message.phase == self._phase:
+            found = [(message.height, (envelope.sender,), message.view, message.block)]
+        return [each for each in found if self._closed < each[0] <= self._highest + 1]
+
+    def _keep(self, height: Height, sent: _Sent, envelope: Envelope) -> None:
+        self._sent[height].append(sent)
+
+    # Judging
+
+    def _close(self, height: int) -> None:
+        """Find the signers of the blocks up to `height`, and drop their votes."""
+        for each in sorted(each for each in {*self._sent, *self._proposals} if each <= height):
+            votes = self._sent.pop(each, [])
+            for block, proposer, proposed_ns in self._proposals.pop(each, {}).values():
+                self._marks[block.id] = self._judge(block, proposer, proposed_ns, votes)
+        self._closed = height
+
+    def _judge(self, block: Block, proposer: ReplicaId, proposed_ns: int, votes: Sequence[_Sent]) -> bytes:
+        """Return the marks of the parent of `block`; none if its proposer had no quorum of `votes` for that parent."""
+        backing: defaultdict[View, list[_Sent]] = defaultdict(list)
+        for each in votes:
+            if each.block == block.parent:
+                backing[each.view].append(each)
+        quorums = [(int(self._quorum_ns(some, [proposer])[0]), view) for view, some in backing.items()]
+        decided_ns, view = min(quorums, default=(NEVER_NS, View(0)))
+        if decided_ns > proposed_ns:
+            return b""
+        until_ns = min(proposed_ns, self._stops_collecting_ns(block, proposer, decided_ns))
+        cast = [each for each in votes if each.view == view]
+        counted = [each for each in cast if each.block in (block.parent, NO_BLOCK)]
+        marks = np.where(self._arrivals_ns(counted, [proposer])[0] <= until_ns, SIGNED, MISSED).astype(np.uint8)
+        voted = {signer for each in votes if each.view >= view for signer in each.signers}
+        silent = [each for each in range(len(marks)) if each in self._voters.honest and each not in voted]
+        if silent:
+            spare_ns = until_ns - self._quorum_ns(backing[view], silent)
+            marks[silent] = self._estimate(silent, spare_ns, proposer, cast)
+        return marks.tobytes()
+
+    def _estimate(self, silent: list[int], spare_ns: IntArray, proposer: ReplicaId, cast: Sequence[_Sent]) -> IntArray:
+        """Return the marks of replicas that did not vote, and saw the quorum `spare_ns` before the deadline."""
+        times_ns = self._arrivals_ns(cast, [proposer, *silent])[:, proposer]
+        sent_ns, came_ns = times_ns[0], times_ns[1:]
+        is_known = (came_ns != NEVER_NS) | (np.array(silent) == proposer)
+        marks = np.where(is_known, np.where(came_ns - sent_ns <= spare_ns, SIGNED, MISSED), UNKNOWN)
+        return np.where(spare_ns < 0, MISSED, marks)
+
+    def _stops_collecting_ns(self, block: Block, proposer: ReplicaId, decided_ns: int) -> int:
+        """Return the end of the proposer's commit wait if `block` follows a view change, and else `NEVER_NS`."""
+        ledger = self._ledger
+        if self._wait_ns is None or block.view not in ledger.view_changes_ns:
+            return NEVER_NS
+        committed_ns = int(ledger.committed_ns[ledger.row(block.parent), proposer])  # a Byzantine one reports none
+        return max(committed_ns, decided_ns) + self._wait_ns(self._voters.parameters_of(proposer))
+
+    def _quorum_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
+        """Return when a quorum of `votes` has reached each of `receivers`."""
+        committee = self._voters.committee
+        return reached_at(self._arrivals_ns(votes, receivers), committee.quorum, committee.stakes)
+
+    def _arrivals_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
+        """Return when each replica's vote first reached each of `receivers` while that was up, as [receiver, voter]."""
+        columns = np.array(receivers)
+        times_ns = np.array([each.arrivals_ns[columns] for each in votes])
+        for column, receiver in enumerate(receivers):
+            is_down = np.searchsorted(self._down_ns.get(receiver, []), times_ns[:, column], side="right") % 2 == 1
+            times_ns[is_down, column] = NEVER_NS
+        signers = [signer for each in votes for signer in each.signers]
+        first_ns = np.full((self._voters.committee.n, len(receivers)), NEVER_NS)
+        np.minimum.at(first_ns, signers, times_ns.repeat([len(each.signers) for each in votes], axis=0))
+        return first_ns.T
+
+
+class ListeningSignatures(CollectedSignatures):
+    """Also notes each arrival of a vote, for networks that do not know all arrival times when it is sent."""
+
+    def __init__(self, rule: CollectedVotes, ledger: BlockLog, voters: Voters) -> None:
+        super().__init__(rule, ledger, voters)
+        self._awaited: dict[Envelope, tuple[Height, IntArray]] = {}
+
+    def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
+        awaited = self._awaited.get(envelope)
+        if awaited is not None and now_ns < awaited[1][replica]:
+            awaited[1][replica] = now_ns
+
+    def _keep(self, height: Height, sent: _Sent, envelope: Envelope) -> None:
+        # A real node reports arrivals only under gossip, so the times that the sender knew count too.
+        super()._keep(height, sent, envelope)
+        kept, came_ns = self._awaited.get(envelope) or (height, np.full(len(sent.arrivals_ns), NEVER_NS))
+        self._awaited[envelope] = max(kept, height), came_ns
+        super()._keep(height, sent._replace(arrivals_ns=came_ns), envelope)
+
+    def _close(self, height: int) -> None:
+        super()._close(height)
+        self._awaited = {envelope: each for envelope, each in self._awaited.items() if each[0] > height}
+
+
+def watch_signatures(rule: CertificateRule, ledger: BlockLog, voters: Voters, *, arrivals_known: bool) -> Signatures:
+    """Create the observer for `rule`. `arrivals_known` is True if a sender knows when each copy arrives."""
+    if isinstance(rule, CarriedCertificate):
+        return CarriedSignatures(rule.phase, ledger, voters)
+    return (CollectedSignatures if arrivals_known else ListeningSignatures)(rule, ledger, voters)
+
+
+def _unwrapped(message: Message) -> Message:
+    """Return the protocol's own message, which a run with followers wraps."""
+    own: Message = message.message if isinstance(message, InEpoch) else message
+    return own

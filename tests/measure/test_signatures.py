@@ -1,0 +1,290 @@
+"""Missed signatures, against hand calculations on fixed delays, and in every engine.
+
+Near replicas are 10 ms apart, and 50 ms from the far one, which has too little stake to lead. Under Tendermint, a block
+that is proposed at 0 has its prevotes at 20 ms, and is committed at 30. The far replica has the prevotes at 60, so its
+precommit is back at 110 ms: 80 ms after the commit.
+"""
+
+from collections import defaultdict
+from types import SimpleNamespace
+
+import pytest
+
+from quorbit import Observer, make_scenario, simulate
+from quorbit.consensus.protocols.tendermint import NIL, PRECOMMIT, Tendermint
+from quorbit.launch.launcher import Options
+from quorbit.launch.stepped.run import simulate_stepped
+from quorbit.protocol import Broadcast, Vote
+from quorbit.result.schema import all_keys
+from quorbit.study.metrics.labels import label_metric
+from quorbit.study.row import row_of
+from quorbit.study.sentences.moved_losses import describe_moved_losses
+from quorbit.study.worlds.host_moves import MOVED
+from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
+from quorbit.virtual import assemble
+from quorbit.world.build import build_world
+from tests.laboratory import MS, constant, run_matrix
+from tests.launch.instant_nodes import InstantNodes
+
+FAR = 4
+
+
+def table(name, count, weight):
+    return {"name": name, "on": "laboratory", "count": count, "weight": weight}
+
+
+def run(protocol="tendermint", wait_ms=None, duration_s=1.0, near=4, consensus=None, **more):
+    delay_ns = constant(near + 1, 10)
+    delay_ns[near, :near] = delay_ns[:near, near] = 50 * MS
+    parameters = {} if wait_ms is None else {"timeout_commit_ms": wait_ms}
+    more = {"committee": [table("near", near, 1000), table("far", 1, 1)], **more}
+    consensus = {"delta_ms": 60, "parameters": parameters, **(consensus or {})}
+    return run_matrix(protocol, delay_ns, duration_s, consensus=consensus, **more)
+
+
+def missed(result, name="far"):
+    rate = result.consensus.by_committee[name].missed_signatures
+    return rate and (rate.count, rate.of)
+
+
+def crash(replica, *window_s):
+    return {"kind": "crash", "target": f"replica/{replica}", "window_s": list(window_s)}
+
+
+@pytest.mark.parametrize(("wait_ms", "misses"), [(79.999, 8), (80, 0)])
+def test_a_precommit_must_reach_the_next_proposer_within_its_wait(wait_ms, misses):
+    """Blocks are proposed at 80 + 110 k ms. Nine are final, and the last has no successor yet."""
+    result = run(wait_ms=wait_ms, duration_s=1.05)
+    assert result.consensus.committed_blocks == 9
+    assert (missed(result), missed(result, "near")) == ((misses, 8), (0, 32))
+
+
+def test_the_last_final_block_counts_once_the_next_is_proposed():
+    result = run(wait_ms=80, duration_s=1.08)
+    assert (result.consensus.committed_blocks, missed(result)) == (9, (0, 9))
+
+
+def test_a_proposer_has_the_wait_of_its_own_table():
+    patient = table("near", 4, 1000) | {"parameters": {"timeout_commit_ms": 80}}
+    assert missed(run(wait_ms=1, committee=[patient, table("far", 1, 1)])) == (0, 8)
+
+
+def precommitting(change):
+    """Return a Tendermint whose far replica sends `change(vote)` in place of its precommits."""
+
+    class Changed(Tendermint):
+        def emit(self, *effects):
+            for effect in effects:
+                vote = getattr(effect, "message", None)
+                if self.me == FAR and isinstance(vote, Vote) and vote.phase == PRECOMMIT:
+                    super().emit(*map(Broadcast, change(vote)))
+                else:
+                    super().emit(effect)
+
+    return Changed
+
+
+@pytest.mark.parametrize(
+    ("change", "misses"),
+    [
+        (lambda vote: [Vote(PRECOMMIT, vote.view, vote.height, NIL)], 0),
+        (lambda vote: [Vote(PRECOMMIT, vote.view, vote.height, b"another")], 6),
+        (lambda vote: [Vote(PRECOMMIT, vote.view + 1, vote.height, vote.block)], 6),
+    ],
+    ids=["nil", "another block", "another round"],
+)
+def test_only_precommits_of_the_deciding_round_for_the_block_or_nil_count(change, misses):
+    assert missed(run(wait_ms=100, protocol_class=precommitting(change))) == (misses, 6)
+
+
+@pytest.mark.parametrize(("wait_ms", "misses"), [(89.999, 7), (90, 0)])
+def test_a_replica_that_decides_without_voting_is_taken_to_vote_then(wait_ms, misses):
+    """It has the quorum of precommits at 70 ms, so its own would be back at 120."""
+    assert missed(run(wait_ms=wait_ms, protocol_class=precommitting(lambda vote: []))) == (misses, 7)
+
+
+def test_a_proposer_after_a_view_change_has_stopped_collecting():
+    """It proposes long after the far precommit has come, but takes none after its commit wait."""
+    committee = [table("down", 1, 1000), table("near", 4, 1000), table("far", 1, 1)]
+    for wait_ms, share in ((79, 1), (80, 0)):
+        result = run(wait_ms=wait_ms, near=5, duration_s=2, committee=committee, fault=[crash(0, 0)])
+        assert result.consensus.view_changes > 1
+        assert [each.missed_signatures.value for each in result.consensus.by_committee.values()] == [1, 0, share]
+
+
+@pytest.mark.parametrize(("window_s", "misses"), [((0.3, 0.32), 1), ((0.3, 0.31), 0), ((0.311, 0.32), 0)])
+def test_a_proposer_lacks_the_votes_that_came_while_it_was_down(window_s, misses):
+    """The first block is proposed at 200 ms, and the far precommit is due at 310."""
+    proposer = run(wait_ms=200, duration_s=0.5).blocks["proposer"][1].as_py()
+    result = run(wait_ms=200, fault=[crash(proposer, *window_s)])
+    assert missed(result) == (misses, 3)
+
+
+def test_a_proposer_that_decides_by_a_certificate_has_its_votes():
+    """It is down while the first block is decided, and learns of it from each `Standing`, the far one's too."""
+    proposer = run(wait_ms=200, duration_s=0.5).blocks["proposer"][1].as_py()
+    result = run(wait_ms=200, duration_s=0.65, fault=[crash(proposer, 0.215, 0.32)])
+    assert result.blocks["proposer"][1].as_py() == proposer
+    assert (missed(result), missed(result, "near")) == ((0, 1), (0, 4))
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"kind": "byzantine", "behaviour": "silent"},
+        {"kind": "byzantine", "behaviour": "wrong_signature"},
+        {"kind": "partition"},
+        {"kind": "one_way_partition"},
+        {"kind": "crash"},
+    ],
+    ids=lambda fault: fault.get("behaviour", fault["kind"]),
+)
+def test_a_vote_that_is_withheld_forged_or_lost_is_missed(fault):
+    assert missed(run(wait_ms=100, fault=[{"target": "replica/4", "window_s": [0], **fault}])) == (6, 6)
+
+
+@pytest.mark.parametrize("protocol", ["hotstuff", "jolteon", "hotstuff2", "monadbft"])
+def test_a_chained_certificate_has_the_first_quorum(protocol):
+    """That is three of the four near replicas."""
+    result = run(protocol, duration_s=0.3)
+    blocks = result.consensus.committed_blocks
+    assert blocks > 10
+    assert (missed(result), missed(result, "near")) == ((blocks, blocks), (blocks, 4 * blocks))
+
+
+def test_a_chained_certificate_needs_the_far_vote_once_a_near_replica_is_down():
+    committee = [table("down", 1, 1), table("near", 2, 1), table("far", 1, 1)]
+    result = run("monadbft", near=3, duration_s=3, committee=committee, fault=[crash(0, 0)])
+    assert result.consensus.view_changes
+    assert [each.missed_signatures.value for each in result.consensus.by_committee.values()] == [1, 0, 0]
+
+
+def test_what_has_no_missed_signatures():
+    assert missed(run("pbft", duration_s=0.2)) is None
+    assert missed(run(duration_s=0.2, committee=[table("far", 5, 1)])) is None
+    assert (
+        missed(simulate(scenario(duration_s=0.3, fault=[], consensus={"epochs": {"length_s": 1, "count": 4}}))) is None
+    )
+
+
+def test_the_metric_has_a_label_and_a_direction():
+    key = "consensus.by_committee.*.missed_signatures"
+    label = label_metric(f"{key.replace('*', 'far')}.value", "")
+    assert (label.noun, label.unit) == ("missed signatures of committee table far", "%")
+    assert [each.better for each in all_keys() if each.key == key] == ["less"]
+
+
+def test_a_move_of_some_hosts_reports_it():
+    result = run(wait_ms=70, duration_s=0.5, committee=[table("near", 4, 1000), table(f"far{MOVED}", 1, 1)])
+    runs = {name: [row_of(result, "", name, 1)] for name in (ON_GROUND, FILED, FLOWN)}
+    assert describe_moved_losses(SimpleNamespace(runs=runs)).startswith("The moved hosts miss 100")
+
+
+def scenario(protocol="tendermint", consensus=None, **tables):
+    parameters = {"timeout_commit_ms": 15} if protocol == "tendermint" else {}
+    return make_scenario(
+        {
+            "duration_s": 1.5,
+            "consensus": {"protocol": protocol, "delta_ms": 60, "parameters": parameters, **(consensus or {})},
+            "committee": [table("near", 4, 1), table("far", 3, 1)],
+            "network": {"model": "fixed", "delay_ms": 10},
+            "fault": [{"kind": "slow", "target": "replica/6", "delay_ms": 13.1, "window_s": [0.2, 0.9]}],
+            **tables,
+        }
+    )
+
+
+RANDOM = {"model": "uniform", "delay_low_ms": 5, "delay_high_ms": 40}
+GOSSIP = {"dissemination": "gossip", "gossip": {"peers": 3, "push": 16, "lazy": 0}}
+
+
+class Arrivals(Observer):
+    """The definition itself, for runs without view changes in which each replica precommits."""
+
+    def __init__(self):
+        self.came, self.proposals, self.voters = defaultdict(dict), {}, defaultdict(set)
+
+    def sent(self, now_ns, envelope, due_ns, taken_ns):
+        if envelope.message.kind == PRECOMMIT:
+            self.voters[envelope.message.height].add(envelope.sender)
+            self.received(taken_ns, envelope.sender, envelope)
+
+    def received(self, now_ns, replica, envelope):
+        if envelope.message.kind == PRECOMMIT:
+            self.came[envelope.message.height, replica].setdefault(envelope.sender, now_ns)
+
+    def proposed(self, now_ns, replica, block, message):
+        self.proposals[block.height - 1] = replica, now_ns
+
+    def missed(self, validators):
+        return sum(
+            self.came[height, proposer].get(each, at_ns + 1) > at_ns
+            for height, (proposer, at_ns) in self.proposals.items()
+            for each in validators
+            if height
+        )
+
+
+@pytest.mark.parametrize(
+    "tables",
+    [
+        {"network": {"model": "uniform", "delay_low_ms": 20, "delay_high_ms": 45}},
+        {"network": {"model": "fixed", "delay_ms": 20, **GOSSIP}},
+        {
+            "network": {"model": "uniform", "delay_low_ms": 20, "delay_high_ms": 45},
+            "fault": [{"kind": "duplicate", "target": "all", "rate": 1.0}],
+        },
+    ],
+    ids=["random delays", "gossip", "duplicates"],
+)
+def test_it_is_what_an_observer_of_arrivals_counts(tables):
+    seen, consensus = Arrivals(), {"parameters": {"timeout_commit_ms": 3}}
+    result = simulate(scenario(consensus=consensus, **{"fault": [], **tables}), observers=[seen])
+    assert all(len(seen.voters[height]) == 7 for height in seen.proposals if 0 < height < max(seen.proposals))
+    assert missed(result)[0] == seen.missed(range(4, 7)) > 0
+    assert missed(result, "near")[0] == seen.missed(range(4))
+
+
+@pytest.mark.validate
+def test_followers_change_nothing():
+    followed = simulate(scenario(follower=[{"on": "laboratory", "count": 2}], compute={"sign_us": 0, "verify_us": 0}))
+    assert missed(followed) == missed(simulate(scenario(compute={"sign_us": 0, "verify_us": 0})))
+    assert missed(followed)[0]
+
+
+@pytest.mark.validate
+def test_batched_votes_stay_and_give_the_same(monkeypatch):
+    made = scenario(network=RANDOM, fault=[crash(5, 0.3, 0.7)])
+    events = simulate(made)
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
+    batched = simulate(made)
+    assert batched.engine.name == "batched_votes"
+    assert batched.consensus == events.consensus
+    assert missed(batched)[0]
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    "tables",
+    [
+        {},
+        {"protocol": "jolteon"},
+        {"network": {**RANDOM, "model": "pairs", **GOSSIP}, "duration_s": 1},
+        {"fault": [crash(5, 0.3003, 0.7007)]},
+        {"application": {"name": "ledger"}},
+    ],
+    ids=["direct", "chained", "gossip", "crash", "application"],
+)
+async def test_the_logs_of_real_nodes_give_the_same(tables):
+    made = scenario(**tables)
+    real = InstantNodes(made, [(0, 1, 2), (3, 4, 5, 6)]).run()
+    assert real.consensus == simulate(made).consensus
+    assert missed(real)[0]
+
+
+@pytest.mark.validate
+def test_stepped_nodes_give_the_same():
+    made = scenario(network=RANDOM, duration_s=0.6, fault=[])
+    stepped = simulate_stepped(build_world(made), Options(processes=1))
+    assert stepped.consensus == simulate(made).consensus
+    assert missed(stepped)[0]
