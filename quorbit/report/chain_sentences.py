@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from quorbit.report.number_format import (
@@ -18,10 +18,13 @@ from quorbit.report.number_format import (
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
     from quorbit.measure.stale_shares import CommitteeShare
+    from quorbit.measure.statistics import Rate
     from quorbit.result.model import Result
 
 MOST_TABLES: Final = 3
 """Number of tables whose losses are put beside those of the others."""
+NOTABLY_MORE: Final = 0.02
+"""The table with the most power is named only if its stale rate exceeds that of a named one by this much."""
 MOST_CHANGES: Final = 3
 FEWEST_COUNTED, ADVISED_COUNTED = 20, 40
 """A table's stale rate is given from the first number of its own blocks, and the advised run aims at the second."""
@@ -34,14 +37,14 @@ def has_predicted_losses(consensus: ConsensusMetrics) -> bool:
 def describe_predicted_losses(consensus: ConsensusMetrics) -> list[tuple[str, str, str]]:
     """Return sentences on the predicted stale rates, each as (beginning, figure, end).
 
-    If several tables mine, the weakest ones are compared with the others, because a moved producer is usually small.
+    If several tables mine, those of `_named_tables` are compared with the others.
     """
     mining = {name: share for name, share in (consensus.by_committee or {}).items() if share.power_share}
     if len(mining) == 1:
         rate = _format_rate(consensus.stale_rate.predicted or 0.0)
         return [("A predicted ", rate, f" of the blocks go stale{describe_interval(consensus)}.")]
     sentences: list[tuple[str, str, str]] = []
-    for name in _weakest(mining):
+    for name in _named_tables(mining, lambda rate: rate.predicted):
         others = _format_rate(_mean_rate([share for other, share in mining.items() if other != name]))
         interval = "" if sentences else describe_interval(consensus)
         own, contact = _format_rate(mining[name].stale_rate.predicted or 0.0), mining[name].out_of_contact
@@ -56,23 +59,38 @@ def describe_predicted_losses(consensus: ConsensusMetrics) -> list[tuple[str, st
     return sentences
 
 
-def _weakest(mining: dict[str, CommitteeShare]) -> list[str]:
-    return sorted(mining, key=lambda name: mining[name].power_share)[:-1][:MOST_TABLES]
+def _named_tables(mining: dict[str, CommitteeShare], loss_of: Callable[[Rate], float | None]) -> list[str]:
+    """Return the tables that lose most, the worst first.
+
+    A moved or added producer is usually small and written last. So the first table with the most power is the
+    reference, which is left out unless it loses notably more than another.
+    """
+    if len(mining) < 2:
+        return []
+    losses = {name: loss_of(share.stale_rate) or 0.0 for name, share in mining.items()}
+    reference = max(mining, key=lambda name: round(mining[name].power_share, 9))
+    ranked = sorted(mining, key=lambda name: (-losses[name], mining[name].power_share))
+    least = min((losses[name] for name in mining if loss_of(mining[name].stale_rate) is not None), default=0.0)
+    if losses[reference] <= least + NOTABLY_MORE:
+        ranked.remove(reference)
+    return ranked[:MOST_TABLES]
 
 
 def describe_counted_losses(result: Result) -> Iterator[tuple[str, str, str]]:
-    """Yield a sentence for each of the weakest tables: its counted stale rate, or the run that would count it."""
+    """Yield a sentence for each of `_named_tables`: its counted stale rate, or the run that would count it."""
     consensus, interval_ms = result.consensus, result.consensus.mining_interval_ms
     if interval_ms is None or not any(table.name or table.parameters for table in result.scenario.committee):
         return
     mining = {name: share for name, share in (consensus.by_committee or {}).items() if share.power_share}
-    for name in _weakest(mining):
+    for name in _named_tables(mining, lambda rate: rate.value):
         rate, power = mining[name].stale_rate, mining[name].power_share
         # A table that was down has few blocks even in a long run, and a longer one would not help.
         due = power * result.engine.virtual_s * 1e3 / interval_ms
         if rate.of < FEWEST_COUNTED and due < ADVISED_COUNTED:
             blocks = math.ceil(ADVISED_COUNTED / power) + (result.running.depth or 1)
-            why = f"there is no prediction, and it has {counted(rate.of, 'block')} to count"
+            own = counted(rate.of, "block")
+            seen = f"lost {rate.count} of its {own}" if rate.count else f"has {own} to count"
+            why = f"there is no prediction, and it {seen}"
             advice = f"--set duration_blocks={blocks} gives it about {ADVISED_COUNTED}"
             if any(fault.end_s is not None and not fault.recurs for fault in result.scenario.active_faults):
                 advice += ", but a fault that ends weighs less in a longer run, unless its every_s repeats it"

@@ -10,7 +10,6 @@ from quorbit.report.number_format import counted, format_percent, time_text
 
 if TYPE_CHECKING:
     from quorbit.measure.head_results import HeadMetrics
-    from quorbit.measure.metrics import ConsensusMetrics
     from quorbit.measure.statistics import Rate
     from quorbit.result.model import Result
 
@@ -19,7 +18,7 @@ SPLIT_DEPTH: Final = 3
 LATE_SHARE: Final = 0.75
 """A block is published late after this share of the time until the votes."""
 NOTABLY_WORSE: Final = 0.02
-"""A committee table is named if its share of wrong or of missing votes exceeds the overall one by this much."""
+"""A table is named if its share of orphans, wrong votes or missing votes exceeds the overall one by this much."""
 
 
 def describe_heads(result: Result) -> Iterator[str]:
@@ -36,11 +35,13 @@ def describe_heads(result: Result) -> Iterator[str]:
             f"The chain is split when the run ends: {format_percent(heads.off_chain_share)} of the honest stake follows"
             f" a rival branch of up to {heads.off_chain_depth:,} blocks."
         )
-    tables = [(name, each, each.heads) for name, each in (consensus.by_committee or {}).items() if each.heads]
-    tables.sort(key=lambda table: _worse_by(table[2], heads), reverse=True)
-    for name, share, own in tables[:MOST_TABLES]:
-        if _worse_by(own, heads) > NOTABLY_WORSE:
-            yield f'In committee table "{name}", {_losses(share.stale_rate, own)}.'
+    tables = {
+        name: (each.stale_rate, each.heads) for name, each in (consensus.by_committee or {}).items() if each.heads
+    }
+    worse_by = {name: _worse_by(*own, consensus.stale_rate, heads) for name, own in tables.items()}
+    for name in sorted(tables, key=worse_by.__getitem__, reverse=True)[:MOST_TABLES]:
+        if worse_by[name] > NOTABLY_WORSE:
+            yield f'In committee table "{name}", {_losses(*tables[name])}.'
 
 
 def _describe_late_publishing(result: Result) -> Iterator[str]:
@@ -53,24 +54,14 @@ def _describe_late_publishing(result: Result) -> Iterator[str]:
         yield f"Proposers wait {time_text(wait_ms)} (publish_ms), and votes are due after {time_text(due_ms)}."
 
 
-def _worse_by(own: HeadMetrics, overall: HeadMetrics) -> float:
+def _worse_by(stale: Rate, own: HeadMetrics, all_stale: Rate, overall: HeadMetrics) -> float:
+    orphans = (stale.value or 0.0) - (all_stale.value or 0.0) if stale.count > 1 else 0.0  # one may be bad luck
     wrong = (own.wrong_vote_share or 0.0) - (overall.wrong_vote_share or 0.0)
-    return max(wrong, _missing_share(own) - _missing_share(overall))
+    return max(orphans, wrong, _missing_share(own) - _missing_share(overall))
 
 
 def _missing_share(heads: HeadMetrics) -> float:
     return 0.0 if heads.included_duty_share is None else 1 - heads.included_duty_share
-
-
-def head_rows(consensus: ConsensusMetrics) -> Iterator[tuple[str, str]]:
-    """Yield a table's rows: one for all replicas, and one for each committee table if there are several."""
-    if consensus.heads is None:
-        return
-    yield "Heads", _row(consensus.stale_rate, consensus.heads)
-    shares = consensus.by_committee or {}
-    for name, each in shares.items() if len(shares) > 1 else ():
-        if each.heads is not None:
-            yield f"Committee table {name}", _row(each.stale_rate, each.heads)
 
 
 def _losses(stale: Rate, heads: HeadMetrics) -> str:
@@ -85,7 +76,8 @@ def _losses(stale: Rate, heads: HeadMetrics) -> str:
     return f"{orphans}, and {wrong} of the votes named a wrong head{lost}"
 
 
-def _row(stale: Rate, heads: HeadMetrics) -> str:
+def head_row(stale: Rate, heads: HeadMetrics) -> str:
+    """Describe the orphans, wrong votes and reorganisations of a whole chain."""
     parts = [_losses(stale, heads), counted(heads.reorganisations, "reorganisation")]
     if heads.reorganisations:
         parts[-1] += f" of up to {counted(heads.max_reorg_depth, 'block')}"

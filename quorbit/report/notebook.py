@@ -7,24 +7,35 @@ from html import escape
 from typing import TYPE_CHECKING
 
 from quorbit.report.answer import answer, other_violations
+from quorbit.report.committee_table import committee_table
 from quorbit.report.cross_check_sentences import full_run_options
 from quorbit.report.figures.canvas import Drawing
 from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
-from quorbit.report.run_tables import cells
+from quorbit.report.run_tables import cells, head
 from quorbit.report.summary import summary_table
 
 if TYPE_CHECKING:
+    from rich.table import Table
+
     from quorbit.result.model import Result
 
 
 def notebook_html(result: Result) -> str:
     """Return a self-contained HTML fragment with a result's answer, summary table and first figure."""
     failed = "".join(f"<p><b>FAILED</b> {escape(sentence)}</p>" for sentence in other_violations(result))
-    table = summary_table(result)
-    rows = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in cells(table))
+    tables = "".join(_html(table) for table in (summary_table(result), committee_table(result.consensus)))
     figure = "".join(_picture(result, name) for name in figures_of(result)[:1])
     options = "".join(f"<p>{label}: <code>{escape(option)}</code></p>" for label, option in full_run_options(result))
-    return f"<p>{escape(answer(result).text)}</p>{options}{failed}<table>{rows}</table>{figure}"
+    return f"<p>{escape(answer(result).text)}</p>{options}{failed}{tables}{figure}"
+
+
+def _html(table: Table) -> str:
+    if not table.row_count:
+        return ""
+    rows = [head(table), *cells(table)] if table.show_header else cells(table)
+    lines = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in rows)
+    note = f"<p>{escape(str(table.caption))}</p>" if table.caption else ""
+    return f"<table>{lines}</table>{note}"
 
 
 def _picture(result: Result, name: str) -> str:

@@ -159,6 +159,13 @@ def rate_parts(found: Rate, of: str) -> tuple[str, str, str]:
     return f"{value} %", counts, f"95 % interval {low} to {high} %"
 
 
+def interval_text(found: Rate) -> str:
+    """Format the 95 % interval of a rate that has one: "81 to 98 %", or with a decimal "0.1 to 3.1 %"."""
+    low, high = found.low or 0.0, found.high or 0.0
+    width = min(100 * (high - low), max(0.1, 100 * low))
+    return f"{_percent(low, width)} to {_percent(high, width)} %"
+
+
 def describe_pace(consensus: ConsensusMetrics) -> str:
     """Return the mean time between final blocks, or between a DAG's rounds, as a clause; "" with too few blocks."""
     if consensus.round_interval_ms is not None:

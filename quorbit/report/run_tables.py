@@ -15,7 +15,7 @@ from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
 from quorbit.report.chain_sentences import real_chain_rows
-from quorbit.report.head_sentences import head_rows
+from quorbit.report.head_sentences import head_row
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import (
     counted,
@@ -260,15 +260,8 @@ def _add_blocks(table: Table, result: Result) -> None:
         table.add_row("Fork rate", describe_rate(consensus.fork_rate, "heights") + describe_interval(consensus))
         table.add_row("Stale rate", describe_rate(consensus.stale_rate, "blocks"))
     _add_reversals(table, consensus)
-    for name, text in head_rows(consensus):
-        table.add_row(Text(name), text)
-    shares = consensus.by_committee or {}
-    for name, each in shares.items() if len(shares) > 1 and consensus.stale_blocks and not consensus.heads else ():
-        final = f"{format_percent(each.final_share.value)} of the final blocks"
-        stale = f"{each.stale_rate.count:,} of its {each.stale_rate.of:,} blocks are stale"
-        table.add_row(
-            f"Committee table {name}", f"{final} with {format_percent(each.power_share)} of the power; {stale}"
-        )
+    if consensus.heads is not None:
+        table.add_row("Heads", head_row(consensus.stale_rate, consensus.heads))
     quality = consensus.chain_quality
     if quality.whole not in (None, 1.0):
         least = "" if quality.min is None else f", at least {format_percent(quality.min)} of {quality.k} in a row"

@@ -18,6 +18,7 @@ from quorbit.report.answer import (
     shown_propagation,
     violation_text,
 )
+from quorbit.report.committee_table import committee_table
 from quorbit.report.cross_check_sentences import full_run_options, summarise_cross_check
 from quorbit.report.membership_rows import membership_rows
 from quorbit.report.number_format import counted, describe_interval, describe_rate, time_text
@@ -48,7 +49,8 @@ P99_SAMPLES: Final = 100
 
 def render_summary(result: Result, *, verbose: bool = False) -> RenderableType:
     """Build the terminal summary of a run. Tables without rows are omitted."""
-    tables = (times_table(result), facts_table(result)) if verbose else (summary_table(result),)
+    tables = [times_table(result), facts_table(result)] if verbose else [summary_table(result)]
+    tables.append(committee_table(result.consensus, verbose=verbose))
     spaced = [part for table in tables if table.row_count for part in (table, "")]
     options = [_unwrapped(f"{label}: {option}") for label, option in full_run_options(result)]
     return Group(_title(result), answer(result).text, *options, "", *spaced, *_check_lines(result, verbose))

@@ -3,6 +3,8 @@
 import pytest
 
 from quorbit import ScenarioError, load_scenario, make_scenario, simulate
+from quorbit.report.committee_table import committee_table
+from quorbit.report.run_tables import cells
 from quorbit.report.stake_rows import stake_rows
 from quorbit.scenario.cities import suggest_city
 from quorbit.scenario.name_lookup import committee_key
@@ -95,10 +97,9 @@ def test_only_a_misspelt_city_gets_a_suggestion():
 def test_the_summary_says_who_got_what_stake():
     dealt = {"cities": {"Frankfurt": 3, "Sydney": 2, "Tokyo": 2}, "weight": [30, 25, 20, 10, 5, 5, 5]}
     tables = [{"on": "terrestrial", **dealt}, {"name": "new", "on": "terrestrial", "cities": {"Lima": 4}, "weight": 25}]
-    assert dict(stake_rows(simulate(make_scenario({"duration_s": 1, "committee": tables})))) == {
-        "Stake by table": "table 0 50 %, new 50 %",
-        "Stake by city": "Frankfurt 22.5 %, Sydney 15 %, Tokyo 12.5 %",
-    }
+    result = simulate(make_scenario({"duration_s": 1, "committee": tables}))
+    assert [row[:2] for row in cells(committee_table(result.consensus))] == [["0", "50 %"], ["new", "50 %"]]
+    assert dict(stake_rows(result)) == {"Stake by city": "Frankfurt 22.5 %, Sydney 15 %, Tokyo 12.5 %"}
 
 
 def test_too_many_hosts_are_refused_before_they_are_placed():

@@ -36,6 +36,7 @@ TERMS: Final = (
         "The finality that the protocol would have if messages took only their propagation delay: no transmission "
         "time, no queues, no processing.",
     ),
+    Term("Missed signature", "missed signatures?", "A final block whose certificate lacks a validator's vote."),
     Term("Percentile", "p(?:50|90|99)", "p50 is the median. 90 % of the values are at most p90, and 99 % at most p99."),
     Term(
         "Propagation", "propagation to", "The time from a block's proposal until that many replicas have received it."
@@ -59,6 +60,7 @@ TERMS: Final = (
     Term("Transaction latency", "transaction latency", "The time from a transaction's submission until it is final."),
     Term("Transport", "transport", "The protocol that carries messages between replicas, such as TCP or QUIC."),
     Term("View change", "view changes?", "The replicas give up waiting for a leader and move on to the next one."),
+    Term("Wrong vote", "wrong votes?", "A vote for another head than the main chain's newest block at that time."),
 )
 _PATTERN: Final = re.compile("|".join(rf"\b({term.pattern})\b" for term in TERMS), re.IGNORECASE)
 

@@ -23,6 +23,7 @@ from quorbit.report.answer import (
     other_violations,
     shows_overload,
 )
+from quorbit.report.committee_table import committee_table
 from quorbit.report.cross_check_sentences import full_run_options, other_warnings, summarise_cross_check
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.report.figures.message_picker import message_picker
@@ -229,8 +230,9 @@ def _figure(result: Result, name: str) -> dict[str, Any]:
 
 def _table_context(result: Result) -> dict[str, Any]:
     """Return the template variables for the page's tables and the scenario listing."""
-    times = times_table(result)
+    times, losses = times_table(result), committee_table(result.consensus, verbose=True)
     return {
+        "losses": {"head": head(losses), "rows": cells(losses), "note": losses.caption},
         "statistics": head(times),
         "times": cells(times),
         "facts": cells(facts_table(result)),

@@ -1,0 +1,79 @@
+"""The table that says who loses: a row for each `[[committee]]` table, with its stake and its losses."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rich.table import Table
+from rich.text import Text
+
+from quorbit.measure.statistics import Rate, proportion
+from quorbit.report.number_format import format_percent, interval_text, number
+
+if TYPE_CHECKING:
+    from quorbit.measure.metrics import ConsensusMetrics
+    from quorbit.measure.stale_shares import CommitteeShare
+
+MOST_ROWS: Final = 12
+"""The summary shows at most this many tables: those that lose most."""
+_NOTHING: Final = "–"
+
+
+def committee_table(consensus: ConsensusMetrics, *, verbose: bool = False) -> Table:
+    """Build the table, which is empty unless the scenario has several. `verbose` adds all rows and more columns."""
+    shares, table = consensus.by_committee or {}, Table(box=None, caption_justify="left", caption_style="dim")
+    if len(shares) < 2:
+        return table
+    losses = {name: _losses(share, consensus) for name, share in shares.items()}
+    worst = sorted(shares, key=lambda name: max(rate.low or 0.0 for rate in losses[name].values()), reverse=True)
+    shown = [name for name in shares if verbose or name in worst[:MOST_ROWS]]
+    rows = [
+        {
+            "Stake": format_percent(shares[name].power_share),
+            **{heading: _counts(rate) for heading, rate in losses[name].items()},
+            **(_details(shares[name]) if verbose else {}),
+        }
+        for name in shown
+    ]
+    headings = [heading for heading in rows[0] if any(row[heading] != _NOTHING for row in rows)]
+    for heading in ("Committee table", *headings):
+        table.add_column(heading, overflow="fold")
+    for name, row in zip(shown, rows, strict=True):
+        table.add_row(Text(name), *(row[heading] for heading in headings))
+    notes = []
+    if any(rate.count for name in shown for rate in losses[name].values()):
+        notes.append("In brackets: 95 % intervals.")
+    if len(shown) < len(shares):
+        notes.append(f"--verbose shows all {len(shares):,} tables.")
+    table.caption = " ".join(notes) or None
+    return table
+
+
+def _losses(share: CommitteeShare, consensus: ConsensusMetrics) -> dict[str, Rate]:
+    wrong = empty = proportion(0, 0)
+    if (heads := share.heads) is not None:
+        # The votes of one slot tend to be wrong together, so the interval takes only the slots as independent.
+        per_slot = max(1.0, heads.votes / max(1, consensus.stale_rate.of))
+        wrong = proportion(round(heads.votes * (heads.wrong_vote_share or 0.0)), heads.votes, per_slot)
+    return {
+        "Stale blocks": share.stale_rate,
+        "Wrong votes": wrong,
+        "Missed signatures": share.missed_signatures or empty,
+    }
+
+
+def _counts(rate: Rate) -> str:
+    """Format a rate as "1 of 176 (0.1 to 3.1 %)". A count of 0 gets no interval, so that losses stand out."""
+    if not rate.of:
+        return _NOTHING
+    counts = f"{rate.count:,} of {rate.of:,}"
+    return f"{counts} ({interval_text(rate)})" if rate.count else counts
+
+
+def _details(share: CommitteeShare) -> dict[str, str]:
+    heads = share.heads
+    return {
+        "Final blocks": format_percent(share.final_share.value),
+        "Votes on the chain": format_percent(None if heads is None else heads.included_duty_share),
+        "Reorganisations": number(None if heads is None else heads.reorganisations),
+    }
