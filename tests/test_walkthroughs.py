@@ -32,6 +32,7 @@ PAGES = {
     "own_chain": ROOT / "docs/moving-to-orbit.md",
     "timing": ROOT / "docs/recipes.md",
     "fault_bound": ROOT / "docs/recipes.md",
+    "commit_wait": ROOT / "docs/recipes.md",
     "study_chart": ROOT / "docs/studies.md",
     "leader_crash": ROOT / "docs/faults.md",
 }
