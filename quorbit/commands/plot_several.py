@@ -57,6 +57,7 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     from quorbit.report.number_format import counted
     from quorbit.study.side_by_side.first_runs import FIRST_RUNS
     from quorbit.study.side_by_side.run_labels import label_variant
+    from quorbit.study.worlds.traded_rates import RATES
 
     if name not in SHARED_FIGURES:
         why = f"{name}: shows one run; for a study, draw {' or '.join(SHARED_FIGURES)}, or name no figure"
@@ -77,7 +78,7 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     if len(rows) < len(with_curve):
         notes.append("They are spread from the fastest to the slowest.")
         print(f"to draw others, quorbit run their files in {folder / FIRST_RUNS}, and plot these runs", file=sys.stderr)
-    notes += [caveat.text for caveat in study.caveats if not (caveat.variants or caveat.marked)]
+    notes += [caveat.text for caveat in study.caveats if caveat.kind == RATES or not (caveat.variants or caveat.marked)]
     runs = _repeat(study, rows, scenarios, name)
     runs += [
         LabelledRun(label_variant(study.design, row.variant), None, ()) for row in firsts if metric not in row.numbers

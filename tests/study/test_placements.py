@@ -5,6 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from quorbit import load_scenario, make_scenario, run_study, simulate
 from quorbit.cli import main
@@ -85,7 +86,8 @@ def test_the_verdict_gives_the_paired_difference():
 
 def test_a_relay_is_judged_for_each_number_of_antennas():
     factors = {OVER_FIBRE: 1, FILED_ONE: 0.9, FLOWN_ONE: 1.3, FILED_ALL: 0.8, FLOWN_ALL: 0.9}
-    one, many = judge({name: [factor * each for each in (100, 110, 120)] for name, factor in factors.items()})
+    (answer,) = judge({name: [factor * each for each in (100, 110, 120)] for name, factor in factors.items()})
+    one, many = answer.split(". ")
     assert one.startswith("Relayed from the ground with one antenna, it is not known whether the chain is faster")
     assert "since the models of Starlink disagree" in one
     assert many.startswith("Relayed with an antenna for each satellite in view, the chain is faster")
@@ -98,9 +100,29 @@ def test_a_world_without_values_leaves_only_its_own_placement_open():
     assert "by satellites, it is not known whether the chain is faster or slower, since some runs cannot" in found
 
 
+def test_a_rate_that_is_always_0_is_not_called_unknown():
+    (answer,) = judge({name: [0, 0, 0] for name in MOVES}, COUNTED_STALE)
+    assert answer == "On random satellites, stale rate is 0 in every run, as on the ground."
+
+
+def test_a_single_pair_of_runs_among_failures_gives_no_exact_change():
+    found = " ".join(judge({OVER_FIBRE: [100, 110], RELAYED: [None, 150], IN_ORBIT: [1.234, 1.234]}))
+    assert "median finality is 150 ms, against 105 ms over fibre" in found
+    assert "median finality is 1.23 ms (" in found
+
+
+def test_a_network_that_cuts_replicas_off_is_not_compared():
+    rows = rows_of({OVER_FIBRE: [100, 110], RELAYED: [50, 55], IN_ORBIT: [50, 55]})
+    rows = [replace(row, never_committed=[3]) if row.variant == RELAYED else row for row in rows]
+    found = analyse(rows, FINALITY, (), Design.of_names((row.variant for row in rows), NETWORK), notes=NOTES)
+    above, relayed = found.answer.split(". ")
+    assert "the chain is faster:" in above
+    assert "not known whether the chain is faster or slower, since some replicas are cut off" in relayed
+
+
 def test_a_rate_is_judged_as_a_rate():
     values = {OVER_FIBRE: [0.1, 0.11, 0.12], RELAYED: [0.2, 0.22, 0.24], IN_ORBIT: [0.05, 0.055, 0.06]}
-    above, relayed = judge(values, COUNTED_STALE)[:2]
+    above, relayed = judge(values, COUNTED_STALE)[0].split(". ")
     assert re.search(r"stale rate is lower: .* \(-50\.?0? % of that rate\)", above)
     assert "stale rate is higher" in relayed
 
@@ -112,8 +134,8 @@ def test_other_varied_keys_get_a_verdict_for_each_value():
     design = Design([Factor.of_names("Blocks", sizes)], {"small": [0], "large": [1]}).crossed(NETWORK, grid)
     found = analyse(rows_of(values), FINALITY, (), design, notes=NOTES)
     assert found.answer == (
-        "On random satellites, the chain is faster with small (median finality against that on the ground: -50 % on"
-        " Starlink as filed, -40 % as flown); the chain is slower with large (+100 % on Starlink as filed, +200 % as"
+        "On random satellites, with small the chain is faster (median finality against that on the ground: -50 % on"
+        " Starlink as filed, -40 % as flown); with large the chain is slower (+100 % on Starlink as filed, +200 % as"
         " flown)."
     )
     assert reanalyse(found, rows_of(values)).sentences == found.sentences
@@ -184,6 +206,20 @@ def test_plain_worlds_ends_with_the_command_for_the_relay(tmp_path, monkeypatch,
     assert "<svg" in Path("studies/my chain-worlds-relay/report.html").read_text()
 
 
+@pytest.mark.usefixtures("small_starlink")
+def test_keys_of_the_relay_do_not_break_a_move_to_orbit():
+    assert len(plan_of("network.gsl_policy=best").jobs(1)) == 3
+
+
+def test_a_host_behind_a_dish_has_fibre_in_the_world_of_fibre():
+    dish = ["constellation=iridium", "ground_station=[{name='Perth',dish='starlink'}]", "committee=[{on='ground'}]"]
+    scenario = make_scenario(CHAIN, dish)
+    world = build_world(worlds_of(scenario)[OVER_FIBRE](scenario))
+    assert "net/Perth" in world.hosts
+    assert world.delays.at(0).reachable.all()
+    assert not world.scenario.fault
+
+
 # Notes
 
 
@@ -218,9 +254,10 @@ def test_gateways_with_unlimited_antennas_are_named():
 # Rates
 
 
+@pytest.mark.parametrize("on", ["terrestrial", "ground"])
 @pytest.mark.parametrize("world", [RELAYED, IN_ORBIT])
-def test_hosts_keep_the_fibres_rate_on_a_scenarios_own_satellites(world):
-    scenario = make_scenario(CHAIN, ["constellation=iridium"])
+def test_hosts_keep_the_fibres_rate_on_a_scenarios_own_satellites(world, on):
+    scenario = make_scenario(CHAIN, ["constellation=iridium", f"committee.0.on={on}"])
     assert uplinks_gbps(build_world(worlds_of(scenario)[world](scenario), warn=False)) == [0.05] * 4
     plain = make_scenario(CHAIN, ["constellation=iridium", "network.transport={kind='none'}"])
     assert worlds_of(plain)[world](plain).network.isl_rate_gbps == 0.05
@@ -243,8 +280,35 @@ def test_a_study_says_so_if_hosts_trade_their_uplinks_for_lasers(settings, block
     scenarios = {name: make_scenario(CHAIN, [*settings, *move]) for name, move in moves.items()}
     numbers = {PROPAGATION: 200, "consensus.chain_growth_per_s": 1, "workload.goodput_bytes_per_s": block_bytes}
     rows = [Row(key=name, variant=name, repetition=1, ok=True, numbers=numbers) for name in scenarios]
-    notes = note_traded_rates(scenarios, rows, is_move=False)
-    assert ["trade its 50 Mbit/s for 100 Gbit/s" in note.summary for note in notes] == [True] * is_unfair
+    notes = note_traded_rates(scenarios, Design.of_names(scenarios), rows, is_move=False)
+    assert ["trade the fibre's 50 Mbit/s for 100 Gbit/s" in note.summary for note in notes] == [True] * is_unfair
+
+
+def trades_in(scenarios, design):
+    numbers = {PROPAGATION: 200, "consensus.chain_growth_per_s": 1, "workload.goodput_bytes_per_s": 200_000}
+    rows = [Row(key=name, variant=name, repetition=1, ok=True, numbers=numbers) for name in scenarios]
+    return [name for note in note_traded_rates(scenarios, design, rows, is_move=False) for name in note.variants]
+
+
+@pytest.mark.parametrize(("on_fibre", "traded"), [(1, ["mixed"]), (4, [])], ids=["moved", "added"])
+def test_hosts_that_move_into_another_table_trade_their_rates_too(on_fibre, traded):
+    tables = f"committee=[{{on='terrestrial',count={on_fibre}}},{{on='orbit',count=3}}]"
+    scenarios = {"fibre": make_scenario(CHAIN), "mixed": make_scenario(CHAIN, ["constellation=iridium", tables])}
+    assert trades_in(scenarios, Design.of_names(scenarios)) == traded
+
+
+@pytest.mark.parametrize("model", ["latency", "links"])
+def test_a_move_that_varies_the_rate_keeps_it_at_each_point(model):
+    plan = plan_of("constellation=iridium", f"network.model={model}", vary=("network.terrestrial_rate_gbps=0.05,1",))
+    assert trades_in(plan.sweep.scenarios(1), plan.design) == []
+
+
+def test_a_trade_qualifies_the_placement_that_made_it():
+    notes = [*NOTES, Caveat(RATES, [RELAYED], "hosts trade", "", marked=False)]
+    values = {OVER_FIBRE: [100, 110], RELAYED: [50, 55], IN_ORBIT: [50, 55]}
+    answer = analyse(rows_of(values), FINALITY, (), Design.of_names(values, NETWORK), notes=notes).answer
+    assert answer.endswith(", but hosts trade.")
+    assert answer.count("hosts trade") == 1
 
 
 @pytest.mark.validate
@@ -252,7 +316,7 @@ def test_only_the_unfair_move_says_so_in_its_verdict(tmp_path):
     chain = make_scenario(CHAIN, ["constellation=iridium", "network.transport.restart_after_idle=false"])
     unfair = run_study(chain, vary={"committee.0.on": ["terrestrial", "orbit"]}, repeat=2, out=tmp_path / "unfair")
     fair = run_study(chain, worlds=True, repeat=2, out=tmp_path / "fair")
-    assert unfair.answer.endswith(", but hosts that leave the fibre also trade its 50 Mbit/s for 100 Gbit/s.")
+    assert unfair.answer.endswith(", but hosts also trade the fibre's 50 Mbit/s for 100 Gbit/s.")
     stored = (fair.folder / "study.json").read_text()
     assert "On satellites that start above the hosts' cities, " in stored
     assert RATES not in stored

@@ -123,7 +123,7 @@ def _written_keys(used: UsedParts) -> Iterator[_Key]:
 def _keys_in(table: Table, outer: _Key, is_examined: Callable[[KeyPath], bool]) -> Iterator[_Key]:
     for name, default, needs in _declarations(type(table)):
         value = getattr(table, name)
-        if value is None or not is_examined((*outer.path, name)):
+        if value in (None, ()) or not is_examined((*outer.path, name)):
             continue
         is_default = value == default
         if isinstance(value, tuple) and value and isinstance(value[0], Table):

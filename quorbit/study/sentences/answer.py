@@ -22,7 +22,7 @@ from quorbit.study.row import Row
 from quorbit.study.sentences.main_results import compare_across, describe_effect, describe_ranking, describe_trends
 from quorbit.study.sentences.orbit_verdict import describe_move, find_worlds
 from quorbit.study.sentences.wording import Writer
-from quorbit.study.worlds.traded_rates import RATES
+from quorbit.study.worlds.traded_rates import with_traded_rates
 from quorbit.time_units import format_duration
 
 MOST_SENTENCES: Final = 3
@@ -61,9 +61,10 @@ def write_answer(
     writer = Writer(comparison)
     opening, following = describe_outcomes(writer)
     moved = describe_move(writer, notes)
+    moved[:1] = [with_mining_interval(text, comparison) for text in moved[:1]]
     results = _with_move(writer, moved, find_worlds(comparison.design, notes)) if moved else _describe_results(writer)
     main, *further = results
-    main = "".join([main.removesuffix("."), *(f", but {note.summary}" for note in notes if note.kind == RATES), "."])
+    main = main if moved else with_traded_rates(main, notes, comparison.runs)
     offered = [
         *opening,
         Sentence(Importance.ESSENTIAL, main),
@@ -93,8 +94,8 @@ def choose_sentences(offered: Sequence[Sentence], notes: Sequence[Caveat] = ()) 
 
 def _with_move(writer: Writer, moved: Sequence[str], worlds: int | None) -> dict[str, int | None]:
     """Join the sentences on a move with those on other factors. Only a comparison of protocols comes before them."""
-    design, (first, *further) = writer.design, moved
-    own: dict[str, int | None] = dict.fromkeys([with_mining_interval(first, writer.comparison), *further])
+    design = writer.design
+    own: dict[str, int | None] = dict.fromkeys(moved)
     others = _describe_factors(writer, without=worlds)
     leading = {text: None for text, index in others.items() if design.factors[index].key == PROTOCOL}
     return leading | own | {text: index for text, index in others.items() if text not in leading}

@@ -14,6 +14,8 @@ from quorbit.study.sentences.wording import Writer
 from quorbit.study.units import count_decimals, format_interval
 from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
 from quorbit.study.worlds.placements import FILED, NETWORK, PLACEMENTS, Placement
+from quorbit.study.worlds.traded_rates import with_traded_rates
+from quorbit.time_units import three_digits
 
 _SMALLEST_PERCENT: Final = 0.1
 _Point = Mapping[str, str]
@@ -28,7 +30,10 @@ def find_worlds(design: Design, notes: Sequence[Caveat]) -> int | None:
 
 
 def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
-    """Return a sentence for each placement of hosts; none without `--worlds`, without values, or for a success rate."""
+    """Return the verdict on all placements of hosts, which weigh the same, and then what moved hosts lose.
+
+    Returns nothing without `--worlds`, without values, or for a success rate.
+    """
     design, factor = writer.design, find_worlds(writer.design, notes)
     if factor is None or writer.metric.is_success or not any(each.count for each in writer.estimates.values()):
         return []
@@ -37,14 +42,12 @@ def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
     bias = STILL_BIAS if any(note.kind == STILL for note in notes) else 0.0
     sentences = []
     for placement in placements:
-        if points[1:]:
-            clause = _judge_points(writer, placement, points, bias)
-        else:
-            clause = f"{judge_move(writer, placement, points[0], bias)}: {_list_values(writer, placement, points[0])}"
-        sentences.append(design.qualify("", f"{_name_placement(writer, placement, points)}, {clause}"))
-    if len(points) == 1 and FILED in points[0]:
-        sentences += filter(None, [describe_moved_losses(writer.comparison)])
-    return sentences
+        clause = _judge_points(writer, placement, points, bias)
+        sentence = design.qualify("", f"{_name_placement(writer, placement, points)}, {clause}")
+        judged = [point[world] for point in points for world in placement.worlds]
+        sentences.append(with_traded_rates(sentence, notes, judged))
+    losses = describe_moved_losses(writer.comparison) if len(points) == 1 and FILED in points[0] else ""
+    return list(filter(None, [" ".join(sentences), losses]))
 
 
 def _name_placement(writer: Writer, placement: Placement, points: Sequence[_Point]) -> str:
@@ -62,10 +65,15 @@ def judge_move(writer: Writer, placement: Placement, point: _Point, bias: float)
     subject, lower, higher = ("the chain", "faster", "slower") if is_time else (writer.subject, "lower", "higher")
     unknown = f"it is not known whether {subject} is {lower} or {higher}"
     reference, *names = (point[world] for world in (placement.reference, *placement.worlds))
+    if all(value == 0 for name in (reference, *names) for value in comparison.values[name]):
+        return f"{writer.subject} is 0 in every run, as {placement.reference}"
     if comparison.repetitions < 2:
         return f"{unknown} after one repetition"
     if any(name in comparison.caveats.unranked or None in comparison.values[name] for name in (reference, *names)):
         return f"{unknown}, since some runs cannot be compared"
+    silent = {tuple(len(row.never_committed) for row in comparison.runs[name]) for name in (reference, *names)}
+    if len(silent) > 1:
+        return f"{unknown}, since some replicas are cut off in only some of the networks"
     paired = [comparison.against(name, reference) for name in names]
     if not bias and all(each.low > 1 - NEGLIGIBLE and each.high < 1 + NEGLIGIBLE for each in paired):
         return f"{subject} is as {'fast' if is_time else 'high'} as before, within 1 %"
@@ -90,7 +98,8 @@ def _sign_of(writer: Writer, paired: Contender, reference: str) -> int:
 
 def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
     def value(world: str) -> str:
-        return writer.value(point[world], interval=False) if writer.estimates[point[world]].count else "missing"
+        found, unit = writer.estimates[point[world]], writer.unit
+        return f"{three_digits(found.mean / unit.size)}{unit.suffix}" if found.count else "missing"
 
     parts = []
     for world, words in placement.worlds.items():
@@ -100,7 +109,11 @@ def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
 
 
 def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point], bias: float) -> str:
-    """Give the verdicts of a study that also varies other keys, each once, with the points at which it holds."""
+    """Give a verdict with its figures. If other keys vary too, give each verdict with the points where it holds."""
+    if len(points) == 1:
+        verdict = judge_move(writer, placement, points[0], bias)
+        has_figures = any(writer.estimates[points[0][world]].mean for world in (placement.reference, *placement.worlds))
+        return f"{verdict}: {_list_values(writer, placement, points[0])}" if has_figures else verdict
     alike: dict[str, list[_Point]] = {}
     for point in points:
         alike.setdefault(judge_move(writer, placement, point, bias).partition(", since")[0], []).append(point)
@@ -111,14 +124,16 @@ def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point]
         changes = {words: _describe_change(writer, placement, world, some) for world, words in placement.worlds.items()}
         listed = ", ".join(f"{change} {words}".rstrip() for words, change in changes.items() if change)
         against = f"{writer.noun} against that {placement.reference}: " * (not clauses)
-        clauses.append(f"{verdict} {where or 'at every point'}" + (f" ({against}{listed})" if listed else ""))
+        clauses.append(f"{where or 'at every point'} {verdict}" + (f" ({against}{listed})" if listed else ""))
     return "; ".join(clauses)
 
 
 def _describe_change(writer: Writer, placement: Placement, world: str, points: Sequence[_Point]) -> str:
     """Format a world's paired difference from the reference: with its interval, or as a range over several points."""
     paired = (writer.comparison.against(point[world], point[placement.reference]) for point in points)
-    known = sorted((each for each in paired if math.isfinite(each.ratio)), key=lambda each: each.ratio)
+    has_one_run = writer.comparison.repetitions == 1  # otherwise, a change without an interval would look exact
+    known = [each for each in paired if math.isfinite(each.ratio) and (each.compared or has_one_run)]
+    known.sort(key=lambda each: each.ratio)
     if not known:
         return ""
     # Beside a rate, a bare percentage would read as percentage points.

@@ -51,9 +51,14 @@ def over_fibre(scenario: Scenario) -> Scenario:
     """Return the scenario with its stations connected by fibre, or by its table of round-trip times if it has one."""
     network = scenario.network
     terrestrial = "fibre" if network.terrestrial == "none" else network.terrestrial
-    return _reattach_stations(scenario, TERRESTRIAL).model_copy(
-        update={"shell": (), "network": network.model_copy(update={"terrestrial": terrestrial, "hybrid": False})}
-    )
+    stations = [each.model_copy(update={"fibre": True, "dish": None}) for each in scenario.ground_station]
+    keys = {
+        "shell": (),
+        "ground_station": tuple(stations),
+        "fault": tuple(fault for fault in scenario.fault if not fault.of_dish),
+        "network": network.model_copy(update={"terrestrial": terrestrial, "hybrid": False}),
+    }
+    return _reattach_stations(scenario, TERRESTRIAL).model_copy(update=keys)
 
 
 def relayed(scenario: Scenario) -> Scenario:

@@ -20,7 +20,8 @@ from quorbit.study.worlds.orbit_study import has_own_access, stands_still
 MOVE, STILL, GROUND_LINKS, FIBRE = "move", "still", "ideal_ground_links", "estimated_fibre"
 """The kinds of notes: the placement, satellites that stand still, and what the ground links and the fibre assume."""
 STILL_BIAS: Final = 0.05
-"""Still satellites acquire no lasers, which lowered the presets' propagation by 4 to 5 % on the filed model."""
+"""Still satellites acquire no lasers, which lowered the presets' propagation by 4 to 5 % on the filed model. As a
+relay, they lowered Cardano's by 3 % with one antenna, and by under 1 % with many."""
 
 
 def note_worlds(
@@ -30,7 +31,7 @@ def note_worlds(
     first = next(iter(before))
     has_own_satellites = bool(first.shell)
     texts = {
-        MOVE: _describe_start(before) if has_own_satellites else _describe_move(first, study),
+        MOVE: _describe_start(before) if has_own_satellites else _describe_move(before, study),
         STILL: "" if has_own_satellites else _describe_stillness(before),
         GROUND_LINKS: " ".join(_describe_ground_links(moved, design)),
         FIBRE: _describe_fibre(moved.values()),
@@ -40,7 +41,8 @@ def note_worlds(
 
 
 def _describe_start(scenarios: Collection[Scenario]) -> str:
-    text = "In orbit, each host starts on the satellite nearest to its city."
+    text = f"Relayed hosts send at {_uplink(scenarios)}."
+    text += " In orbit, each host starts on the satellite nearest to its city."
     distinct = {repr((each.shell, each.ground_station, each.committee)): each for each in scenarios}
     minutes = [minutes_above_cities(each) for each in distinct.values()]
     if not (passing := [each for each in minutes if each is not None]):
@@ -49,11 +51,11 @@ def _describe_start(scenarios: Collection[Scenario]) -> str:
     return f"{text} That does not last{some}: within {max(passing)} min, half of them are below their cities' horizons."
 
 
-def _describe_move(scenario: Scenario, study: Study) -> str:
+def _describe_move(scenarios: Collection[Scenario], study: Study) -> str:
+    scenario = next(iter(scenarios))
     if study.relay:
         access = "the scenario's" if has_own_access(scenario) else "Starlink's"
-        up = Label("", "Mbit/s").value(scenario.network.gsl_rate_mbps.up)
-        text = f"Hosts send everything through the satellites, with {access} access delay and at most {up}."
+        text = f"Hosts send everything through the satellites, with {access} access delay, at {_uplink(scenarios)}."
     else:
         text = "Each repetition draws the satellites" + ("." if study.share is None else ", and which hosts move.")
     if scenario.network.limits_hosts:
@@ -66,6 +68,15 @@ def _describe_move(scenario: Scenario, study: Study) -> str:
     if gateways := gateways_of(scenario, study.share, relay=study.relay):
         text += f" Gateways in {join_words([each.city_name for each in gateways])} join the satellites to the fibre."
     return text
+
+
+def _uplink(scenarios: Collection[Scenario]) -> str:
+    most_mbps = max(
+        getattr(station.gsl_rate_mbps, "up", None) or scenario.network.gsl_rate_mbps.up
+        for scenario in scenarios
+        for station in scenario.ground_station
+    )
+    return "any rate" if most_mbps == inf else f"up to {Label('', 'Mbit/s').value(most_mbps)}"
 
 
 def _describe_stillness(scenarios: Collection[Scenario]) -> str:

@@ -106,8 +106,8 @@ def check_movable(scenario: Scenario, share: float | None, *, relay: bool = Fals
     numbered = network.rules(GossipRules).peers_file or any(client.replica is not None for client in scenario.client)
     if share is not None and (numbered or scenario.consensus.epochs):
         raise ValueError("--share renumbers the replicas; leave out epochs, peers_file and replicas in client.to")
-    if relay and (network.gsl_best > 1 or any(station.antennas for station in scenario.ground_station)):
-        raise ValueError("--relay chooses the number of antennas; leave out network.gsl_best and stations' antennas")
+    if relay and network.gsl_best > 1:
+        raise ValueError("--relay chooses the number of antennas; leave out network.gsl_best")
     if isinstance(network.terrestrial, Path):
         matrix, gateways = read_rtts(network.terrestrial), gateways_of(scenario, share, relay=relay)
         if lacking := [each.city_name for each in gateways if not matrix.label_of(each.name, each.id, each.city_name)]:

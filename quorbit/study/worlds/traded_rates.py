@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.scenario import CommitteeTable, Scenario
@@ -12,26 +12,45 @@ from quorbit.scenario.assumptions.alternatives import has_queues
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
 from quorbit.study.caveats import mean_block_bytes
+from quorbit.study.design import Design
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import PROPAGATION
 from quorbit.study.row import Row
+from quorbit.study.worlds.host_moves import seats_of
 
 RATES: Final = "traded_rates"
 NOTABLE_SAVING: Final = 0.05
 """The faster link is reported if it saves this share of a block's median propagation time over fibre."""
 
 
-def note_traded_rates(scenarios: Mapping[str, Scenario], rows: Sequence[Row], *, is_move: bool) -> list[Caveat]:
+class _Trade(NamedTuple):
+    saving: float
+    """The share of the propagation time that the faster link saves."""
+    slow_gbps: float
+    fast_gbps: float
+    variant: str
+
+
+def note_traded_rates(
+    scenarios: Mapping[str, Scenario], design: Design, rows: Sequence[Row], *, is_move: bool
+) -> list[Caveat]:
     """Return a note if the gain of leaving the fibre comes partly from another rate. `is_move` means `--worlds`."""
-    trades = list(_find_trades(scenarios, rows))
+    trades = [each for each in _find_trades(scenarios, design, rows) if each.saving > NOTABLE_SAVING]
     if not trades:
         return []
-    _, slow_gbps, fast_gbps = max(trades)
     remedy = "--worlds keeps each host's rate"
-    if is_move or any(map(has_queues, scenarios.values())):
+    if is_move or not all(each.network.limits_hosts or not has_queues(each) for each in scenarios.values()):
         remedy = 'with a transport, network.terrestrial_rate_of = "host" keeps each host\'s rate'
-    clause = f"hosts that leave the fibre also trade its {_format_rate(slow_gbps)} for {_format_rate(fast_gbps)}"
-    return [Caveat(RATES, [], clause, f"The rates differ as well as the places; {remedy}.", marked=False)]
+    slow, fast = _format_rate(max(trades).slow_gbps), _format_rate(max(trades).fast_gbps)
+    clause = f"hosts also trade the fibre's {slow} for {fast}"
+    variants = list(dict.fromkeys(each.variant for each in trades))
+    return [Caveat(RATES, variants, clause, f"The rates differ as well as the places; {remedy}.", marked=False)]
+
+
+def with_traded_rates(sentence: str, notes: Sequence[Caveat], variants: Collection[str]) -> str:
+    """Add to a sentence on `variants` that some of them have traded their rates, if they have."""
+    clauses = (note.summary for note in notes if note.kind == RATES and not set(note.variants).isdisjoint(variants))
+    return f"{', but '.join([sentence.removesuffix('.'), *clauses])}."
 
 
 def _format_rate(gbps: float) -> str:
@@ -40,23 +59,34 @@ def _format_rate(gbps: float) -> str:
     return Label("", "Gbit/s").value(gbps) if gbps >= 1 else Label("", "Mbit/s").value(1e3 * gbps)
 
 
-def _find_trades(scenarios: Mapping[str, Scenario], rows: Sequence[Row]) -> Iterator[tuple[float, float, float]]:
-    """Yield (share of the time saved, rate on the fibre, rate off it) for tables that are on both in some variants."""
-    off_fibre_gbps: dict[int, float] = {}
-    for scenario in (each for each in scenarios.values() if each.shell):
-        for number, table in enumerate(scenario.committee):
-            if table.on != TERRESTRIAL:
-                off_fibre_gbps[number] = max(off_fibre_gbps.get(number, 0.0), _sending_gbps(scenario, table))
+def _find_trades(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence[Row]) -> Iterator[_Trade]:
+    """Yield a trade for each two variants that differ in one factor, and of which one has fewer hosts on fibre."""
+    fibre_gbps, space_gbps = _fastest_gbps(scenarios, on_fibre=True), _fastest_gbps(scenarios, on_fibre=False)
+    if not (fibre_gbps and space_gbps):
+        return
+    on_fibre = {name: _count_hosts_on_fibre(each) for name, each in scenarios.items()}
     measured = {row.variant: row.numbers for row in rows if row.numbers.get(PROPAGATION)}
-    for name in scenarios.keys() & measured.keys() if off_fibre_gbps else ():
-        scenario, numbers = scenarios[name], measured[name]
-        sent_bits = 8 * _copies(scenario) * (mean_block_bytes(numbers) or 0.0)
-        for number, table in enumerate(scenario.committee):
-            if table.on == TERRESTRIAL and number in off_fibre_gbps:
-                slow_gbps, fast_gbps = _sending_gbps(scenario, table), off_fibre_gbps[number]
-                saving = 1e-6 * sent_bits * (1 / slow_gbps - 1 / fast_gbps) / numbers[PROPAGATION]
-                if saving > NOTABLE_SAVING:
-                    yield saving, slow_gbps, fast_gbps
+    for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
+        for before in (name for name in group if name in fibre_gbps and name in measured):
+            numbers, slow_gbps = measured[before], fibre_gbps[before]
+            sent_bits = 8 * _copies(scenarios[before]) * (mean_block_bytes(numbers) or 0.0)
+            for after in (name for name in group if name in space_gbps and on_fibre[name] < on_fibre[before]):
+                saved_ms = 1e-6 * sent_bits * (1 / slow_gbps - 1 / space_gbps[after])
+                yield _Trade(saved_ms / numbers[PROPAGATION], slow_gbps, space_gbps[after], after)
+
+
+def _fastest_gbps(scenarios: Mapping[str, Scenario], *, on_fibre: bool) -> dict[str, float]:
+    """Return the highest rate of the hosts on fibre, or of those that use satellites, for variants that have some."""
+    found = {}
+    for name, scenario in scenarios.items():
+        tables = [table for table in scenario.committee if (table.on == TERRESTRIAL) == on_fibre]
+        if tables and (on_fibre or scenario.shell):
+            found[name] = max(_sending_gbps(scenario, table) for table in tables)
+    return found
+
+
+def _count_hosts_on_fibre(scenario: Scenario) -> int:
+    return sum(scenario.committee[seat.table].on == TERRESTRIAL for seat in seats_of(scenario))
 
 
 def _sending_gbps(scenario: Scenario, table: CommitteeTable) -> float:
