@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from quorbit.world.run_settings import Setup
 
 CLUSTERED: Final = "clustered"
+UNREACHABLE_REPLICA: Final = "unreachable"
+UNDELIVERED: Final = "undelivered"
 QUEUED_COPIES: Final = "the copies of a block take longer to send than to travel"
 COLD_FACTOR: Final = 1.25
 """Cold connections are reported if a block takes this many times as long over them as over warm ones."""
@@ -345,14 +347,14 @@ def _unreached_replicas(setup: Setup, metrics: BlockMetrics, *, unrouted: bool) 
     left_out = f"{overdue.sum():,} of {len(rows):,} final blocks never reached"
     if cut := next(filter(None, cuts), ""):
         yield RunCaveat(
-            kind="unreachable",
+            kind=UNREACHABLE_REPLICA,
             summary="a replica cannot be reached for a part of the run",
             detail=f"{cut}, and {left_out} all replicas" if overdue.any() else cut,
             remedy="medians leave out what never arrived, and quorbit sky shows the links",
         )
     elif overdue.sum() >= NOTABLE_UNDELIVERED * len(rows):
         yield RunCaveat(
-            kind="undelivered",
+            kind=UNDELIVERED,
             summary="some blocks never reached all replicas",
             detail=f"{left_out} {_name_hosts(setup, metrics.hosts[rows][overdue][lacking[overdue]])}",
             remedy="medians leave out what never arrived",

@@ -6,6 +6,7 @@ most of its load can therefore appear to be the fastest.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,7 +14,7 @@ from itertools import chain
 from statistics import mean, median
 from typing import Final
 
-from quorbit.diagnosis.caveats import CLUSTERED, RunCaveat
+from quorbit.diagnosis.caveats import CLUSTERED, UNDELIVERED, UNREACHABLE_REPLICA, RunCaveat
 from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
@@ -43,6 +44,7 @@ share among the variants."""
 UNREACHABLE: Final = 0.01
 """A mining run without a stored outcome counts as split if more than this share of its messages has no route."""
 CUT_DROPS: Final = ("network.drops.no_route", "network.drops.partition")
+NOTHING_COMMITTED: Final = "nothing was committed"
 FILLED: Final = 0.5
 """In a study that varies the block size limit, blocks count as unfilled if their mean size is below this
 share of it."""
@@ -80,9 +82,11 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
     if metric.among:
-        found += _describe_undecided(valid)
+        explained = {name for caveat in found for name in caveat.variants}
+        found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained})
     found += _find_reversals(runs)
-    found += [*_collect_run_caveats(runs), *_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
+    found += _collect_run_caveats(metric, runs)
+    found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
     if len(runs) > 1:
         clustered = (name for caveat in found if caveat.kind == CLUSTERED for name in caveat.variants)
         unranked = dict.fromkeys(clustered, "clustered placement") | unranked
@@ -247,18 +251,27 @@ def is_open(row: Row, metric: Metric) -> bool:
 
 
 def advise_duration(undecided: Iterable[Row]) -> str:
-    return f"try --set duration_s={max(row.numbers['outcome.needed_s'] for row in undecided):.0f}"
+    """Return the advice of a duration that should decide all these runs, rounded up to three digits."""
+    needed_s = math.ceil(max(row.numbers["outcome.needed_s"] for row in undecided))
+    step_s = 10 ** max(0, len(str(needed_s)) - 3)
+    return f"try --set duration_s={step_s * math.ceil(needed_s / step_s)}"
 
 
 # Other reasons to doubt a value
 
 
-def _collect_run_caveats(runs: Runs) -> Iterator[Caveat]:
-    """Yield each caveat of the runs themselves once, for all variants in which a run has it."""
+def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
+    """Yield each caveat of the runs themselves once, for all variants in which a run has it.
+
+    Blocks that never arrived bias only times. Beside other metrics, they are just among the study's warnings.
+    """
+    may_be_time = metric.label.unit == "ms" or metric.is_own
+    irrelevant = () if may_be_time else (UNREACHABLE_REPLICA, UNDELIVERED)
     found: dict[str, tuple[RunCaveat, dict[str, None]]] = {}
     for name, rows in runs.items():
         for caveat in chain.from_iterable(row.caveats for row in rows):
-            found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
+            if caveat.kind not in irrelevant:
+                found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
     for text, (caveat, names) in found.items():
         yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=caveat.kind != CLUSTERED)
 
@@ -315,6 +328,9 @@ def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
             why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
             similar = next((other for other in reasons if _normalise_warning(other) == _normalise_warning(why)), why)
             reasons.setdefault(similar, {})[name] = count
+    if (general := _describe_lack(metric)) in reasons:  # it also holds for runs that committed nothing
+        for why in [why for why in reasons if why.endswith(NOTHING_COMMITTED)]:
+            reasons[general] |= reasons.pop(why)
     for why, counts in reasons.items():
         some = " to ".join(dict.fromkeys(map(str, (min(counts.values()), max(counts.values())))))
         clause = f"no value in {some} of {repetitions} repetitions ({why})"
@@ -327,7 +343,11 @@ def _explain_failure(row: Row, metric: Metric) -> str:
     if row.error:
         return row.error
     if not row.numbers.get("consensus.committed_blocks"):
-        return "nothing was committed"
+        return NOTHING_COMMITTED
+    return _describe_lack(metric)
+
+
+def _describe_lack(metric: Metric) -> str:
     return f"the run has no {metric.label.noun}"
 
 

@@ -69,3 +69,20 @@ def test_caveats_survive_storage_and_reach_tables_and_the_figure(tmp_path):
     assert marked["stratified"] == ""
     assert "The placement is clustered" in study.markdown()
     assert "The placement is clustered" in study.plot().texts[-1].get_text()
+
+
+@pytest.mark.parametrize("kind", ["unreachable", "undelivered"])
+def test_what_medians_leave_out_is_a_footnote_only_of_times(kind):
+    missing = RunCaveat(kind=kind, summary="blocks are missing", detail="3 of 9", remedy="medians leave them out")
+    times, others = (FINALITY, "propagation.pooled_ms.p50"), ("success_rate", "consensus.stale_rate.predicted")
+    numbers = dict.fromkeys((*times, *others), 1.0)
+    rows = [
+        Row(key="", variant="a", repetition=i, ok=True, numbers=numbers, caveats=[missing], warnings=[missing.warning])
+        for i in range(3)
+    ]
+    for metric in times:
+        assert analyse(rows, metric, ()).footnotes() == [f"† {missing.footnote}"]
+    for metric in others:
+        study = analyse(rows, metric, ())
+        assert study.footnotes() == []
+        assert study.describe_warnings() == [missing.warning]
