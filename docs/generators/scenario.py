@@ -2,10 +2,11 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from docs.generators.parameters import parameters_markdown
 from docs.generators.roles import roles_markdown
+from quorbit.scenario.cities import ALL_CITIES, NAMED_ONLY, cities
 from quorbit.scenario.features import EXCLUSIONS
 from quorbit.scenario.reference import JsonSchema, scenario_schema
 
@@ -102,7 +103,7 @@ def scenario_markdown() -> str:
         parts.append("\n".join([f"## {title}\n", *_descriptions(tables), "", *_format_key_table(*tables)]))
         if names == ["Consensus"]:
             parts.append(f"{_PARAMETERS}\n{parameters_markdown()}\n")
-    return "\n".join([*parts, roles_markdown(), *_format_exclusions()])
+    return "\n".join([*parts, *_format_cities(), roles_markdown(), *_format_exclusions()])
 
 
 def _format_common_keys(schema: JsonSchema) -> Iterator[str]:
@@ -120,6 +121,17 @@ def _format_common_keys(schema: JsonSchema) -> Iterator[str]:
         default = "**required**" if key in table.get("required", ()) else _format_default(table["properties"][key])
         yield f"| [`{path}`](#{anchor}) | {default} | {sets} |"
     yield ""
+
+
+def _format_cities() -> Iterator[str]:
+    def listed(keys: Iterable[str]) -> str:
+        return ", ".join(f"`{key}`" for key in sorted(keys))
+
+    yield "## Known cities\n"
+    yield 'A scenario can name these cities without coordinates, in any usual spelling: `"São Paulo"` is `sao-paulo`.'
+    yield "For any other place, write a [`[[ground_station]]`](#ground_station) table with its coordinates.\n"
+    yield f'`ground_stations = "{ALL_CITIES}"` stands for these {len(cities())}: {listed(cities())}.\n'
+    yield f"These can be named too: {listed(NAMED_ONLY)}.\n"
 
 
 def _format_exclusions() -> Iterator[str]:

@@ -22,7 +22,7 @@ _MISSPELT: Final = 0.8
 """The likeness from which a name counts as misspelt, as Tokio does. Names of different cities often reach 0.7."""
 _CITY_KM: Final = 50.0
 """The distance up to which two stations may be in one city."""
-_NAMED_ONLY: Final = {
+NAMED_ONLY: Final = {
     "amsterdam": {"latitude_deg": 52.37, "longitude_deg": 4.90},
     "berlin": {"latitude_deg": 52.52, "longitude_deg": 13.405, "altitude_m": 35.0},
     "dublin": {"latitude_deg": 53.35, "longitude_deg": -6.26},
@@ -43,12 +43,12 @@ def cities() -> Mapping[str, Mapping[str, float]]:
 
 def find_city(name: str) -> Mapping[str, float] | None:
     """Return the coordinates of a city, in any spelling of its name: "São Paulo" is sao-paulo."""
-    return cities().get(city_key(name)) or _NAMED_ONLY.get(city_key(name))
+    return cities().get(city_key(name)) or NAMED_ONLY.get(city_key(name))
 
 
 def suggest_city(name: str, own: Iterable[str] = ()) -> str:
     """Return the hint `, did you mean …?` if `name` is a part or a misspelling of a known or `own` name; else ""."""
-    key, known = city_key(name), (*cities(), *_NAMED_ONLY, *map(city_key, own))
+    key, known = city_key(name), (*cities(), *NAMED_ONLY, *map(city_key, own))
     partial = {f'"{city}"': None for city in known if key[1:] and (city.startswith(key) or key in city.split("-"))}
     partial |= {f'"{city}"': None for city in known if key.startswith(f"{city}-")}
     return f", did you mean {' or '.join(partial)}?" if partial else did_you_mean(key, known, _MISSPELT)
