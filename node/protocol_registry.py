@@ -14,6 +14,7 @@ from typing import Union
 
 import msgspec
 
+from quorbit.consensus.certificate_rules import CertificateRule
 from quorbit.consensus.messages import Message
 from quorbit.consensus.replica import ProtocolFacts, Replica
 from quorbit.node.contract import PROTOCOL_EXCEPTIONS, intercept_exits
@@ -184,7 +185,8 @@ def _load(name: str, path: str, folder: Path | None) -> type[Replica]:
         raise LookupError(f"protocol {name!r} does not define {', '.join(missing)}")
     for each, wrong in _DECLARED.items():
         if why := wrong(getattr(found, each)):
-            raise LookupError(f"protocol {name!r} declares {each} that are {why}")
+            verb = "are" if each.endswith("s") else "is"
+            raise LookupError(f"protocol {name!r} declares {each} that {verb} {why}")
     return found
 
 
@@ -281,6 +283,12 @@ def _fault_in_parameters(parameters: object) -> str | None:
     return None if right else "not a subclass of msgspec.Struct"
 
 
+def _fault_in_certificate_rule(rule: object) -> str | None:
+    if rule is None or isinstance(rule, CertificateRule):
+        return None
+    return 'neither None, nor a value such as CollectedVotes("precommit") or CarriedCertificate("vote")'
+
+
 def _fault_in_messages(messages: object) -> str | None:
     kinds = messages if isinstance(messages, tuple) else ()
     if not kinds or not all(isinstance(kind, type) and issubclass(kind, Message) for kind in kinds):
@@ -313,6 +321,7 @@ _DECLARED: dict[str, Callable[[object], str | None]] = {
     "facts": _fault_in_facts,
     "Parameters": _fault_in_parameters,
     "messages": _fault_in_messages,
+    "certificate_rule": _fault_in_certificate_rule,
 }
 """The attributes that a protocol's class must declare, each with a function that says what is wrong with its value."""
 

@@ -72,7 +72,7 @@ def world_over(plan: DelayMap, scenario: Scenario) -> Any:
 
 
 def run_matrix(
-    protocol: str, delay_ns: IntArray, duration_s: float, *, protocol_class: Any = None, **tables: Any
+    protocol: str, delay_ns: IntArray, duration_s: float, *, protocol_class: Any = None, observers=(), **tables: Any
 ) -> Result:
     """Run at zero load unless `tables` (in the layout of a scenario file) say otherwise."""
     n = len(delay_ns)
@@ -86,4 +86,4 @@ def run_matrix(
     scenario["consensus"] = {"protocol": protocol, **tables.get("consensus", {})}
     plan = MatrixDelays([f"lab/{i}" for i in range(n)], delay_ns)
     made = make_scenario(scenario)
-    return simulate(made, sky=world_over(plan, made), protocol=protocol_class)
+    return simulate(made, sky=world_over(plan, made), protocol=protocol_class, observers=observers)

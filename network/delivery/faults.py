@@ -68,6 +68,8 @@ class FaultKind:
     """True if the targeted replicas are down while the fault is active."""
     divides: ClassVar[bool] = False
     """True if the fault blocks all messages between the affected endpoints while it is active."""
+    mutes: ClassVar[bool] = False
+    """True if the fault drops messages from its target, and none to it."""
     counted: ClassVar[str] = "messages"
     """The unit in which its effect is counted."""
     no_effect_reason: ClassVar[str] = ""
@@ -331,6 +333,7 @@ class OneWayPartition(PartitioningFault):
 
     name = "one_way_partition"
     does = "messages from the target are lost, but those to it arrive"
+    mutes = True
 
     @classmethod
     def passages(cls, named: BoolArray, pairs: Sequence[tuple[int, int]]) -> AffectedPairs:
@@ -396,6 +399,7 @@ class LosingSent(Losing):
 
     name = "outgoing_loss"
     does = "messages that the target sends are lost"
+    mutes = True
     keys = (
         Key(
             "rate", "positive share", "Share of the messages from the target that are lost.", label="Messages affected"

@@ -42,6 +42,7 @@ from quorbit.node.transactions.batches import BatchedLanes
 from quorbit.node.transactions.client_mempools import Lanes
 from quorbit.node.transactions.mempool import Pool
 from quorbit.node.wire import can_aggregate
+from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.features import Feature
 from quorbit.world.run_settings import Setup, protocol_parameters
 from quorbit.world.stakes import committee_with, format_stake
@@ -135,7 +136,14 @@ def _signatures(setup: Setup, ledger: BlockLog, notary: Notary) -> Signatures | 
     is_one_chain = setup.scenario.consensus.epochs is None and not isinstance(setup.facts.shape, Dag)
     if rule is None or len(setup.scenario.committee) < 2 or not is_one_chain:
         return None
-    voters = Voters(setup.committee, setup.honest, notary, partial(setup.config.parameters_of, protocol=setup.protocol))
+    faults = zip(setup.scenario.fault, setup.world.episodes, strict=True)
+    muting = [episode for fault, episodes in faults if FAULTS[fault.kind].mutes for episode in episodes]
+
+    def is_muted(replica: int, at_ns: int) -> bool:
+        return any(at_ns in each.window and replica in each.target.replicas for each in muting)
+
+    parameters_of = partial(setup.config.parameters_of, protocol=setup.protocol)
+    voters = Voters(setup.committee, setup.honest, notary, parameters_of, is_muted)
     # A sender learns only when the first of two copies arrives.
     known = setup.messaging.arrivals_known and Feature.DUPLICATES not in setup.features
     return watch_signatures(rule, ledger, voters, arrivals_known=known)

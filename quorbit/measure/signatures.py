@@ -11,8 +11,9 @@ A protocol's `certificate_rule` says how the certificate is read. `CollectedVote
   precommit as missed (`HandleValidatorSignature` in x/slashing/keeper/infractions.go).
 - A validator that sees a quorum of precommits before it has precommitted does so then, for nil if it lacks the block
   (`enterPrecommit` in `addVote`). Quorbit's replicas decide without voting, which is common if blocks are large. That
-  vote is therefore estimated: it leaves when the quorum arrives, and takes as long as the proposer's precommit took in
-  the other direction. Without that time, the block does not count for the validator.
+  vote is therefore estimated. It leaves when the replica has the quorum and has committed the height before, since
+  `addVote` ignores other heights. It takes as long as the proposer's precommit took in the other direction. Without
+  that time, or under a fault on only the replica's outgoing messages, the block does not count for the validator.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ from quorbit.consensus.certificate_rules import CarriedCertificate, CertificateR
 from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.messages import NO_BLOCK, Block, Message, QuorumCertificate, Vote
 from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
+from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.statistics import Rate, proportion, reached_at
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
 from quorbit.network.bus import Directions
 from quorbit.node.trace_observers import Observer
 
 if TYPE_CHECKING:
-    from quorbit.measure.block_log import BlockLog
     from quorbit.node.keys import Notary
     from quorbit.node.wire import Envelope
 
@@ -51,6 +52,8 @@ class Voters:
     honest: frozenset[int]
     notary: Notary
     parameters_of: Callable[[int], Any]
+    is_muted: Callable[[int, int], bool]
+    """`is_muted(replica, at_ns)` says whether a fault then drops only what the replica sends."""
 
 
 class Signatures(Observer):
@@ -68,6 +71,11 @@ class Signatures(Observer):
         marks = np.frombuffer(joined, np.uint8).reshape(-1, n)[:, hosts[:n]]
         # Validators in one place miss the same blocks, so the interval takes only the blocks as independent.
         return proportion(int((marks == MISSED).sum()), int((marks != UNKNOWN).sum()), int(hosts.sum()))
+
+    def warnings(self, final_rows: IntArray) -> Iterator[str]:
+        """Yield a warning if the protocol's rule has found the signers of none of several final blocks."""
+        if len(final_rows) > _OPEN_HEIGHTS and not self.missed(final_rows, np.ones(self._voters.committee.n, bool)).of:
+            yield f"missed signatures are not counted: certificate_rule found no quorum of {self._phase!r}"
 
     def _successors(self, final_rows: IntArray) -> list[Block]:
         """Return the block after each final one. For the last, that is the latest proposal that builds on it."""
@@ -201,15 +209,25 @@ class CollectedSignatures(Signatures):
         voted = {signer for each in votes if each.view >= view for signer in each.signers}
         silent = [each for each in range(len(marks)) if each in self._voters.honest and each not in voted]
         if silent:
-            spare_ns = until_ns - self._quorum_ns(backing[view], silent)
-            marks[silent] = self._estimate(silent, spare_ns, proposer, cast)
+            left_ns = np.maximum(self._quorum_ns(backing[view], silent), self._reached_ns(block.parent, silent))
+            marks[silent] = self._estimate(silent, left_ns, until_ns, proposer, cast)
         return marks.tobytes()
 
-    def _estimate(self, silent: list[int], spare_ns: IntArray, proposer: ReplicaId, cast: Sequence[_Sent]) -> IntArray:
-        """Return the marks of replicas that did not vote, and saw the quorum `spare_ns` before the deadline."""
+    def _reached_ns(self, block: BlockId, replicas: list[int]) -> IntArray:
+        """Return when each of `replicas` reached the height of `block`, by committing its parent."""
+        ledger = self._ledger
+        row = ledger.row(ledger.blocks[ledger.row(block)].parent)
+        committed_ns = ledger.committed_ns[row, replicas] if row >= 0 else np.zeros(len(replicas), np.int64)
+        return np.where(committed_ns == NOT_YET, NEVER_NS, committed_ns)
+
+    def _estimate(
+        self, silent: list[int], left_ns: IntArray, until_ns: int, proposer: ReplicaId, cast: Sequence[_Sent]
+    ) -> IntArray:
+        """Return the marks of replicas that did not vote, and could have done so at `left_ns`."""
         times_ns = self._arrivals_ns(cast, [proposer, *silent])[:, proposer]
-        sent_ns, came_ns = times_ns[0], times_ns[1:]
-        is_known = (came_ns != NEVER_NS) | (np.array(silent) == proposer)
+        sent_ns, came_ns, spare_ns = times_ns[0], times_ns[1:], until_ns - left_ns
+        is_muted = np.array(list(map(self._voters.is_muted, silent, left_ns.tolist())))
+        is_known = ((came_ns != NEVER_NS) & ~is_muted) | (np.array(silent) == proposer)
         marks = np.where(is_known, np.where(came_ns - sent_ns <= spare_ns, SIGNED, MISSED), UNKNOWN)
         return np.where(spare_ns < 0, MISSED, marks)
 

@@ -8,7 +8,7 @@ from rich.table import Table
 from rich.text import Text
 
 from quorbit.measure.statistics import Rate, proportion
-from quorbit.report.number_format import format_percent, interval_text, number
+from quorbit.report.number_format import counted, format_percent, interval_text, number
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -43,10 +43,22 @@ def committee_table(consensus: ConsensusMetrics, *, verbose: bool = False) -> Ta
     notes = []
     if any(rate.count for name in shown for rate in losses[name].values()):
         notes.append("In brackets: 95 % intervals.")
+    if "Reorganisations" in headings:
+        notes.append("Reorganisations are summed over a table's hosts.")
     if len(shown) < len(shares):
         notes.append(f"--verbose shows all {len(shares):,} tables.")
     table.caption = " ".join(notes) or None
     return table
+
+
+def describe_missed_signatures(consensus: ConsensusMetrics) -> str:
+    """Name the table that misses most signatures, if it clearly misses more than another."""
+    rates = {name: rate for name, share in (consensus.by_committee or {}).items() if (rate := share.missed_signatures)}
+    rates = {name: rate for name, rate in rates.items() if rate.of}
+    worst = max(rates, key=lambda name: rates[name].low or 0.0, default="")
+    if not any((rates[worst].low or 0.0) > (rate.high or 0.0) for rate in rates.values()):
+        return ""
+    return f'Committee table "{worst}" missed {rates[worst].count:,} of {counted(rates[worst].of, "signature")}.'
 
 
 def _losses(share: CommitteeShare, consensus: ConsensusMetrics) -> dict[str, Rate]:

@@ -348,6 +348,8 @@ def _explain_failure(row: Row, metric: Metric) -> str:
 
 
 def _describe_lack(metric: Metric) -> str:
+    if ".missed_signatures." in metric.key:
+        return "only some protocols count missed signatures, and only with several committee tables"
     return f"the run has no {metric.label.noun}"
 
 

@@ -90,6 +90,10 @@ def test_a_whole_one_from_outside_loads(tmp_path: Path, monkeypatch: pytest.Monk
             f"{WHOLE}\nclass Mine(Whole):\n    Parameters = dict",
             "declares Parameters that are not a subclass of msgspec.Struct",
         ),
+        (
+            f"{WHOLE}\nclass Mine(Whole):\n    certificate_rule = 'precommit'",
+            "declares certificate_rule that is neither None, nor a value such as CollectedVotes(",
+        ),
         *(
             (
                 f"{WHOLE}\nclass Mine(Whole):\n    messages = {messages}",

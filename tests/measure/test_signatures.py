@@ -14,7 +14,7 @@ from quorbit import Observer, make_scenario, simulate
 from quorbit.consensus.protocols.tendermint import NIL, PRECOMMIT, Tendermint
 from quorbit.launch.launcher import Options
 from quorbit.launch.stepped.run import simulate_stepped
-from quorbit.protocol import Broadcast, Vote
+from quorbit.protocol import Broadcast, CollectedVotes, Vote
 from quorbit.result.schema import all_keys
 from quorbit.study.metrics.labels import label_metric
 from quorbit.study.row import row_of
@@ -103,6 +103,36 @@ def test_a_replica_that_decides_without_voting_is_taken_to_vote_then(wait_ms, mi
     assert missed(run(wait_ms=wait_ms, protocol_class=precommitting(lambda vote: []))) == (misses, 7)
 
 
+class FarCommits(Observer):
+    """Notes when each height was proposed, and when the far replica committed it."""
+
+    def __init__(self):
+        self.proposed_ns, self.committed_ns = {}, {}
+
+    def proposed(self, now_ns, replica, block, message):
+        self.proposed_ns[block.height] = now_ns
+
+    def committed(self, now_ns, replica, block):
+        if replica == FAR:
+            self.committed_ns[block.height] = now_ns
+
+
+def test_a_replica_that_lags_misses_the_heights_that_it_has_not_reached():
+    """Its vote for a height can only leave after it has committed the one before, and takes 50 ms."""
+    seen = FarCommits()
+    result = run(wait_ms=200, duration_s=3, fault=[crash(FAR, 0.4, 0.7)], observers=[seen])
+    proposed_ns, committed_ns = seen.proposed_ns, seen.committed_ns
+    late = [each for each in proposed_ns if each > 2 and committed_ns[each - 2] + 50 * MS > proposed_ns[each]]
+    assert len(late) > 0
+    assert missed(result)[0] == len(late) + 1  # and the height for which it was down
+
+
+@pytest.mark.parametrize("kind", [{"kind": "one_way_partition"}, {"kind": "outgoing_loss", "rate": 1.0}])
+def test_no_vote_is_estimated_for_a_replica_whose_messages_are_lost(kind):
+    fault = [{"target": "replica/4", "window_s": [0], **kind}]
+    assert missed(run(wait_ms=100, protocol_class=precommitting(lambda vote: []), fault=fault)) == (0, 0)
+
+
 def test_a_proposer_after_a_view_change_has_stopped_collecting():
     """It proposes long after the far precommit has come, but takes none after its commit wait."""
     committee = [table("down", 1, 1000), table("near", 4, 1000), table("far", 1, 1)]
@@ -157,6 +187,15 @@ def test_a_chained_certificate_needs_the_far_vote_once_a_near_replica_is_down():
     result = run("monadbft", near=3, duration_s=3, committee=committee, fault=[crash(0, 0)])
     assert result.consensus.view_changes
     assert [each.missed_signatures.value for each in result.consensus.by_committee.values()] == [1, 0, 0]
+
+
+def test_a_rule_that_finds_nothing_is_reported():
+    class Misspelt(Tendermint):
+        certificate_rule = CollectedVotes("precomit")
+
+    warning = "missed signatures are not counted: certificate_rule found no quorum of 'precomit'"
+    assert warning in run(duration_s=0.3, protocol_class=Misspelt).warnings
+    assert not run(duration_s=0.3).warnings
 
 
 def test_what_has_no_missed_signatures():

@@ -10,6 +10,7 @@ from quorbit.commands.literal_console import LiteralConsole
 from quorbit.measure.head_results import HeadMetrics, MainChain
 from quorbit.measure.stale_shares import CommitteeShare
 from quorbit.measure.statistics import proportion
+from quorbit.report.answer import answer
 from quorbit.report.chain_sentences import describe_counted_losses, describe_predicted_losses
 from quorbit.report.committee_table import committee_table
 from quorbit.report.head_sentences import describe_heads
@@ -46,6 +47,12 @@ def test_each_table_has_a_row_with_what_applies():
     assert head(table) == ["Committee table", "Stake", "Stale blocks", "Missed signatures"]
     assert cells(table) == [["near", "100 %", "0 of 10", "0 of 36"], ["far", "0.025 %", "–", "9 of 9 (70 to 100 %)"]]
     assert all("9 of 9" in printed(sample(), verbose=verbose) for verbose in (False, True))
+
+
+def test_the_answer_names_a_table_that_clearly_misses_more_signatures():
+    assert 'Committee table "far" missed 9 of 9 signatures.' in answer(sample()).text
+    close = {name: share(0.5, missed_signatures=proportion(count, 20)) for name, count in (("a", 1), ("b", 3))}
+    assert "signatures" not in answer(with_tables(close)).text
 
 
 @pytest.mark.parametrize("tables", [None, {"all": share(1.0, 1, 2)}], ids=["stored by 1.0.0", "one table"])
