@@ -78,7 +78,8 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     if len(rows) < len(with_curve):
         notes.append("They are spread from the fastest to the slowest.")
         print(f"to draw others, quorbit run their files in {folder / FIRST_RUNS}, and plot these runs", file=sys.stderr)
-    notes += [caveat.text for caveat in study.caveats if caveat.kind == RATES or not (caveat.variants or caveat.marked)]
+    of_all = (each for each in study.caveats if each.kind == RATES or not (each.variants or each.marked))
+    notes += map(study.for_paper, of_all)
     runs = _repeat(study, rows, scenarios, name)
     runs += [
         LabelledRun(label_variant(study.design, row.variant), None, ()) for row in firsts if metric not in row.numbers

@@ -147,6 +147,11 @@ class Design(msgspec.Struct, frozen=True):
         chosen = range(len(self.factors)) if factors is None else factors
         return ", ".join(self.level(variant, factor).phrase for factor in chosen)
 
+    def under(self, variant: str, factors: Iterable[int] | None = None) -> str:
+        """Return a variant's label as an adverbial: "with PBFT", but "on the ground"."""
+        label = self.label(variant, factors)
+        return label if label.startswith(("on ", "in ", "over ", "relayed ", "with")) else f"with {label}"
+
     def name(self, variant: str, factors: Iterable[int]) -> str:
         """Return the part of a variant's name that the settings with the indices `factors` give it: "delay_ms 10".
 

@@ -6,12 +6,14 @@ import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from textwrap import shorten
-from typing import Any
+from typing import Any, Final
 
 from quorbit.report.number_format import counted
 from quorbit.scenario import Scenario
 from quorbit.scenario.mistakes import key_text
 from quorbit.scenario.toml_line_numbers import KeyPath
+
+_LONGEST: Final = 40
 
 
 def differences(scenarios: Mapping[str, Scenario]) -> dict[str, list[str]]:
@@ -62,4 +64,6 @@ def _shown(value: object) -> str:
         return "–"
     if isinstance(value, list) and isinstance(value[0], Mapping):
         return counted(len(value), "table")
-    return shorten("a table" if isinstance(value, Mapping) else str(value), 40, placeholder=" …")
+    if isinstance(value, list) and len(str(value)) > _LONGEST:
+        return counted(len(value), "value")
+    return shorten("a table" if isinstance(value, Mapping) else str(value), _LONGEST, placeholder=" …")

@@ -98,6 +98,8 @@ def test_the_pasted_command_gives_a_comparison(capsys):
     assert main([*last_command(capsys), "--repeat", "1", "--workers", "1"]) == 0
     out = capsys.readouterr().out
     assert "committee[0].count: 40 | 4" in out
+    assert "committee[0].select: 40 values | 4 values" in out
+    assert "changed cosmos_hub" in out
     assert "–" not in out.partition("They differ in")[0]
 
 

@@ -246,6 +246,17 @@ def test_a_satellite_stays_above_a_city_for_as_long_as_its_orbit_allows():
     assert minutes_above_cities(make_scenario(CHAIN | {"shell": [ring]})) is None
 
 
+def test_a_figure_has_the_notes_in_brief():
+    plan = plan_of("constellation=iridium")
+    found = analyse(rows_of(dict.fromkeys(plan.design.variants, (1, 2))), FINALITY, (), plan.design, notes=plan.notes)
+    assert found.footnotes() == [
+        "Hosts in orbit start above their cities.",
+        "Ground links are idealised.",
+        "Delays over fibre are estimated from distance.",
+    ]
+    assert found.remarks()[:3] == list(notes_of(plan).values())
+
+
 def test_gateways_with_unlimited_antennas_are_named():
     assert "unlimited antennas" in notes_of(plan_of(share=0.5))[GROUND_LINKS]
     assert GROUND_LINKS not in notes_of(plan_of())

@@ -292,7 +292,8 @@ def draw_run_curves(axes: Axes, curves: Sequence[RunCurve], title: str, *, from_
         _set_range_from_zero(axes, drawn_ms, typical_ms, slow_ms, unit)
     else:
         set_time_range(axes, drawn_ms.min() / unit.ms, typical_ms / unit.ms, slow_ms / unit.ms, unit)
-    _label_percent_axes(axes, title, with_unit(axes.xaxis, unit, "Time since proposal"))
+    scale = ", logarithmic" if axes.get_xscale() == "log" else ""
+    _label_percent_axes(axes, title, with_unit(axes.xaxis, unit, "Time since proposal") + scale)
     thin_time_labels(axes)
     return lines
 

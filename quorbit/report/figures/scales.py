@@ -39,6 +39,8 @@ LOG_TIME_TICKS: Final = {
     "40 days": 3_456_000e3,
 }
 """Tick labels and their values in ms, for logarithmic time axes that span many orders of magnitude."""
+NARROW_RANGE_RATIO: Final = 20
+"""Ratio of a logarithmic axis's limits below which it gets three ticks per decade."""
 WIDE_RANGE_RATIO: Final = 1_000
 """Ratio of an axis's upper to its lower limit above which `LOG_TIME_TICKS` are used as ticks."""
 
@@ -72,7 +74,7 @@ def format_axis_ticks(axis: Axis, unit: TimeUnit | None = None) -> None:
             seen = {name: ms / unit.ms for name, ms in LOG_TIME_TICKS.items() if low <= ms / unit.ms <= high}
             axis.set_ticks(list(seen.values()), list(seen))
             return
-        axis.set_major_locator(LogLocator(subs=[1, 3]))
+        axis.set_major_locator(LogLocator(subs=[1, 2, 5] if high < NARROW_RANGE_RATIO * low else [1, 3]))
     elif unit is not None and unit.name in CLOCK_STEPS:
         axis.set_major_locator(_ClockLocator(CLOCK_STEPS[unit.name]))
     else:

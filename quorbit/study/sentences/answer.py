@@ -215,9 +215,7 @@ def _mention_timers(writer: Writer) -> Iterator[Sentence]:
     if timed:
         slowest = max(timed, key=lambda name: timed[name][0].numbers.get("timers.wait_ms", 0.0))
         alike = len({rows[0].timers for rows in timed.values()}) == 1
-        cause = (
-            timed[slowest][0].timers if alike else f"with {writer.design.label(slowest)}, {timed[slowest][0].timers}"
-        )
+        cause = timed[slowest][0].timers if alike else f"{writer.design.under(slowest)}, {timed[slowest][0].timers}"
         clause = f"timers, not the network, make most of a block's time ({cause})"
         yield Sentence(Importance.QUALIFIES, writer.design.qualify(writer.design.describe(timed), clause))
 
@@ -242,7 +240,7 @@ def _mention_waiting(writer: Writer) -> Iterator[Sentence]:
         )
         found += [(means[name] / (means[soonest] or 1), soonest, name) for name in slower]
     if found:
-        times = [f"after {waits.value(name)} with {design.label(name)}" for name in max(found)[1:]]
+        times = [f"after {waits.value(name)} {design.under(name)}" for name in max(found)[1:]]
         what = "the median one is confirmed" if key == CONFIRMATION else "on average they are final"
         yield Sentence(Importance.QUALIFIES, f"But transactions also wait for a block: {what} {', and '.join(times)}.")
 

@@ -33,7 +33,7 @@ def describe_trends(writer: Writer) -> str:
         clause += writer.describe_doubt(doubtful[0], where)
     if len(others) == 1:
         ((other, its, _),) = others
-        clause += f"; with {design.label(other[0], design.others)} it {its}{' too' if its == shape else ''}"
+        clause += f"; {design.under(other[0], design.others)} it {its}{' too' if its == shape else ''}"
     elif others:
         counts = [f"{its} in {count}" for its, count in Counter(each[1] for each in others).items()]
         clause += f"; of {len(others)} other series, it {join_words(counts)}"

@@ -22,6 +22,12 @@ MOVE, STILL, GROUND_LINKS, FIBRE = "move", "still", "ideal_ground_links", "estim
 STILL_BIAS: Final = 0.05
 """Still satellites acquire no lasers, which lowered the presets' propagation by 4 to 5 % on the filed model. As a
 relay, they lowered Cardano's by 3 % with one antenna, and by under 1 % with many."""
+_SUMMARIES: Final = {
+    STILL: f"satellites stand still, so the filed model is up to {100 * STILL_BIAS:g} % too fast",
+    GROUND_LINKS: "ground links are idealised",
+    FIBRE: "delays over fibre are estimated from distance",
+}
+"""What figures say in place of the whole notes."""
 
 
 def note_worlds(
@@ -37,7 +43,9 @@ def note_worlds(
         FIBRE: _describe_fibre(moved.values()),
         "model": first.real_chain.validation_for(first.consensus.protocol) if first.real_chain else "",
     }
-    return [Caveat(kind, [], "", text, marked=False) for kind, text in texts.items() if text]
+    placement = "start above their cities" if has_own_satellites else "are on random satellites"
+    summaries = _SUMMARIES | {MOVE: "hosts stay in their cities" if study.relay else f"hosts in orbit {placement}"}
+    return [Caveat(kind, [], summaries.get(kind, ""), text, marked=False) for kind, text in texts.items() if text]
 
 
 def _describe_start(scenarios: Collection[Scenario]) -> str:
