@@ -1,6 +1,7 @@
 """The tables of docs/findings.md that no single `quorbit sweep` prints.
 
-`python -m benchmarks.findings chains` joins what `quorbit compare CHAIN --worlds` finds for each real chain.
+`python -m benchmarks.findings chains` joins what `quorbit compare CHAIN --worlds` finds for each real chain, and
+`chains_relayed` does so with `--relay`.
 `python -m benchmarks.findings claims/reversals` prints a study as ratios to its first row.
 """
 
@@ -11,16 +12,27 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from quorbit import run_study
+from quorbit import load_study, run_study
 from quorbit.escaping import markdown_table
 from quorbit.node.capacity import usable_cores
 from quorbit.study.comparison import Comparison
+from quorbit.study.findings import Findings
 from quorbit.study.metrics.defaults import FINALITY, PREDICTED_STALE, PROPAGATION, WRONG_VOTES
 from quorbit.study.run_table import rows_in_table
+from quorbit.study.sentences.orbit_verdict import format_change
 from quorbit.study.stored_study import read_stored_study
 from quorbit.study.tables import make_tables
 from quorbit.study.units import format_interval
-from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
+from quorbit.study.worlds.placements import (
+    FILED,
+    FILED_ALL,
+    FILED_ONE,
+    FLOWN,
+    FLOWN_ALL,
+    FLOWN_ONE,
+    ON_GROUND,
+    OVER_FIBRE,
+)
 
 FIGURES: Final = {
     "bitcoin": {PROPAGATION: "Bitcoin: propagation (ms)", PREDICTED_STALE: "Bitcoin: stale blocks (%)"},
@@ -47,16 +59,34 @@ def chains() -> str:
     """Tabulate the figures of each real chain on the ground and on both models of Starlink."""
     rows = []
     for chain, labels in FIGURES.items():
-        # The verdicts go to the terminal, to be compared with the text of the page.
-        subprocess.run([sys.executable, "-m", "quorbit", "compare", chain, "--worlds"], check=True, stdout=sys.stderr)
-        stored = read_stored_study(Path("studies", f"{chain}-worlds"))
-        assert stored is not None
+        stored = _compare_worlds(chain)
         (table,) = make_tables(stored)
         cells = {row[0]: row for row in table.texts}
         for column, measure in enumerate(stored.shown.values(), start=1):
             if measure.metric in labels:
                 rows.append([labels[measure.metric], *(cells[world][column] for world in (ON_GROUND, FILED, FLOWN))])
     return markdown_table(["Figure", ON_GROUND.capitalize(), FILED, FLOWN], rows)
+
+
+def chains_relayed() -> str:
+    """Tabulate by how much the lasers as a relay change each real chain's first figure, paired by repetition."""
+    rows, worlds = [], (FILED_ALL, FLOWN_ALL, FILED_ONE, FLOWN_ONE)
+    for chain, labels in FIGURES.items():
+        stored = _compare_worlds(chain, "relay")
+        runs = rows_in_table(load_study(Path("studies", stored.name)).runs, stored.design)
+        comparison = Comparison.of(runs, stored.metric, stored.over, stored.design)
+        changes = (format_change(comparison.against(world, OVER_FIBRE)) for world in worlds)
+        rows.append([labels[stored.metric].replace("(ms)", "(%)"), *changes])
+    return markdown_table(["Change against fibre", *(world.replace("Starlink as", "As") for world in worlds)], rows)
+
+
+def _compare_worlds(chain: str, *options: str) -> Findings:
+    # The verdicts go to the terminal, to be compared with the text of the page.
+    words = ["compare", chain, *(f"--{option}" for option in ("worlds", *options))]
+    subprocess.run([sys.executable, "-m", "quorbit", *words], check=True, stdout=sys.stderr)
+    stored = read_stored_study(Path("studies", "-".join((chain, "worlds", *options))))
+    assert stored is not None
+    return stored
 
 
 def ratios(study: str) -> str:
@@ -84,4 +114,5 @@ def _ratio(comparison: Comparison, name: str, first: str) -> str:
 
 if __name__ == "__main__":
     (wanted,) = sys.argv[1:]
-    print(chains() if wanted == "chains" else ratios(wanted))
+    joined = {"chains": chains, "chains_relayed": chains_relayed}
+    print(joined[wanted]() if wanted in joined else ratios(wanted))

@@ -88,6 +88,8 @@ def stamps_of(command: str) -> dict[str, str]:
     match command.split():
         case ["python", "-m", "benchmarks.findings", "chains"]:
             return {chain: stamp_of(chain, {"worlds": True}) for chain in FIGURES}
+        case ["python", "-m", "benchmarks.findings", "chains_relayed"]:
+            return {chain: stamp_of(chain, {"worlds": True, "relay": True}) for chain in FIGURES}
         case ["python", "-m", "benchmarks.findings", study] | ["quorbit", "sweep", study]:
             return {study: stamp_of(study, {})}
         case ["quorbit", "sweep", study, "--metric", metric]:
