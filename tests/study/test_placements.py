@@ -246,12 +246,20 @@ def test_a_satellite_stays_above_a_city_for_as_long_as_its_orbit_allows():
     assert minutes_above_cities(make_scenario(CHAIN | {"shell": [ring]})) is None
 
 
+def test_variants_with_and_without_satellites_are_refused(tmp_path):
+    (tmp_path / "chain.toml").write_text(make_scenario(CHAIN).toml())
+    study = "[study]\nscenario = 'chain.toml'\nworlds = true\nvariants = { a = ['constellation=iridium'], b = [] }"
+    (tmp_path / "study.toml").write_text(study)
+    with pytest.raises(ValueError, match="needs satellites in all variants, or in none"):
+        plan_study(tmp_path / "study.toml", {})
+
+
 def test_a_figure_has_the_notes_in_brief():
     plan = plan_of("constellation=iridium")
     found = analyse(rows_of(dict.fromkeys(plan.design.variants, (1, 2))), FINALITY, (), plan.design, notes=plan.notes)
     assert found.footnotes() == [
         "Hosts in orbit start above their cities.",
-        "Ground links are idealised.",
+        "Some ground links are idealised.",
         "Delays over fibre are estimated from distance.",
     ]
     assert found.remarks()[:3] == list(notes_of(plan).values())

@@ -59,34 +59,37 @@ def _name_placement(writer: Writer, placement: Placement, points: Sequence[_Poin
     return f"with {percents} % of the stake {placement.phrase}"
 
 
-def judge_move(writer: Writer, placement: Placement, point: _Point, bias: float) -> str:
-    """Say "faster" or "slower" only if all worlds of a placement do. The first may be too fast by the share `bias`."""
+def _judge_move(writer: Writer, placement: Placement, point: _Point, bias: float) -> tuple[str, str]:
+    """Return a verdict, and any reason why it is "not known".
+
+    It is "faster" or "slower" only if all worlds of a placement agree. The first may be too fast by the share `bias`.
+    """
     comparison, is_time = writer.comparison, writer.metric.label.unit == "ms"
     subject, lower, higher = ("the chain", "faster", "slower") if is_time else (writer.subject, "lower", "higher")
     unknown = f"it is not known whether {subject} is {lower} or {higher}"
     reference, *names = (point[world] for world in (placement.reference, *placement.worlds))
     if all(value == 0 for name in (reference, *names) for value in comparison.values[name]):
-        return f"{writer.subject} is 0 in every run, as {placement.reference}"
+        return f"{writer.subject} is 0 in every run, as {placement.reference}", ""
     if comparison.repetitions < 2:
-        return f"{unknown} after one repetition"
+        return f"{unknown} after one repetition", ""
     if any(name in comparison.caveats.unranked or None in comparison.values[name] for name in (reference, *names)):
-        return f"{unknown}, since some runs cannot be compared"
+        return unknown, "some runs cannot be compared"
     silent = {tuple(len(row.never_committed) for row in comparison.runs[name]) for name in (reference, *names)}
     if len(silent) > 1:
-        return f"{unknown}, since some replicas are cut off in only some of the networks"
+        return unknown, "some replicas are cut off in only some of the networks"
     paired = [comparison.against(name, reference) for name in names]
     if not bias and all(each.low > 1 - NEGLIGIBLE and each.high < 1 + NEGLIGIBLE for each in paired):
-        return f"{subject} is as {'fast' if is_time else 'high'} as before, within 1 %"
+        return f"{subject} is as {'fast' if is_time else 'high'} as before, within 1 %", ""
     signs = [_sign_of(writer, each, reference) for each in paired]
     if set(signs) == {1}:
-        return f"{subject} is {higher}"
+        return f"{subject} is {higher}", ""
     if set(signs) == {-1} and paired[0].high >= 1 - bias:
-        return f"{unknown}, since still satellites could explain the filed model's gain"
+        return unknown, "still satellites could explain the filed model's gain"
     if set(signs) == {-1}:
-        return f"{subject} is {lower}"
+        return f"{subject} is {lower}", ""
     if set(signs) == {-1, 1}:
-        return f"{unknown}, since the models of Starlink disagree"
-    return f"{unknown}, since only one model shows a clear change" if any(signs) else unknown
+        return unknown, "the models of Starlink disagree"
+    return unknown, "only one model shows a clear change" if any(signs) else ""
 
 
 def _sign_of(writer: Writer, paired: Contender, reference: str) -> int:
@@ -111,12 +114,12 @@ def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
 def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point], bias: float) -> str:
     """Give a verdict with its figures. If other keys vary too, give each verdict with the points where it holds."""
     if len(points) == 1:
-        verdict = judge_move(writer, placement, points[0], bias)
+        verdict = ", since ".join(filter(None, _judge_move(writer, placement, points[0], bias)))
         has_figures = any(writer.estimates[points[0][world]].mean for world in (placement.reference, *placement.worlds))
         return f"{verdict}: {_list_values(writer, placement, points[0])}" if has_figures else verdict
     alike: dict[str, list[_Point]] = {}
     for point in points:
-        alike.setdefault(judge_move(writer, placement, point, bias).partition(", since")[0], []).append(point)
+        alike.setdefault(_judge_move(writer, placement, point, bias)[0], []).append(point)
     clauses: list[str] = []
     for verdict, some in alike.items():
         named = writer.design.name_briefly([name for point in some for name in point.values()])

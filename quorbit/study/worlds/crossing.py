@@ -18,7 +18,7 @@ from quorbit.study.worlds.placements import NETWORK
 
 def cross_with_worlds(variants: Mapping[str, Scenario], design: Design, over: Sequence[str]) -> tuple[Sweep, Design]:
     """Combine every variant with the three networks of `--worlds`: fibre, satellite relay and replicas in orbit."""
-    worlds = worlds_of(next(iter(variants.values())))
+    worlds, *_ = map(worlds_of, variants.values())  # each variant is checked
     grid, design = _grid_of(worlds, variants, design)
     scenarios = {each: variants[variant] for each, (variant, _) in grid.items()}
     return Sweep.of(scenarios, over, {each: worlds[world] for each, (_, world) in grid.items()}), design

@@ -24,7 +24,7 @@ STILL_BIAS: Final = 0.05
 relay, they lowered Cardano's by 3 % with one antenna, and by under 1 % with many."""
 _SUMMARIES: Final = {
     STILL: f"satellites stand still, so the filed model is up to {100 * STILL_BIAS:g} % too fast",
-    GROUND_LINKS: "ground links are idealised",
+    GROUND_LINKS: "some ground links are idealised",
     FIBRE: "delays over fibre are estimated from distance",
 }
 """What figures say in place of the whole notes."""
