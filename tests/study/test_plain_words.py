@@ -147,7 +147,8 @@ def test_a_run_and_a_study_that_are_too_short_for_finality_show_their_propagatio
 def test_the_suggested_study_of_a_chain_with_slots_judges_propagation(monkeypatch, tmp_path, capsys):
     monkeypatch.chdir(tmp_path)
     assert main(["run", "ethereum", "--set", *SHORT_ETHEREUM]) == 0
-    suggested = shlex.split(capsys.readouterr().err.rpartition(": quorbit ")[2])
+    (line,) = (each for each in capsys.readouterr().err.splitlines() if "--sensitivity" in each)
+    suggested = shlex.split(line.rpartition(": quorbit ")[2])
     assert "duration_s=192" in suggested
     assert main([*suggested, "--repeat", "1", "--workers", "1"]) == 0
     assert json.loads((tmp_path / "studies/ethereum-sensitivity/study.json").read_text())["metric"].startswith("propag")
