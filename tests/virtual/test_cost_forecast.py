@@ -212,9 +212,8 @@ def test_routes_are_named_where_they_cost_the_time_and_the_advice_gives_the_answ
     assert "was for links and routes" in said
     assert "build_ms" not in said
     assert "which assumptions decide it (about " in said
-    still = simulate(
-        load_scenario("cardano", [*settings, *shlex.split(said.rpartition("add --set")[2].splitlines()[0])])
-    )
+    advised = shlex.split(said.rpartition("add --set")[2].splitlines()[0])
+    still = simulate(load_scenario("cardano", [*settings, *advised]))
     moving_ms = json.loads(Path("moving/result.json").read_text())["propagation"]["pooled_ms"]["p50"]
     assert still.propagation.pooled_ms.p50 == pytest.approx(moving_ms, rel=0.15)
 
