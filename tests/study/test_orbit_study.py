@@ -127,6 +127,13 @@ def test_satellites_that_stand_still_are_named(setting, still):
     assert (STILL in notes_of(load_scenario("cardano", [*SMALL, setting]))) == still
 
 
+@pytest.mark.parametrize("setting", ["seed=2", "network.reconfiguration_interval_s=inf"])
+def test_the_advice_on_still_satellites_lets_them_move(setting):
+    note = notes_of(load_scenario("cardano", [*SMALL, setting]))[STILL]
+    advised = note.partition("--set ")[2].removesuffix(" lets them move.").split()
+    assert STILL not in notes_of(load_scenario("cardano", [*SMALL, setting, *advised]))
+
+
 def test_gateways_need_round_trips_or_modelled_fibre(tmp_path):
     (file := tmp_path / "trips.csv").write_text("source,target,rtt_ms\nParis,Tokyo,250")
     settings = [*SMALL, "committee.0.cities={Paris=1,Tokyo=1}", f"network.terrestrial='{file}'"]

@@ -91,9 +91,12 @@ def _describe_stillness(scenarios: Collection[Scenario]) -> str:
     still = [stands_still(each) or each.network.reconfiguration_interval_s == inf for each in scenarios]
     if not any(still):
         return ""
+    settings = "network.update_interval_s=1"
+    if any(each.network.reconfiguration_interval_s == inf for each in scenarios):
+        settings += " network.reconfiguration_interval_s=15"
     return (
         f"Satellites stand still during {'a run' if all(still) else 'some runs'}, so there are no handovers. That makes"
-        f" the filed model up to {100 * STILL_BIAS:g} % too fast; --set network.update_interval_s=1 lets them move."
+        f" the filed model up to {100 * STILL_BIAS:g} % too fast; --set {settings} lets them move."
     )
 
 

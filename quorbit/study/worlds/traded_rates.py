@@ -38,7 +38,7 @@ def note_traded_rates(
     trades = [each for each in _find_trades(scenarios, design, rows) if each.saving > NOTABLE_SAVING]
     if not trades:
         return []
-    remedy = "--worlds keeps each host's rate"
+    remedy = "to keep each host's rate, leave the hosts on fibre and let --worlds move them"
     if is_move or not all(each.network.limits_hosts or not has_queues(each) for each in scenarios.values()):
         remedy = 'with a transport, network.terrestrial_rate_of = "host" keeps each host\'s rate'
     slow, fast = _format_rate(max(trades).slow_gbps), _format_rate(max(trades).fast_gbps)
