@@ -118,10 +118,11 @@ def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
     if found is not None:
         rate = Label("", "Mbit/s").value(float(f"{8e3 / found.ns_per_byte:.4g}"))
         key = keys_for_waiting(setup.scenario) if setup.scenario.network.laboratory else 'network.model = "links"'
+        period = f" for {_format_time(found.used_ns)}" if found.used_ns < metrics.duration_ns else ""
         yield RunCaveat(
             kind="overloaded_link",
             summary="a link carries more than its rate",
-            detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}",
+            detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}{period}",
             remedy="messages do not queue at links in this model" + (key and f", so set {key}"),
         )
     else:
