@@ -83,6 +83,9 @@ def bound_table(found: ScenarioBound) -> RenderableType:
         if key == "quorum" and found.quorum and found.total_votes:
             share = format_percent(found.quorum / found.total_votes)
             single.add_row(key, f"{found.quorum:,} of {found.total_votes:,} votes ({share})")
+        elif key == "mean_delay_ms" and value is not None:
+            label, text = _single(key, value)
+            single.add_row(label, f"{text} (a replica's delay to itself counts as 0)")
         elif not isinstance(value, Summary):
             single.add_row(*_single(key, value))
     return Group(title, "", single, "", spread) if spread.row_count else Group(title, "", single)
@@ -236,9 +239,9 @@ def _downtime(found: Downtime) -> str:
 def _recovery(found: FaultRecovery, hosts: str) -> Iterator[str]:
     yield f"{counted(found.committed_blocks, 'block')} committed during the fault, {number(found.lost_blocks)} lost"
     if found.received_ms:
-        yield f"{format_precise_time(found.received_ms)} after it, all {hosts} had the blocks that they had missed"
+        yield f"{format_precise_time(found.received_ms)} after it, all {hosts} had the blocks made until then"
     elif found.missed_blocks:
-        yield f"the run ended before all {hosts} had the blocks that they had missed"
+        yield f"the run ended before all {hosts} had the blocks made until the fault's end"
     if found.level_ms is None:
         yield f"the run ended before a new block was final at all {hosts}"
     else:
@@ -311,8 +314,8 @@ def _add_bound(table: Table, result: Result) -> None:
         # The bound may cover only some of the final blocks.
         scope = "" if bound.blocks == finality.count else f", over {bound.blocks} of {finality.count} blocks"
         # A single replica waits for no message, so its bound is zero.
-        ratio = f"; finality is {bound.ratio:.4f} times the bound{least}{scope}" if bound.finality_ms else ""
-        table.add_row("Lower bound", f"{in_unit(bound.finality_ms, unit)}{error} {unit.name}{ratio}")
+        ratio = f"; blocks average {bound.ratio:.4f} times their bounds{least}{scope}" if bound.finality_ms else ""
+        table.add_row("Lower bound", f"mean {in_unit(bound.finality_ms, unit)}{error} {unit.name}{ratio}")
     if bound.ignored_faults:
         table.add_row("", Text(f"the bound is that of the intact network, without: {'; '.join(bound.ignored_faults)}"))
     table.add_row("Bound check", bound.check)
