@@ -46,7 +46,7 @@ _COMMON_KEYS = {
     "shell.phasing": "the offset between neighbouring planes",
     "shell.isl": "which satellites are linked",
     "network.model": "the source of delays; `links` adds queues",
-    "network.transport.kind": "TCP or QUIC, in place of an ideal network",
+    "network.transport.kind": "TCP or QUIC, which a real network has",
     "workload.transactions_per_s": "the load",
     "workload.block_bytes": "an exact block size, in place of a load",
     "fault.kind": "what fails, such as `crash` or `partition`",

@@ -17,6 +17,7 @@ CONFIRMATION: Final = "running.confirmation_ms.p50"
 TRANSACTION_LATENCY: Final = "running.transaction_latency_ms.p50"
 PROPAGATION_TO_50: Final = "propagation.t50_ms.p50"
 PROPAGATION_TO_90: Final = "propagation.t90_ms.p50"
+MEAN_DELAY: Final = "propagation.mean_weighted_ms"
 _EVENTS: Final = {
     FINALITY: "a block is final",
     CONFIRMATION: "a client has its confirmation",
@@ -67,6 +68,9 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
     """Finality, or propagation for mining and Gasper."""
     client: ScaledTime | None = None
     """The time that clients wait. Only if some of their transactions finished in both reruns."""
+    mean_delay_ratio: float | None = None
+    """The factor on `propagation.mean_weighted_ms`; only for mining and Gasper. Forks also follow the blocks of a slow
+    minority, which a median hides."""
 
     @property
     def times(self) -> list[ScaledTime]:
@@ -74,15 +78,23 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
         return [each for each in (self.client, self.block) if each is not None]
 
     @property
+    def notable_ratios(self) -> list[float]:
+        ratios = [each.ratio for each in self.times]
+        return [each for each in (*ratios, self.mean_delay_ratio or 1.0) if is_notable(each)]
+
+    @property
     def moves(self) -> bool:
-        return any(each.moves for each in self.times)
+        return bool(self.notable_ratios)
 
     @property
     def option(self) -> str:
         return command_line("--set", *self.settings)
 
     def describe(self) -> str:
-        return f"with {self.name}, {', and '.join(each.finding for each in self.times)}"
+        findings = [each.finding for each in self.times]
+        if self.mean_delay_ratio is not None:
+            findings.append(f"the mean delay is {format_factor(self.mean_delay_ratio)} times as long")
+        return f"with {self.name}, {', and '.join(findings)}"
 
 
 class CrossCheck(ReportPart, frozen=True, kw_only=True):
@@ -135,7 +147,12 @@ def is_notable(ratio: float) -> bool:
     return not 1 / NOTABLE_RATIO <= ratio <= NOTABLE_RATIO
 
 
+def format_factor(ratio: float) -> str:
+    """Format a ratio with two digits, which is all that a few blocks support."""
+    return f"{float(f'{ratio:.2g}'):g}"
+
+
 def _rounded(time_ms: float) -> str:
-    """Format a time with two digits, which is all that a few blocks support."""
+    """Format a time with two digits."""
     rounded_ms = float(f"{time_ms:.2g}")
     return f"{rounded_ms:g} ms" if rounded_ms < 1000 else format_duration(rounded_ms / 1e3)

@@ -39,8 +39,8 @@ class TransportTable(Table):
     kind: Annotated[
         Literal["none", "tcp", "quic"], Choice(), Label("Transport", values=_KINDS), Varied("Transport")
     ] = "none"
-    """Transport protocol. none: an ideal network, in which a message of any size takes one propagation delay and its
-    transmission time. tcp: Linux's TCP. quic: QUIC with one stream for each message."""
+    """Transport protocol. none: a message of any size is sent at once, without waiting for
+    acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message."""
     control: Annotated[
         Control, Choice(), Label("Congestion control", values=_CONTROLS), Refines("Transport"), _CONNECTIONS
     ] = "cubic"

@@ -48,6 +48,8 @@ NOTHING_COMMITTED: Final = "nothing was committed"
 FILLED: Final = 0.5
 """In a study that varies the block size limit, blocks count as unfilled if their mean size is below this
 share of it."""
+LARGE_TABLE: Final = 0.1
+"""The least share of the stake with which a committee table is expected to lead in some repetition."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +87,8 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained})
     found += _find_reversals(runs)
+    if metric.label.unit == "ms":
+        found += _find_undrawn_leaders(valid)
     found += _collect_run_caveats(metric, runs)
     found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
     if len(runs) > 1:
@@ -285,6 +289,40 @@ def _find_reversals(runs: Runs) -> Iterator[Caveat]:
         made = counted(sum(len(runs[name]) for name in names), "run")
         clause = f"final blocks were reversed in {sum(counts.values())} of {made}"
         yield Caveat(REVERSED, names, clause, f"F{clause[1:]}.", comparable=True)
+
+
+def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
+    """Yield a caveat if one leader makes all blocks of a run, and no repetition drew it from some committee table.
+
+    The runs may then agree closely, so that the interval does not show what is missing.
+    """
+    found: dict[str, list[str]] = {}
+    for name, rows in runs.items():
+        if not rows or not all(map(_kept_its_leader, rows)):
+            continue
+        blocks = [_by_table(row, "final_share.count") for row in rows]
+        for table, stake in _by_table(rows[0], "power_share").items():
+            if stake >= LARGE_TABLE and not any(each.get(table) for each in blocks):
+                found.setdefault(table, []).append(name)
+    for table, names in found.items():
+        clause = f'committee table "{table}" never led'
+        text = f"C{clause[1:]}, so times and intervals hold only for the other leaders; repeat with more first leaders."
+        yield Caveat("leaders", names, clause, text, comparable=True)
+
+
+def _kept_its_leader(row: Row) -> bool:
+    """Return True if one table made all blocks, and neither timeouts nor crashes are the reason."""
+    is_disturbed = any(row.numbers.get(key) for key in ("consensus.view_changes", "consensus.downtime.at_once"))
+    return not row.mined and not is_disturbed and sum(map(bool, _by_table(row, "final_share.count").values())) == 1
+
+
+def _by_table(row: Row, key: str) -> dict[str, float]:
+    prefix, suffix = "consensus.by_committee.", f".{key}"
+    return {
+        each.removeprefix(prefix).removesuffix(suffix): number
+        for each, number in row.numbers.items()
+        if each.startswith(prefix) and each.endswith(suffix)
+    }
 
 
 def _find_partitions(runs: Runs) -> Iterator[Caveat]:

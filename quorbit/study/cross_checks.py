@@ -9,7 +9,7 @@ import msgspec
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.caveats import RunCaveat
-from quorbit.diagnosis.cross_check import NOTABLE_RATIO, CrossCheck, Rerun, ScaledTime
+from quorbit.diagnosis.cross_check import NOTABLE_RATIO, CrossCheck, Rerun, ScaledTime, format_factor
 from quorbit.escaping import command_line
 from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.study.comparison import Comparison
@@ -84,8 +84,8 @@ def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
             groups.setdefault(rerun.name, []).append((rerun, caveat))
     found = {}
     for name, group in groups.items():
-        ratios = sorted(each.ratio for rerun, _ in group for each in rerun.times if each.moves)
-        factor = " to ".join(dict.fromkeys(f"{float(f'{each:.2g}'):g}" for each in (ratios[0], ratios[-1])))
+        ratios = sorted(each for rerun, _ in group for each in rerun.notable_ratios)
+        factor = " to ".join(dict.fromkeys(map(format_factor, (ratios[0], ratios[-1]))))
         option = command_line("--set", *_longest_settings([rerun for rerun, _ in group]))
         summary = f"times change by a factor of {factor} with {name}"
         found[name] = RunCaveat(
@@ -113,25 +113,27 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
             label = comparison.design.label
             yield (
                 f"But with {reruns[new].name}, the lead changes: in a few blocks, {label(old)} then takes"
-                f" {float(f'{factor:.2g}'):g} times as long as {label(new)}."
+                f" {format_factor(factor)} times as long as {label(new)}."
             )
 
 
 def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> Iterator[tuple[float, str, str]]:
     """Yield (factor, new leader, old leader) for each group of variants whose leader falls behind."""
     design, estimates = comparison.design, comparison.estimates
-    ratios = {
-        name: each.ratio for name, rerun in reruns.items() for each in rerun.times if _scales_with(comparison, each)
-    }
+    times = {name: each for name, rerun in reruns.items() for each in rerun.times if _scales_with(comparison, each)}
     for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
         means = {name: estimates[name].mean for name in group if estimates[name].count}
         means = {name: mean for name, mean in means.items() if name not in comparison.caveats.unranked}
         old = min(means, key=means.__getitem__, default="")
-        if old not in ratios:
+        if old not in times:
             continue
         # Variants that lack different things are a study of the network model itself.
-        alike = [name for name in means if name in ratios and reruns[name].name == reruns[old].name]
-        scaled = {name: means[name] * ratios[name] for name in alike}
+        alike = [name for name in means if name in times and reruns[name].name == reruns[old].name]
+        if comparison.metric.counts_forks:
+            # Counts of forks are too noisy to be scaled, so times are compared, where they explain the lead.
+            means = {name: times[name].estimate_ms / times[name].ratio for name in alike}
+            alike = [name for name in alike if means[name] >= means[old]]
+        scaled = {name: means[name] * times[name].ratio for name in alike}
         new = min(scaled, key=scaled.__getitem__)
         if scaled[old] > NOTABLE_RATIO * scaled[new] > 0:
             yield scaled[old] / scaled[new], new, old

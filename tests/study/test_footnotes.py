@@ -1,5 +1,8 @@
 """A study's table has one footnote for each thing that a reader must know, and no more."""
 
+import pytest
+
+from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledTime
 from quorbit.study.analysis import analyse
 from quorbit.study.row import Row
 
@@ -51,3 +54,33 @@ def test_runs_that_committed_nothing_share_the_footnote_of_others_without_a_valu
         "† No value in 1 of 2 repetitions (the run has no median time until confirmation).",
         "‡ No value in 1 of 2 repetitions (out of memory).",
     ]
+
+
+def led_by(table, **numbers):
+    shares = {"sats.power_share": 0.6, "stations.power_share": 0.4, f"{table}.final_share.count": 9.0}
+    return HEALTHY | numbers | {f"consensus.by_committee.{key}": value for key, value in shares.items()}
+
+
+@pytest.mark.parametrize(
+    ("second", "is_named"),
+    [(led_by("sats"), True), (led_by("stations"), False), (led_by("sats", **{"consensus.view_changes": 2.0}), False)],
+)
+def test_a_table_is_named_if_no_repetition_drew_its_leader(second, is_named):
+    runs = enumerate((led_by("sats"), second))
+    rows = [Row(key="", variant="pbft", repetition=number, ok=True, numbers=each) for number, each in runs]
+    found = analyse(rows, CONFIRMATION, ()).footnotes()
+    assert ['Committee table "stations" never led' in each for each in found] == [True] * is_named
+
+
+@pytest.mark.parametrize(("fast_ms", "changes"), [(919, False), (2290, True)])
+def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, changes):
+    """TCP slows fast lasers by the larger factor. Their few forks, times that factor, would put them behind."""
+    metric, rows, checks = "consensus.fork_rate.value", [], {}
+    for name, forks, before_ms, after_ms in (("fast", 12, 152, fast_ms), ("slow", 41, 848, 1145)):
+        numbers = HEALTHY | {metric: forks / 1000, "consensus.fork_rate.count": forks, "consensus.fork_rate.of": 1000}
+        rows += [Row(key="", variant=name, repetition=each, ok=True, mined=True, numbers=numbers) for each in range(3)]
+        block = ScaledTime(metric=PROPAGATION_TO_90, ratio=after_ms / before_ms, estimate_ms=after_ms)
+        checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
+    verdict = analyse(rows, metric, (), checks=checks).verdict
+    assert ("the lead changes" in verdict) == changes
+    assert ("fast then takes 2 times as long as slow" in verdict) == changes

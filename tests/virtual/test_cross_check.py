@@ -92,7 +92,28 @@ def test_a_measured_caveat_replaces_the_guess_and_the_metrics_stay():
     # Each miner is idle for long, so a block of 200 kB takes four round trips of slow start, less half of one.
     assert result.cross_check.full.block.ratio == pytest.approx(7, rel=0.1)
     assert result.cross_check.tuned.block.ratio == pytest.approx(1, rel=0.1)
-    assert "the fork rate grows with that time" in answer(result).details[1]
+    assert result.cross_check.full.mean_delay_ratio == pytest.approx(7, rel=0.1)
+    assert answer(result).details[2].startswith("Forks follow the mean delay of all blocks, which is then 7")
+
+
+def test_forks_are_judged_also_by_the_blocks_of_a_slow_minority():
+    """Two of six miners have slow uplinks. Queues there change the mean delay, but not that of the median block."""
+    tables = MINERS | {
+        "ground_stations": ["London", "Tokyo"],
+        "committee": [{"on": "s1", "count": 4}, {"on": "ground"}],
+        "duration_s": 120_000,
+    }
+    tuned = (*TCP, "network.transport.restart_after_idle=false")
+    slow = ("network.gsl_rate_mbps.up=2", "network.gsl_max_range_km=4000", "network.gsl_policy=best")
+    result, whole = checked(tables, *slow), simulate(make_scenario(tables, [*slow, *tuned, "network.model=links"]))
+    rerun, true = result.cross_check.tuned, whole.propagation.mean_weighted_ms / result.propagation.mean_weighted_ms
+    assert not rerun.block.moves
+    assert rerun.moves
+    assert rerun.mean_delay_ratio == pytest.approx(true, rel=0.25)
+
+
+def test_a_run_with_queues_is_not_called_ideal():
+    assert answer(checked(MINERS, "network.model=links")).details[0] == "That is without a transport."
 
 
 def test_nothing_is_said_if_nothing_moves(command):
@@ -108,7 +129,7 @@ def test_an_own_transport_is_kept_and_only_queues_are_added():
     result = checked(MINERS, *tuned)
     assert (result.cross_check.full.settings, result.cross_check.tuned) == (["network.model=links"], None)
     assert kinds(result) == ["overloaded_link"]
-    assert "the fork rate shrinks" in answer(result).text  # a satellite has four lasers
+    assert "which is then 0." in answer(result).text  # a satellite has four lasers
 
 
 def test_one_antenna_is_tried_unless_the_user_chose():
