@@ -237,7 +237,8 @@ def _downtime(found: Downtime) -> str:
 
 
 def _recovery(found: FaultRecovery, hosts: str) -> Iterator[str]:
-    yield f"{counted(found.committed_blocks, 'block')} committed during the fault, {number(found.lost_blocks)} lost"
+    stale = counted(found.lost_blocks, "proposed block")
+    yield f"{counted(found.committed_blocks, 'block')} committed during the fault; {stale} went stale"
     if found.received_ms:
         yield f"{format_precise_time(found.received_ms)} after it, all {hosts} had the blocks made until then"
     elif found.missed_blocks:
