@@ -120,7 +120,7 @@ class Panel:
             drawn = axes.errorbar(x[0], y[0], yerr, xerr, elinewidth=0.9, capsize=1.8, zorder=3, **looks)
             drawn.lines[0].set(clip_on=False, label=name, in_layout=False)
             if marks:
-                axes.annotate(" ".join(marks), (x[0], y[0]), (4, 3), textcoords="offset points", color=DIM, size=7)
+                axes.annotate(" ".join(marks), (x[0], y[0]), (4, 3), textcoords="offset points", color=colour, size=7)
         shift = ScaledTranslation(shift_pt / 72, 0, axes.figure.dpi_scale_trans)
         for artist in {*axes.lines, *axes.collections} - earlier if shift_pt else ():
             artist.set_transform(axes.transData + shift)
@@ -152,15 +152,19 @@ class Panel:
 
 
 def _thin_marks(axes: Axes) -> None:
-    """Remove footnote symbols from a plot where identical ones would overlap."""
+    """Remove footnote symbols from a plot where identical ones would overlap, and move different ones apart."""
     # The points that lose their symbol are still drawn hollow.
-    kept: list[tuple[str, Sequence[float]]] = []
+    kept: list[tuple[Annotation, Sequence[float]]] = []
     for mark in [each for each in axes.texts if isinstance(each, Annotation)]:
         at = (axes.transScale + axes.transLimits).transform(mark.xy).tolist()
-        if any(text == mark.get_text() and math.dist(at, other) < MARK_GAP for text, other in kept):
+        near = [other for other, place in kept if math.dist(at, place) < MARK_GAP]
+        if any(other.get_text() == mark.get_text() for other in near):
             mark.remove()
-        else:
-            kept.append((mark.get_text(), at))
+            continue
+        for other in near:
+            lower = mark if mark.xy[1] < other.xy[1] else other
+            lower.xyann = (4, -9)
+        kept.append((mark, at))
 
 
 def _read_places(measure: Measure, size: float) -> dict[str, Place]:

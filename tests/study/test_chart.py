@@ -8,6 +8,7 @@ import pytest
 
 from quorbit import load_scenario, load_study, run_study, simulate
 from quorbit.cli import main
+from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.report.figures.canvas import DIM, FULL_IN, PAPER
 from quorbit.study.analysis import analyse
 from quorbit.study.chart import PHONE_IN, chart
@@ -187,6 +188,15 @@ def test_marks_of_points_that_coincide_are_drawn_once():
     varied = ["title=a,b", "committee.count=4,16"]
     (axes,) = chart(study_of(varied, (100, 900, 101, 300), numbers, lambda _: {"mined": True})).axes
     assert len(axes.texts) == 3
+
+
+def test_different_marks_of_points_that_coincide_stand_apart():
+    def fields(value):
+        caveat = RunCaveat(kind="no_transport", summary=f"reason {value % 2}", detail="", remedy="none")
+        return {"caveats": [caveat]}
+
+    (axes,) = chart(study_of(["title=a,b", "committee.count=4,16"], (100, 900, 101, 301), fields=fields)).axes
+    assert sorted(mark.xyann[1] for mark in axes.texts) == [-9, 3, 3, 3]
 
 
 def test_an_interval_that_stops_at_zero_is_printed_with_its_ends():
