@@ -78,13 +78,12 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
         return [each for each in (self.client, self.block) if each is not None]
 
     @property
-    def notable_ratios(self) -> list[float]:
-        ratios = [each.ratio for each in self.times]
-        return [each for each in (*ratios, self.mean_delay_ratio or 1.0) if is_notable(each)]
+    def moves_median(self) -> bool:
+        return any(each.moves for each in self.times)
 
     @property
     def moves(self) -> bool:
-        return bool(self.notable_ratios)
+        return self.moves_median or is_notable(self.mean_delay_ratio or 1.0)
 
     @property
     def option(self) -> str:

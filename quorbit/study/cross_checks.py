@@ -11,6 +11,7 @@ from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.diagnosis.cross_check import NOTABLE_RATIO, CrossCheck, Rerun, ScaledTime, format_factor
 from quorbit.escaping import command_line
+from quorbit.report.number_format import counted
 from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.study.comparison import Comparison
 from quorbit.study.row import Job, Row
@@ -84,14 +85,32 @@ def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
             groups.setdefault(rerun.name, []).append((rerun, caveat))
     found = {}
     for name, group in groups.items():
-        ratios = sorted(each for rerun, _ in group for each in rerun.notable_ratios)
-        factor = " to ".join(dict.fromkeys(map(format_factor, (ratios[0], ratios[-1]))))
-        option = command_line("--set", *_longest_settings([rerun for rerun, _ in group]))
-        summary = f"times change by a factor of {factor} with {name}"
+        reruns = [rerun for rerun, _ in group]
+        summary = f"{_describe_change(reruns)} with {name}"
+        if unchecked := sum(_lacks(check, name) for check in checks.values()):
+            summary += f" ({counted(unchecked, 'variant')} not checked)"
+        option = command_line("--set", *_longest_settings(reruns))
         found[name] = RunCaveat(
             kind=group[0][1].kind, summary=summary, detail="", remedy=f"for whole runs, add {option}"
         )
     return found
+
+
+def _describe_change(reruns: Sequence[Rerun]) -> str:
+    if all(rerun.moves_median for rerun in reruns):
+        subject, ratios = "times", [each.ratio for rerun in reruns for each in rerun.times if each.moves]
+    else:
+        subject = "mean delays, which forks follow,"
+        ratios = [rerun.mean_delay_ratio or rerun.block.ratio for rerun in reruns]
+    factor = " to ".join(dict.fromkeys(map(format_factor, (min(ratios), max(ratios)))))
+    return f"{subject} change by a factor of {factor}"
+
+
+def _lacks(check: CrossCheck, name: str) -> bool:
+    """Return True if the rerun `name` was left out, so that a variant without a footnote may be affected too."""
+    return check.skipped is not None and all(
+        each is None or each.name != name for each in (check.full, check.one_antenna)
+    )
 
 
 def _longest_settings(reruns: Sequence[Rerun]) -> list[str]:

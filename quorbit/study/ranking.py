@@ -281,12 +281,14 @@ def _ratio_interval(one: FloatArray, base: FloatArray, own: Estimate, other: Est
     half = _half_width(residuals) / abs(other.mean)
     if not ratio and not half:  # no event was seen, which bounds a rate but does not make it 0
         return 0.0, 0.0, own.high / other.mean
-    if not 0 < half < math.inf or min(own.low, other.low) <= 0:
+    if not half < math.inf or min(own.low, other.low) <= 0:
         return ratio, ratio - half, ratio + half
     # A ratio's error is skewed, so a symmetric interval often includes 1 although the difference is significant.
     # Fieller's does not, but may have no upper end. The intervals of the two means limit it.
-    low, high = _fieller_interval(one, base, own.mean, other.mean)
-    return ratio, max(low, own.low / other.high), min(high, own.high / other.low)
+    low, high = _fieller_interval(one, base, own.mean, other.mean) if half else (ratio, ratio)
+    # A few repetitions may count the same events by chance. Pairing can cancel only the error that both means share.
+    ends = own.low / other.low, own.high / other.high
+    return ratio, max(min(low, *ends), own.low / other.high), min(max(high, *ends), own.high / other.low)
 
 
 def _fieller_interval(one: FloatArray, base: FloatArray, mean: float, base_mean: float) -> tuple[float, float]:

@@ -95,6 +95,8 @@ def compare(tables):
     own_ms, full_ms = (attrgetter(rerun.times[0].metric if rerun else metric)(each) for each in (result, full))
     if rerun is None or not rerun.moves:
         return own_ms / full_ms, own_ms / full_ms, False
+    if not rerun.moves_median:  # the answer then warns of the mean delay alone
+        return own_ms / full_ms, result.propagation.mean_weighted_ms / full.propagation.mean_weighted_ms, True
     assert rerun.times[0].finding in answer(result).details[1]
     return rerun.times[0].estimate_ms / full_ms, own_ms / full_ms, True
 

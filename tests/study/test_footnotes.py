@@ -4,7 +4,9 @@ import pytest
 
 from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledTime
 from quorbit.study.analysis import analyse
+from quorbit.study.comparison import Comparison
 from quorbit.study.row import Row
+from quorbit.study.variants import design_of, variants_of
 
 CONFIRMATION = "workload.confirmation_ms.p50"
 HEALTHY = {
@@ -75,12 +77,51 @@ def test_a_table_is_named_if_no_repetition_drew_its_leader(second, is_named):
 @pytest.mark.parametrize(("fast_ms", "changes"), [(919, False), (2290, True)])
 def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, changes):
     """TCP slows fast lasers by the larger factor. Their few forks, times that factor, would put them behind."""
-    metric, rows, checks = "consensus.fork_rate.value", [], {}
-    for name, forks, before_ms, after_ms in (("fast", 12, 152, fast_ms), ("slow", 41, 848, 1145)):
-        numbers = HEALTHY | {metric: forks / 1000, "consensus.fork_rate.count": forks, "consensus.fork_rate.of": 1000}
-        rows += [Row(key="", variant=name, repetition=each, ok=True, mined=True, numbers=numbers) for each in range(3)]
+    rows, checks = mining_rows({"fast": [12] * 3, "slow": [41] * 3}, heights=1000), {}
+    for name, before_ms, after_ms in (("fast", 152, fast_ms), ("slow", 848, 1145)):
         block = ScaledTime(metric=PROPAGATION_TO_90, ratio=after_ms / before_ms, estimate_ms=after_ms)
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
-    verdict = analyse(rows, metric, (), checks=checks).verdict
+    verdict = analyse(rows, "consensus.fork_rate.value", (), checks=checks).verdict
     assert ("the lead changes" in verdict) == changes
     assert ("fast then takes 2 times as long as slow" in verdict) == changes
+
+
+def mining_rows(forks, heights=208):
+    """Return the rows of variants that each have these counts of forks in their repetitions."""
+    key = "consensus.fork_rate"
+    return [
+        Row(
+            key="",
+            variant=name,
+            repetition=number,
+            ok=True,
+            mined=True,
+            numbers=HEALTHY | {f"{key}.value": count / heights, f"{key}.count": count, f"{key}.of": heights},
+        )
+        for name, counts in forks.items()
+        for number, count in enumerate(counts)
+    ]
+
+
+def test_a_footnote_names_the_mean_if_only_that_moves_and_counts_unchecked_variants():
+    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=0.9, estimate_ms=100)
+    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, mean_delay_ratio=0.33)
+    checks = {"a": CrossCheck(full=rerun), "b": CrossCheck(skipped="too long")}
+    study = analyse(mining_rows({"a": (3, 4), "b": (30, 31)}), "consensus.fork_rate.value", (), checks=checks)
+    assert study.footnotes()[0].startswith(
+        "† Mean delays, which forks follow, change by a factor of 0.33 with queues (1 variant not checked);"
+    )
+
+
+def test_counts_that_agree_by_chance_do_not_give_an_exact_ratio():
+    comparison = Comparison.of(mining_rows({"a": (6, 6), "b": (17, 17)}), "consensus.fork_rate.value", ())
+    found = comparison.against("b", "a")
+    assert found.low < 2.4 < found.ratio < 3.4 < found.high
+
+
+def test_a_trend_that_few_repetitions_cannot_show_asks_for_more():
+    variants = variants_of(["consensus.parameters.block_interval_s=1,4,15"])
+    forks = dict(zip((each.name for each in variants), ((21, 22), (7, 9), (1, 0)), strict=True))
+    study = analyse(mining_rows(forks), "consensus.fork_rate.value", (), design_of(variants))
+    assert "but 2 repetitions are too few to show a trend" in study.verdict
+    assert "--until" in study.describe_warnings()[0]

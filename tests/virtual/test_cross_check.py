@@ -5,6 +5,7 @@ import re
 import shlex
 from pathlib import Path
 
+import numpy as np
 import pytest
 import tomli_w
 
@@ -110,6 +111,16 @@ def test_forks_are_judged_also_by_the_blocks_of_a_slow_minority():
     assert not rerun.block.moves
     assert rerun.moves
     assert rerun.mean_delay_ratio == pytest.approx(true, rel=0.25)
+
+
+@pytest.mark.parametrize("slow_ns", [[], [150e6] * 3])
+def test_a_slow_minority_does_not_move_the_estimate_of_the_median(slow_ns):
+    """The slow blocks are half of the sample, and suffer most. A median of all six would lie between the groups."""
+    reruns = cross_check._Reruns.__new__(cross_check._Reruns)
+    reruns._plan = cross_check_plan.CrossCheckPlan(block_metric="time", numbers={"time": 95})
+    reruns._own = cross_check._Sample((), None, np.array([90e6] * 3 + slow_ns))
+    other = cross_check._Sample((), None, np.array([99e6] * 3 + [3.5 * each for each in slow_ns]))
+    assert reruns._median_ratio(other) == pytest.approx(1.1)
 
 
 def test_a_run_with_queues_is_not_called_ideal():

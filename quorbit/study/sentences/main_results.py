@@ -70,6 +70,11 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
     if math.isclose(means[lowest], means[highest], rel_tol=NEGLIGIBLE):
         return "stays level", f"stays at {value(first)} {span}{margin if ranking[1].unsure else ''}"
     between = f"lies between {value(lowest)} and {value(highest)} {span}"
+    if ranking[1].compared and not ranking[1].ties:  # the ends differ alone, but not as one of all pairs
+        writer.unsettled.append((ranking[0].name, ranking[1]))
+    if any({name, each.name} == {first, last} for name, each in writer.unsettled):
+        few = f"{comparison.repetitions} repetitions are too few to show a trend"
+        return "has no significant trend", f"{between}, but {few}{margin}"
     return "has no significant trend", f"{between}, without a significant trend{margin}"
 
 
