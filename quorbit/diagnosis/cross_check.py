@@ -63,7 +63,7 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
     settings: Sequence[str]
     """The settings for a whole run under that model, as after `--set`."""
     blocks: Annotated[int, NEITHER]
-    """Number of blocks that were compared."""
+    """Number of blocks in the sample. `block` compares those of them that resemble the run's median block."""
     block: ScaledTime
     """Finality, or propagation for mining and Gasper."""
     client: ScaledTime | None = None

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 MOST_WINDOWS: Final = 8
 """Number of time windows for which the links' rates are looked up, because that may compute their links again."""
 SHORTEST_USE_NS: Final = 10 * SECOND_NS
-"""A link's load is a mean over at least this time, or over the run, so that one burst is no overload."""
+"""A link's load is a mean over at least this time, or over the run, so that a short burst is no overload."""
 
 
 class Overload(NamedTuple):

@@ -48,8 +48,8 @@ NOTHING_COMMITTED: Final = "nothing was committed"
 FILLED: Final = 0.5
 """In a study that varies the block size limit, blocks count as unfilled if their mean size is below this
 share of it."""
-LARGE_TABLE: Final = 0.1
-"""The least share of the stake with which a committee table is expected to lead in some repetition."""
+MOST_STAKE: Final = 0.9
+"""If a committee table has more than this share of the stake, it is no surprise that only its replicas led."""
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ class Caveats:
     """For each variant that is left out of the ranking, the reason, such as "stopped after 1 s"."""
 
 
-def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
+def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[str]) -> Caveats:
     """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network."""
     # If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
     valid = {name: [row for row in rows if row.counts_for(metric)] for name, rows in runs.items()}
@@ -87,7 +87,7 @@ def find_caveats(metric: Metric, runs: Runs, design: Design) -> Caveats:
         explained = {name for caveat in found for name in caveat.variants}
         found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained})
     found += _find_reversals(runs)
-    if metric.label.unit == "ms":
+    if metric.label.unit == "ms" and "leader" in over:
         found += _find_undrawn_leaders(valid)
     found += _collect_run_caveats(metric, runs)
     found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
@@ -292,28 +292,25 @@ def _find_reversals(runs: Runs) -> Iterator[Caveat]:
 
 
 def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
-    """Yield a caveat if one leader makes all blocks of a run, and no repetition drew it from some committee table.
+    """Yield a caveat if a leader makes all blocks of a run, and every repetition drew it from one committee table.
 
     The runs may then agree closely, so that the interval does not show what is missing.
     """
     found: dict[str, list[str]] = {}
     for name, rows in runs.items():
-        if not rows or not all(map(_kept_its_leader, rows)):
+        if any(row.mined or _may_skip_leaders(row) for row in rows):
             continue
-        blocks = [_by_table(row, "final_share.count") for row in rows]
-        for table, stake in _by_table(rows[0], "power_share").items():
-            if stake >= LARGE_TABLE and not any(each.get(table) for each in blocks):
-                found.setdefault(table, []).append(name)
+        led = {table for row in rows for table, blocks in _by_table(row, "final_share.count").items() if blocks}
+        if len(led) == 1 and _by_table(rows[0], "power_share")[table := led.pop()] <= MOST_STAKE:
+            found.setdefault(table, []).append(name)
     for table, names in found.items():
-        clause = f'committee table "{table}" never led'
-        text = f"C{clause[1:]}, so times and intervals hold only for the other leaders; repeat with more first leaders."
+        clause = f'only committee table "{table}" led'
+        text = f"O{clause[1:]}, so times and intervals hold only for its leaders; raise --repeat."
         yield Caveat("leaders", names, clause, text, comparable=True)
 
 
-def _kept_its_leader(row: Row) -> bool:
-    """Return True if one table made all blocks, and neither timeouts nor crashes are the reason."""
-    is_disturbed = any(row.numbers.get(key) for key in ("consensus.view_changes", "consensus.downtime.at_once"))
-    return not row.mined and not is_disturbed and sum(map(bool, _by_table(row, "final_share.count").values())) == 1
+def _may_skip_leaders(row: Row) -> bool:
+    return any(row.numbers.get(key) for key in ("consensus.view_changes", "consensus.downtime.at_once"))
 
 
 def _by_table(row: Row, key: str) -> dict[str, float]:

@@ -65,7 +65,7 @@ class Comparison:
         chosen = Metric(metric)
         found = {(row.variant, row.repetition): chosen.value(row.numbers, ok=row.counts_for(chosen)) for row in rows}
         values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
-        unranked = cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design), ())
+        unranked = cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over), ())
         return replace(unranked, standings=unranked.rank(list(runs)))
 
     @property
@@ -122,7 +122,8 @@ class Comparison:
             for other in names
             if found[one].high < found[other].low and found[one].mean < (1 - NEGLIGIBLE) * found[other].mean
         }
-        return disjoint | find_differences({name: self.values[name] for name in names}, self.metric.is_success)
+        values = {name: self.values[name] for name in names}
+        return disjoint | find_differences(values, self.metric.is_success, found if self.metric.is_share else None)
 
     def widest(self) -> float:
         """Return the half-width of the widest interval as a share of its mean, such as 0.02 for ±2 %.

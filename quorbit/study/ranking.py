@@ -154,7 +154,7 @@ def rank_variants(
     arrays = {name: np.log(row) if geometric else row for name, row in arrays.items() if name not in unranked}
     least = min(failures[name] for name in arrays)
     best = min((name for name in arrays if failures[name] == least or higher_is_better is None), key=rank)
-    apart = _significant_pairs(arrays, geometric, binary, level)
+    apart = _significant_pairs(arrays, geometric, binary, level, pooled)
     found = []
     for name in sorted(arrays, key=lambda name: (name != best, *rank(name))):
         differences = _paired_differences(arrays[name], arrays[best])
@@ -187,16 +187,18 @@ def compare_paired(
     differences = _paired_differences(*((np.log(one), np.log(base)) if geometric else (one, base)))
     ratio, low, high = _geometric_mean_interval(differences) if geometric else _ratio_interval(one, base, own, other)
     compared = len(differences) > 1
-    ties = compared and _p_value(differences, binary) > SIGNIFICANCE_LEVEL
+    ties = compared and _p_value(differences, binary, pooled and _overlap(own, other)) > SIGNIFICANCE_LEVEL
     return Contender(name, own, int(np.isnan(one).sum()), ratio, max(low, 0.0), high, compared, ties)
 
 
-def find_differences(values: Mapping[str, Sequence[float | None]], binary: bool = False) -> set[frozenset[str]]:
-    """Return the pairs of variants that differ significantly, given their values (or None) by repetition."""
+def find_differences(
+    values: Mapping[str, Sequence[float | None]], binary: bool = False, pooled: Mapping[str, Estimate] | None = None
+) -> set[frozenset[str]]:
+    """Return the pairs of variants that differ significantly. The arguments are those of `rank_variants`."""
     arrays = {name: np.array(row, dtype=np.float64) for name, row in values.items()}
     geometric = not any((row <= 0).any() for row in arrays.values())
     logarithms = {name: np.log(row) if geometric else row for name, row in arrays.items()}
-    return _significant_pairs(logarithms, geometric, binary, SIGNIFICANCE_LEVEL)
+    return _significant_pairs(logarithms, geometric, binary, SIGNIFICANCE_LEVEL, pooled)
 
 
 def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[float]] | None:
@@ -214,7 +216,11 @@ def split_clusters(values: Sequence[float | None]) -> tuple[list[float], list[fl
 
 
 def _significant_pairs(
-    arrays: Mapping[str, FloatArray], logarithms: bool, binary: bool, level: float
+    arrays: Mapping[str, FloatArray],
+    logarithms: bool,
+    binary: bool,
+    level: float,
+    pooled: Mapping[str, Estimate] | None,
 ) -> set[frozenset[str]]:
     """Return the pairs of variants whose difference is statistically significant and larger than `NEGLIGIBLE`.
 
@@ -225,7 +231,8 @@ def _significant_pairs(
     for one, other in combinations(arrays, 2):
         differences = _paired_differences(arrays[one], arrays[other])
         if len(differences) > 1:
-            p_values[one, other] = _p_value(differences, binary)
+            close_counts = pooled is not None and _overlap(pooled[one], pooled[other])
+            p_values[one, other] = _p_value(differences, binary, close_counts)
     apart: set[frozenset[str]] = set()
     for number, (pair, p_value) in enumerate(sorted(p_values.items(), key=lambda entry: entry[1])):
         if p_value > level / (len(p_values) - number):
@@ -243,9 +250,17 @@ def _paired_differences(one: FloatArray, other: FloatArray) -> FloatArray:
     return differences[~np.isnan(differences)]
 
 
-def _p_value(differences: FloatArray, binary: bool) -> float:
-    """Return the two-sided p-value for a mean difference of 0: of a t test, or of McNemar's exact test if `binary`."""
-    if binary:
+def _overlap(one: Estimate, other: Estimate) -> bool:
+    return one.low <= other.high and other.low <= one.high
+
+
+def _p_value(differences: FloatArray, binary: bool, close_counts: bool) -> float:
+    """Return the two-sided p-value for a mean difference of 0: of a t test, or of McNemar's exact test if `binary`.
+
+    `close_counts` says that the values are counted rates whose intervals overlap. Equal differences are then likely
+    by chance, so only their signs are tested.
+    """
+    if binary or (close_counts and np.allclose(differences, differences[0], atol=0)):
         wins, losses = int((differences > 0).sum()), int((differences < 0).sum())
         return min(1.0, 2 * float(bdtr(min(wins, losses), wins + losses, 0.5)))
     error = float(differences.std(ddof=1)) / math.sqrt(len(differences))

@@ -67,11 +67,12 @@ def led_by(table, **numbers):
     ("second", "is_named"),
     [(led_by("sats"), True), (led_by("stations"), False), (led_by("sats", **{"consensus.view_changes": 2.0}), False)],
 )
-def test_a_table_is_named_if_no_repetition_drew_its_leader(second, is_named):
+def test_a_table_is_named_if_all_repetitions_drew_its_leaders(second, is_named):
     runs = enumerate((led_by("sats"), second))
     rows = [Row(key="", variant="pbft", repetition=number, ok=True, numbers=each) for number, each in runs]
-    found = analyse(rows, CONFIRMATION, ()).footnotes()
-    assert ['Committee table "stations" never led' in each for each in found] == [True] * is_named
+    assert analyse(rows, CONFIRMATION, ("start",)).footnotes() == []  # the user chose the leader
+    found = analyse(rows, CONFIRMATION, ("leader",)).footnotes()
+    assert ['Only committee table "sats" led' in each for each in found] == [True] * is_named
 
 
 @pytest.mark.parametrize(("fast_ms", "changes"), [(919, False), (2290, True)])
@@ -117,6 +118,14 @@ def test_counts_that_agree_by_chance_do_not_give_an_exact_ratio():
     comparison = Comparison.of(mining_rows({"a": (6, 6), "b": (17, 17)}), "consensus.fork_rate.value", ())
     found = comparison.against("b", "a")
     assert found.low < 2.4 < found.ratio < 3.4 < found.high
+
+
+@pytest.mark.parametrize(("more", "differ"), [((9, 15), False), ((9, 15) * 4, True)])
+def test_equal_differences_of_counts_prove_a_lead_only_if_they_are_many(more, differ):
+    rows = mining_rows({"a": [each - 2 for each in more], "b": more})
+    comparison = Comparison.of(rows, "consensus.fork_rate.value", ())
+    assert comparison.standings[1].ties == comparison.against("b", "a").ties != differ
+    assert bool(comparison.find_differences(["a", "b"])) == differ
 
 
 def test_a_trend_that_few_repetitions_cannot_show_asks_for_more():

@@ -132,7 +132,8 @@ def test_nothing_is_said_if_nothing_moves(command):
     _, guessed, (warning,) = command("run", steady, "--no-cross-check")
     assert "no transport" in warning
     assert command("run", steady)[1:] == (guessed, [])
-    assert "cross-check: 12 blocks with Linux's TCP and queues took 1.0" in command("run", steady, "--verbose")[1]
+    verbose = " ".join(command("run", steady, "--verbose")[1].split())
+    assert "cross-check: with Linux's TCP and queues, a typical one of 12 blocks took 1.0" in verbose
 
 
 def test_an_own_transport_is_kept_and_only_queues_are_added():

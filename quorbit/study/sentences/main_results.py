@@ -74,7 +74,7 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
         writer.unsettled.append((ranking[0].name, ranking[1]))
     if any({name, each.name} == {first, last} for name, each in writer.unsettled):
         few = f"{comparison.repetitions} repetitions are too few to show a trend"
-        return "has no significant trend", f"{between}, but {few}{margin}"
+        return "needs more repetitions", f"{between}, but {few}{margin}"
     return "has no significant trend", f"{between}, without a significant trend{margin}"
 
 
