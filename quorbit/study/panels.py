@@ -120,7 +120,8 @@ class Panel:
             drawn = axes.errorbar(x[0], y[0], yerr, xerr, elinewidth=0.9, capsize=1.8, zorder=3, **looks)
             drawn.lines[0].set(clip_on=False, label=name, in_layout=False)
             if marks:
-                axes.annotate(" ".join(marks), (x[0], y[0]), (4, 3), textcoords="offset points", color=colour, size=7)
+                offset = (4 + shift_pt, 3)
+                axes.annotate(" ".join(marks), (x[0], y[0]), offset, textcoords="offset points", color=colour, size=7)
         shift = ScaledTranslation(shift_pt / 72, 0, axes.figure.dpi_scale_trans)
         for artist in {*axes.lines, *axes.collections} - earlier if shift_pt else ():
             artist.set_transform(axes.transData + shift)
@@ -163,7 +164,7 @@ def _thin_marks(axes: Axes) -> None:
             continue
         for other in near:
             lower = mark if mark.xy[1] < other.xy[1] else other
-            lower.xyann = (4, -9)
+            lower.xyann = (lower.xyann[0], -9)
         kept.append((mark, at))
 
 
