@@ -39,9 +39,11 @@ BLOCK: Final = re.compile(
     re.DOTALL,
 )
 LEFT_OUT: Final = re.compile(
-    r"^(\d+ repetitions |.+: replica \d+ committed nothing |Blocks are mined at ).*\n+", re.MULTILINE
+    r"^(\d+ repetitions |.+: replica \d+ committed nothing |Blocks are mined at "
+    r"|Hosts in orbit start |Some ground links are idealised|Delays over fibre are estimated ).*\n+",
+    re.MULTILINE,
 )
-"""Notes under a table on its ranking, on single replicas and on the block interval. The pages have their own words."""
+"""Notes under a table on its ranking, single replicas, the block interval and the worlds. The pages have their own words."""
 
 
 def main(arguments: Sequence[str]) -> None:
