@@ -43,7 +43,7 @@ LEFT_OUT: Final = re.compile(
     r"|Hosts in orbit start |Some ground links are idealised|Delays over fibre are estimated ).*\n+",
     re.MULTILINE,
 )
-"""Notes under a table on its ranking, single replicas, the block interval and the worlds. The pages have their own words."""
+"""Notes on a table's ranking, single replicas, block interval and worlds. The pages have their own words."""
 
 
 def main(arguments: Sequence[str]) -> None:
