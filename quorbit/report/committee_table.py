@@ -27,11 +27,9 @@ def committee_table(consensus: ConsensusMetrics, *, verbose: bool = False) -> Ta
     losses = {name: _losses(share, consensus) for name, share in shares.items()}
     worst = sorted(shares, key=lambda name: max(rate.low or 0.0 for rate in losses[name].values()), reverse=True)
     shown = [name for name in shares if verbose or name in worst[:MOST_ROWS]]
-    # A longest chain's weights may be hash power.
-    weight = "Weight" if consensus.reversals is not None and consensus.heads is None else "Stake"
     rows = [
         {
-            weight: format_percent(shares[name].power_share),
+            weight_heading(consensus): format_percent(shares[name].power_share),
             **{heading: _counts(rate) for heading, rate in losses[name].items()},
             **(_details(shares[name]) if verbose else {}),
         }
@@ -51,6 +49,11 @@ def committee_table(consensus: ConsensusMetrics, *, verbose: bool = False) -> Ta
         notes.append(f"--verbose shows all {len(shares):,} tables.")
     table.caption = " ".join(notes) or None
     return table
+
+
+def weight_heading(consensus: ConsensusMetrics) -> str:
+    """Return "Stake", except for a longest chain, whose weights may be hash power."""
+    return "Weight" if consensus.reversals is not None and consensus.heads is None else "Stake"
 
 
 def describe_missed_signatures(consensus: ConsensusMetrics) -> str:

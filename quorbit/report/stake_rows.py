@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from quorbit.report.committee_table import weight_heading
 from quorbit.scenario.host_values import station_hosts
 from quorbit.scenario.quantities import in_short
 
@@ -28,4 +29,5 @@ def stake_rows(result: Result) -> Iterator[tuple[str, str]]:
                     by_city[host.station.city_name] += own.power_share * host.weight / total
     if len(by_city) > 1:
         cities = sorted(by_city, key=lambda city: -by_city[city])
-        yield "Stake by city", in_short([f"{city} {100 * by_city[city]:.3g} %" for city in cities], _MOST_NAMED)
+        heading = f"{weight_heading(result.consensus)} by city"
+        yield heading, in_short([f"{city} {100 * by_city[city]:.3g} %" for city in cities], _MOST_NAMED)

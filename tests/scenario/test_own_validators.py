@@ -100,6 +100,8 @@ def test_the_summary_says_who_got_what_stake():
     result = simulate(make_scenario({"duration_s": 1, "committee": tables}))
     assert [row[:2] for row in cells(committee_table(result.consensus))] == [["0", "50 %"], ["new", "50 %"]]
     assert dict(stake_rows(result)) == {"Stake by city": "Frankfurt 22.5 %, Sydney 15 %, Tokyo 12.5 %"}
+    mined = simulate(make_scenario({"duration_s": 1, "committee": tables}, ["consensus.protocol=longest_chain"]))
+    assert list(dict(stake_rows(mined))) == ["Weight by city"]  # it may be hash power
 
 
 def test_too_many_hosts_are_refused_before_they_are_placed():
