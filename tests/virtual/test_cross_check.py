@@ -207,6 +207,11 @@ def test_an_accident_in_the_check_loses_neither_the_run_nor_its_warning(error, c
     assert "may be several times slower" in warning
 
 
+def test_a_rerun_that_cannot_be_measured_is_skipped(monkeypatch):
+    monkeypatch.setattr(cross_check.FirstBlocks, "result", lambda *_: 1 / 0)
+    assert checked(MINERS).cross_check.skipped == "measuring the rerun failed with ZeroDivisionError"
+
+
 def test_a_forced_check_that_cannot_apply_says_so(command):
     laboratory = {
         "duration_s": 1,
