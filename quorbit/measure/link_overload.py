@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 MOST_WINDOWS: Final = 8
 """Number of time windows for which the links' rates are looked up, because that may compute their links again."""
 SHORTEST_USE_NS: Final = 10 * SECOND_NS
-"""A link's load is a mean over at least this time, or over the run, so that a short burst is no overload."""
+"""The shortest time over which a link's load is averaged, unless the run is shorter. It smooths out short bursts."""
 
 
 class Overload(NamedTuple):

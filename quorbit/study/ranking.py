@@ -257,8 +257,8 @@ def _overlap(one: Estimate, other: Estimate) -> bool:
 def _p_value(differences: FloatArray, binary: bool, close_counts: bool) -> float:
     """Return the two-sided p-value for a mean difference of 0: of a t test, or of McNemar's exact test if `binary`.
 
-    `close_counts` says that the values are counted rates whose intervals overlap. Equal differences are then likely
-    by chance, so only their signs are tested.
+    `close_counts` says that the values are counted rates whose intervals overlap. Equal differences are then often
+    a coincidence, so only their signs are tested.
     """
     if binary or (close_counts and np.allclose(differences, differences[0], atol=0)):
         wins, losses = int((differences > 0).sum()), int((differences < 0).sum())
@@ -301,7 +301,7 @@ def _ratio_interval(one: FloatArray, base: FloatArray, own: Estimate, other: Est
     # A ratio's error is skewed, so a symmetric interval often includes 1 although the difference is significant.
     # Fieller's does not, but may have no upper end. The intervals of the two means limit it.
     low, high = _fieller_interval(one, base, own.mean, other.mean) if half else (ratio, ratio)
-    # A few repetitions may count the same events by chance. Pairing can cancel only the error that both means share.
+    # A few repetitions may happen to have equal counts. Pairing can cancel only the error that both means share.
     ends = own.low / other.low, own.high / other.high
     return ratio, max(min(low, *ends), own.low / other.high), min(max(high, *ends), own.high / other.low)
 

@@ -114,7 +114,7 @@ def test_a_footnote_names_the_mean_if_only_that_moves_and_counts_unchecked_varia
     )
 
 
-def test_counts_that_agree_by_chance_do_not_give_an_exact_ratio():
+def test_counts_that_happen_to_agree_do_not_give_an_exact_ratio():
     comparison = Comparison.of(mining_rows({"a": (6, 6), "b": (17, 17)}), "consensus.fork_rate.value", ())
     found = comparison.against("b", "a")
     assert found.low < 2.4 < found.ratio < 3.4 < found.high
