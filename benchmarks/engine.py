@@ -77,11 +77,19 @@ def fibre(tree: Tree) -> dict[str, float]:
     return {"fibre": run_command("fibre_pbft", "duration_s=3", tree=tree)[1]}
 
 
-def short_runs(tree: Tree) -> dict[str, float]:
+def _short_runs_s(tree: Tree, *options: str) -> float:
+    study = (sys.executable, "-m", "quorbit", "sweep", str(SHORT_RUNS), "--workers", "1", *options)
     with TemporaryDirectory() as folder:
-        study = (sys.executable, "-m", "quorbit", "sweep", str(SHORT_RUNS), "--workers", "1")
-        _, cpu_s = tree.python("-c", _WITH_ORPHANS, *study, folder=Path(folder))
-    return {"short-runs": cpu_s}
+        return tree.python("-c", _WITH_ORPHANS, *study, folder=Path(folder))[1]
+
+
+def short_runs(tree: Tree) -> dict[str, float]:
+    # The cross-check makes further runs. It has a figure of its own, so that neither cost hides a change of the other.
+    default_s = _short_runs_s(tree)
+    if not tree.has_cross_check:
+        return {"short-runs": default_s}
+    plain_s = _short_runs_s(tree, "--no-cross-check")
+    return {"short-runs": plain_s, "short-runs-checked": default_s / plain_s}
 
 
 def gossip(tree: Tree) -> dict[str, float]:

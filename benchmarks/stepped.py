@@ -22,9 +22,8 @@ def _run(tree: Tree, *words: str) -> tuple[str, float]:
 
 
 def presets(tree: Tree) -> dict[str, float]:
-    # The cross-check, which 1.2.0 lacks, would add the same time to both runs, and so flatter the ratio.
-    usage, _ = tree.python("-m", "quorbit", "run", "--help")
-    plain = ["--no-cross-check"] if "cross-check" in usage else []
+    # The cross-check would add the same time to both runs, and so flatter the ratio.
+    plain = ["--no-cross-check"] if tree.has_cross_check else []
     ratios = {}
     for name in PRESETS:
         digest, stepped_s = _run(tree, name, *plain, "--bus", "mqtt", "--clock", "stepped")

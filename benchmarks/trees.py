@@ -46,6 +46,12 @@ class Tree:
         """The variables with which Python imports this tree, whichever is installed, and keeps its bytecode."""
         return os.environ | {"PYTHONPATH": str(self.root), "PYTHONDONTWRITEBYTECODE": ""}
 
+    @property
+    def has_cross_check(self) -> bool:
+        """False up to 1.2.0, which does not know the option `--no-cross-check`."""
+        usage, _ = self.python("-m", "quorbit", "run", "--help")
+        return "cross-check" in usage
+
     def python(self, *words: str, folder: Path | None = None) -> tuple[str, float]:
         """Run Python, and return its output and CPU seconds."""
         return timed([sys.executable, *words], folder or self.root, self.environment)
