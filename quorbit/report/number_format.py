@@ -21,7 +21,7 @@ _MARKS: Final = "†‡§¶"
 NAMED: Final = 6
 """Maximum number of replicas, or ranges of replicas, that a list names. The rest are counted."""
 
-_PLURAL: Final = re.compile(r"(\w+sh)es\b|(\w+)s\b")
+_PLURAL: Final = re.compile(r"(\w+s[hs])es\b|(\w+)s\b")
 
 
 def number(value: object, width: float = 0.0) -> str:

@@ -479,7 +479,7 @@ def add_nodes(table: Table, engine: EngineMetrics) -> None:
         table.add_row("Clock", "stepped: times are modelled; --clock wall measures them")
         kills = f"; {number(engine.node_deaths)} killed" if engine.node_deaths else ""
         events = f"{number(engine.node_events)} events over {engine.broker}"
-        table.add_row("Nodes", Text(f"{counted(engine.processes or 0, 'node')} handled {events}{kills}"))
+        table.add_row("Nodes", Text(f"{counted_in(engine.processes or 0, 'node processes')} handled {events}{kills}"))
     late = engine.lateness_ms
     if late is None:
         return

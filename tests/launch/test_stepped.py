@@ -50,7 +50,7 @@ def test_a_run_with_a_kill_is_stored_and_can_be_traced(broker, capsys):
         pytest.skip(broker.hint)
     assert main([*STEPPED, "--broker", broker.name, "--time-scale", "2", "--set", RESTART]) == 0
     out, err = capsys.readouterr()
-    assert re.search(rf"2 nodes handled [\d,]+ events over {broker.name}; 1 killed", out)
+    assert re.search(rf"2 node processes handled [\d,]+ events over {broker.name}; 1 killed", out)
     assert "mqtt.time_scale has no effect with the stepped clock" in err
     result = Result.read("out")
     assert (result.engine.bus, result.engine.clock, result.invalid) == ("mqtt", "stepped", None)
