@@ -55,6 +55,19 @@ class ScaledTime(ReportPart, frozen=True, kw_only=True):
         return f"{_EVENTS.get(self.metric, self.metric)} after about {self.estimate}"
 
 
+class ScaledLoss(ReportPart, frozen=True, kw_only=True):
+    """The change of one committee table's predicted stale rate under a fuller model."""
+
+    table: str
+    """The table's key in `consensus.by_committee`."""
+    ratio: float
+    """Its rate under the fuller model, divided by that under the scenario's own, from a few sample blocks."""
+
+    @property
+    def finding(self) -> str:
+        return f'committee table "{self.table}" loses about {format_factor(self.ratio)} times as many blocks'
+
+
 class Rerun(ReportPart, frozen=True, kw_only=True):
     """A few blocks under a fuller model, compared with the same blocks under the scenario's own."""
 
@@ -71,6 +84,9 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
     mean_delay_ratio: float | None = None
     """The factor on `propagation.mean_weighted_ms`; only for mining and Gasper. Forks also follow the blocks of a slow
     minority, which a median hides."""
+    loss: ScaledLoss | None = None
+    """The table whose loss follows the mean delay worst. Only if the run predicts those of several, and has no faults
+    or gaps in contact."""
 
     @property
     def times(self) -> list[ScaledTime]:
@@ -82,8 +98,12 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
         return any(each.moves for each in self.times)
 
     @property
-    def moves(self) -> bool:
+    def moves_delays(self) -> bool:
         return self.moves_median or is_notable(self.mean_delay_ratio or 1.0)
+
+    @property
+    def moves(self) -> bool:
+        return self.moves_delays or (self.loss is not None and is_notable(self.loss.ratio))
 
     @property
     def option(self) -> str:
@@ -93,6 +113,8 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
         findings = [each.finding for each in self.times]
         if self.mean_delay_ratio is not None:
             findings.append(f"the mean delay is {format_factor(self.mean_delay_ratio)} times as long")
+        if self.loss is not None:
+            findings.append(self.loss.finding)
         return f"with {self.name}, {', and '.join(findings)}"
 
 
@@ -113,7 +135,7 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
 
     @property
     def notable(self) -> list[Rerun]:
-        """The reruns that move a time by over a quarter. `tuned` is only a part of the first."""
+        """The reruns that move a time or a loss by over a quarter. `tuned` is only a part of the first."""
         return [each for each in (self.full, self.one_antenna) if each is not None and each.moves]
 
     def caveats(self) -> Iterator[RunCaveat]:
@@ -124,7 +146,8 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
                 kind, cause = "no_transport", "the lack of a transport changes"
             elif rerun is self.full:
                 kind, cause = "overloaded_link", "the lack of queues changes"
-            summary, remedy = f"{cause} times by over a quarter", f"for a whole run, add {rerun.option}"
+            changed = "times" if rerun.moves_delays else "a committee table's losses"
+            summary, remedy = f"{cause} {changed} by over a quarter", f"for a whole run, add {rerun.option}"
             yield RunCaveat(kind=kind, summary=summary, detail=rerun.describe(), remedy=remedy)
 
     def without_guesses(

@@ -50,6 +50,10 @@ FILLED: Final = 0.5
 share of it."""
 MOST_STAKE: Final = 0.9
 """If a committee table has more than this share of the stake, it is no surprise that only its replicas led."""
+MOST_UNDECIDED: Final = 0.1
+"""With a larger share of undecided runs, the success rate of the decided ones is too biased to be compared."""
+FLATTERING: Final = ("no_transport", "overloaded_link", "no_access_delay", "unlimited_antennas")
+"""The kinds of a run's caveats which say that a real network is slower."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +71,9 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     valid = {name: [row for row in rows if row.counts_for(metric)] for name, rows in runs.items()}
     stopped = dict(_find_stopped(valid)) if metric.among else {}
     unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
-    if len(unranked) == len(runs):  # none has an advantage from stopping
+    if metric.is_success:
+        unranked = dict.fromkeys(find_open_rates(runs), "undecided in too many runs")
+    if len(unranked) == len(runs):  # none has an advantage then
         unranked = {}
     found = [*_describe_stopped(stopped), *(() if metric.is_success else _find_partitions(runs))]
     if metric.is_success:
@@ -249,6 +255,12 @@ def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
         yield Caveat(UNDECIDED, names, clause, f"U{clause[1:]}. The rate counts only decided runs.")
 
 
+def find_open_rates(runs: Runs) -> list[str]:
+    """Return the variants with too many undecided runs for a success rate."""
+    undecided = {name: sum(row.outcome == UNDECIDED for row in rows) for name, rows in runs.items()}
+    return [name for name, count in undecided.items() if count > MOST_UNDECIDED * len(runs[name])]
+
+
 def is_open(row: Row, metric: Metric) -> bool:
     """Return True if `metric` is the success rate, and the run was too short to have one."""
     return metric.is_success and row.outcome == UNDECIDED and metric.key not in row.numbers
@@ -267,14 +279,16 @@ def advise_duration(undecided: Iterable[Row]) -> str:
 def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     """Yield each caveat of the runs themselves once, for all variants in which a run has it.
 
-    Blocks that never arrived bias only times. Beside other metrics, they are just among the study's warnings.
+    Blocks that never arrived bias only times. Beside other metrics, they are just among the study's warnings. A chain
+    that has stopped would be no success on a slower network either.
     """
     may_be_time = metric.label.unit == "ms" or metric.is_own
     irrelevant = () if may_be_time else (UNREACHABLE_REPLICA, UNDELIVERED)
     found: dict[str, tuple[RunCaveat, dict[str, None]]] = {}
     for name, rows in runs.items():
-        for caveat in chain.from_iterable(row.caveats for row in rows):
-            if caveat.kind not in irrelevant:
+        for row in rows:
+            settled = FLATTERING if metric.is_success and row.outcome == STOPPED else ()
+            for caveat in (each for each in row.caveats if each.kind not in (*irrelevant, *settled)):
                 found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
     for text, (caveat, names) in found.items():
         yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=caveat.kind != CLUSTERED)

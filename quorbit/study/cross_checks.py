@@ -99,11 +99,17 @@ def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
 def _describe_change(reruns: Sequence[Rerun]) -> str:
     if all(rerun.moves_median for rerun in reruns):
         subject, ratios = "times", [each.ratio for rerun in reruns for each in rerun.times if each.moves]
+    elif any(rerun.loss for rerun in reruns):
+        subject = "losses of blocks"
+        ratios = [each.loss.ratio if each.loss else _delay_ratio(each) for each in reruns]
     else:
-        subject = "mean delays, which forks follow,"
-        ratios = [rerun.mean_delay_ratio or rerun.block.ratio for rerun in reruns]
+        subject, ratios = "mean delays, which forks follow,", [_delay_ratio(each) for each in reruns]
     factor = " to ".join(dict.fromkeys(map(format_factor, (min(ratios), max(ratios)))))
     return f"{subject} change by a factor of {factor}"
+
+
+def _delay_ratio(rerun: Rerun) -> float:
+    return rerun.mean_delay_ratio or rerun.block.ratio
 
 
 def _lacks(check: CrossCheck, name: str) -> bool:
@@ -131,8 +137,8 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
             factor, new, old = max(changes)
             label = comparison.design.label
             yield (
-                f"But with {reruns[new].name}, the lead changes: in a few blocks, {label(old)} then takes"
-                f" {format_factor(factor)} times as long as {label(new)}."
+                f"But with {reruns[new].name}, {label(new)} is ahead: in a few blocks, {label(old)} then takes"
+                f" {format_factor(factor)} times as long."
             )
 
 
@@ -154,8 +160,10 @@ def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> It
             alike = [name for name in alike if means[name] >= means[old]]
         scaled = {name: means[name] * times[name].ratio for name in alike}
         new = min(scaled, key=scaled.__getitem__)
-        if scaled[old] > NOTABLE_RATIO * scaled[new] > 0:
-            yield scaled[old] / scaled[new], new, old
+        # The first repetition's ratio need not hold for the others, so the reruns themselves must show the lead too.
+        seen = times[old].estimate_ms / times[new].estimate_ms
+        if scaled[old] > NOTABLE_RATIO * scaled[new] > 0 and seen > NOTABLE_RATIO:
+            yield seen, new, old
 
 
 def _scales_with(comparison: Comparison, time: ScaledTime) -> bool:

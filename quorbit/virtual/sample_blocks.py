@@ -91,6 +91,23 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
     return msgspec.structs.replace(result, consensus=_with_losses(result.consensus, samples, losses, groups))
 
 
+def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, float]:
+    """Predict each table's stale rate from `count` sample blocks each; empty if some block never reaches a miner.
+
+    A few blocks are enough to compare two network models. The miners must stay in contact.
+    """
+    rules, groups = _rules_of(setup), np.array(setup.world.groups)
+    assert rules is not None, "the run itself has predicted rates"
+    duration_s, intermittent = rules.interval_s * count, np.zeros(setup.hosts, dtype=np.bool_)
+    world = _sampled_world(setup.world, result, duration_s, duration_s)
+    planned = sorted(_plan_samples(rules.power, groups, intermittent, world.network.duration_ns, count))
+    samples = _send_samples(world, planned, rules.power > 0, intermittent)
+    if samples is None:
+        return {}
+    shares = _with_losses(result.consensus, samples, predict_losses(samples, rules, intermittent), groups).by_committee
+    return {name: rate for name, share in (shares or {}).items() if (rate := share.stale_rate.predicted)}
+
+
 def count_samples(setup: Setup) -> int:
     """Return the number of sample blocks that follow a run, without those of miners that lose contact."""
     if not _asks_for_prediction(setup) or why_no_races(setup):
@@ -158,15 +175,17 @@ def _find_intermittent(world: World, power: FloatArray) -> BoolArray:
     return found & (power > 0)
 
 
-def _plan_samples(power: FloatArray, groups: IntArray, intermittent: BoolArray, duration_ns: int) -> Iterator[_Planned]:
+def _plan_samples(
+    power: FloatArray, groups: IntArray, intermittent: BoolArray, duration_ns: int, per_table: int = SAMPLES
+) -> Iterator[_Planned]:
     """Yield the sample blocks of each table, from miners in proportion to their power, and of each intermittent one."""
     steady = np.where(intermittent, 0.0, power)
     tables = np.unique(groups[steady > 0]).tolist()
     for number, table in enumerate(tables):
         ends = np.cumsum(np.where(groups == table, steady, 0.0))
-        miners = np.searchsorted(ends, (np.arange(SAMPLES) + 0.5) * ends[-1] / SAMPLES).tolist()
-        times_ns = _times_ns(SAMPLES, duration_ns, 0.25 + number / len(tables) / 2)
-        yield from (_Planned(*sample, ends[-1] / SAMPLES) for sample in zip(times_ns, miners, strict=True))
+        miners = np.searchsorted(ends, (np.arange(per_table) + 0.5) * ends[-1] / per_table).tolist()
+        times_ns = _times_ns(per_table, duration_ns, 0.25 + number / len(tables) / 2)
+        yield from (_Planned(*sample, ends[-1] / per_table) for sample in zip(times_ns, miners, strict=True))
     lone = np.flatnonzero(intermittent).tolist()
     for number, miner in enumerate(lone):
         count = max(SAMPLES, INTERMITTENT_SAMPLES // len(lone))

@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledTime
+from quorbit.diagnosis.caveats import NO_TRANSPORT
+from quorbit.diagnosis.cross_check import FINALITY, PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.study.analysis import analyse
 from quorbit.study.comparison import Comparison
 from quorbit.study.row import Row
@@ -83,8 +84,61 @@ def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, cha
         block = ScaledTime(metric=PROPAGATION_TO_90, ratio=after_ms / before_ms, estimate_ms=after_ms)
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
     verdict = analyse(rows, "consensus.fork_rate.value", (), checks=checks).verdict
-    assert ("the lead changes" in verdict) == changes
-    assert ("fast then takes 2 times as long as slow" in verdict) == changes
+    assert ("But with queues" in verdict) == changes
+    assert ("slow is ahead: in a few blocks, fast then takes 2 times as long." in verdict) == changes
+
+
+@pytest.mark.parametrize(("first_ms", "clause"), [(112, ""), (150, "b is ahead: in a few blocks, a then takes 1.4 ")])
+def test_a_new_leader_must_lead_in_the_reruns_themselves(first_ms, clause):
+    """The model doubles a's first repetition. If that was a fast one, twice a's mean overstates what was seen."""
+    key, checks = "consensus.finality_ms.p50", {}
+    times_ms = {"a": (first_ms, 200), "b": (220, 210)}
+    rows = [
+        Row(key="", variant=name, repetition=number, ok=True, numbers=HEALTHY | {key: time_ms})
+        for name, each in times_ms.items()
+        for number, time_ms in enumerate(each)
+    ]
+    for name, ratio in (("a", 2), ("b", 1)):
+        block = ScaledTime(metric=FINALITY, ratio=ratio, estimate_ms=ratio * times_ms[name][0])
+        checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
+    found = analyse(rows, key, (), checks=checks).verdict.partition("But with queues, ")[2]
+    assert found.startswith(clause) if clause else not found
+
+
+def success_rows(outcomes, caveats=()):
+    """Return the rows of variants whose runs have these outcomes, by their first letters."""
+    kinds = {
+        "h": {"outcome": "healthy", "numbers": HEALTHY | {"success_rate": 1.0}},
+        "s": {"outcome": "stopped", "numbers": HEALTHY | {"success_rate": 0.0}, "caveats": caveats},
+        "u": paused(20),
+    }
+    return [
+        Row(key="", variant=name, repetition=number, ok=True, **kinds[letter])
+        for name, letters in outcomes.items()
+        for number, letter in enumerate(letters)
+    ]
+
+
+def test_an_open_success_rate_leaves_the_others_comparable():
+    outcomes = {"open": "hhhuuu", "good": "hhhhhh", "bad": "ssssss"}
+    study = analyse(success_rows(outcomes), "success_rate", ())
+    assert "good is ahead" in study.verdict
+    assert [each.name for each in study.variants if each.unranked] == ["open"]
+    del outcomes["good"]
+    assert "success rates cannot be compared" in analyse(success_rows(outcomes), "success_rate", ()).verdict
+
+
+def test_a_trend_in_success_rates_leaves_out_an_open_one():
+    variants = variants_of(["fault.0.count=1,2,3"])
+    outcomes = dict(zip((each.name for each in variants), ("hhhhhh", "hhhhhu", "ssssss"), strict=True))
+    verdict = analyse(success_rows(outcomes), "success_rate", (), design_of(variants)).verdict
+    assert "falls from 100" in verdict
+
+
+def test_a_slower_network_is_no_doubt_about_a_stop():
+    rows = success_rows({"good": "hhhhhh", "bad": "ssssss"}, [NO_TRANSPORT])
+    assert analyse(rows, "success_rate", ()).footnotes() == []
+    assert any("no transport" in each for each in analyse(rows, "network.bytes", ()).footnotes())
 
 
 def mining_rows(forks, heights=208):
@@ -112,6 +166,13 @@ def test_a_footnote_names_the_mean_if_only_that_moves_and_counts_unchecked_varia
     assert study.footnotes()[0].startswith(
         "† Mean delays, which forks follow, change by a factor of 0.33 with queues (1 variant not checked);"
     )
+
+
+def test_a_footnote_names_a_loss_that_no_delay_of_the_chain_shows():
+    block, loss = ScaledTime(metric=PROPAGATION_TO_90, ratio=1, estimate_ms=100), ScaledLoss(table="mine", ratio=2.4)
+    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, loss=loss)
+    study = analyse(mining_rows({"a": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": CrossCheck(full=rerun)})
+    assert study.footnotes()[0].startswith("† Losses of blocks change by a factor of 2.4 with queues;")
 
 
 def test_counts_that_happen_to_agree_do_not_give_an_exact_ratio():

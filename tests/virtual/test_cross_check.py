@@ -11,6 +11,7 @@ import tomli_w
 
 from quorbit import Result, load_scenario, load_study, make_scenario, run_study, simulate
 from quorbit.cli import main
+from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
 from quorbit.virtual import cross_check, cross_check_plan
@@ -111,6 +112,48 @@ def test_forks_are_judged_also_by_the_blocks_of_a_slow_minority():
     assert not rerun.block.moves
     assert rerun.moves
     assert rerun.mean_delay_ratio == pytest.approx(true, rel=0.25)
+
+
+def one_small_miner(rate_mbps):
+    """Return a scenario in which a station has a hundredth of the power, and so none of the first blocks."""
+    return MINERS | {
+        "shell": ON_STATIONS["shell"],
+        "ground_stations": ["London"],
+        "committee": [{"on": "s1", "count": 5, "weight": 20}, {"on": "ground", "name": "small"}],
+        "network": {
+            **dict.fromkeys(("update_interval_s", "reconfiguration_interval_s"), float("inf")),
+            "isl_max_range_km": 20_000,
+            "gsl_policy": "best",
+            "gsl_rate_mbps": {"up": rate_mbps, "down": 1000},
+        },
+        "workload": {"block_bytes": 5_000},
+    }
+
+
+@pytest.mark.parametrize(("rate_mbps", "moves"), [(0.05, True), (1000, False)])
+def test_a_small_table_is_judged_by_its_own_loss(rate_mbps, moves):
+    tables = one_small_miner(rate_mbps)
+    result, whole = checked(tables), simulate(make_scenario(tables, ["network.model=links", *TCP]))
+    before, after = (each.consensus.by_committee["small"].stale_rate.predicted for each in (result, whole))
+    rerun = result.cross_check.full
+    assert (rerun.moves_delays, rerun.moves, after > 2 * before) == (False, moves, moves)
+    assert rerun.loss.ratio == pytest.approx(after / before, rel=0.2)
+    assert ('queues, committee table "small" loses about' in " ".join(answer(result).details)) == moves
+
+
+def test_the_named_table_is_the_one_that_the_mean_delay_does_not_describe():
+    """Slow start multiplies most delays by seven. The station's blocks already wait for its uplink."""
+    rerun = checked(one_small_miner(1), "workload.block_bytes=200000").cross_check.full
+    assert rerun.loss.table == "small"
+    assert 2 < rerun.loss.ratio < rerun.mean_delay_ratio / 1.5
+
+
+def test_tables_are_not_compared_under_a_fault():
+    slow = {"fault": [{"kind": "slow", "target": "replica/0", "delay_ms": 10}]}
+    result = simulate(make_scenario(one_small_miner(1)))
+    numbers = dict(flat_numbers(result.to_dict()))
+    assert cross_check_plan.plan_cross_check(result.scenario, numbers, 1e9).compares_tables
+    assert not cross_check_plan.plan_cross_check(make_scenario(one_small_miner(1) | slow), numbers, 1e9).compares_tables
 
 
 @pytest.mark.parametrize("slow_ns", [[], [150e6] * 3])
@@ -233,7 +276,7 @@ def test_a_study_checks_each_variant_once_and_names_a_new_leader(command):
     code, out, warnings = command("sweep", tables, *words)
     verdict = json.loads(Path("study/study.json").read_text())["verdict"]
     assert (code, warnings) == (0, [])
-    assert "the lead changes" in verdict
+    assert "PBFT is ahead: in a few blocks, Minimmit then takes" in verdict
     assert "may be several times slower" not in out
     assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 2
     assert len(load_study("study").runs) == 4

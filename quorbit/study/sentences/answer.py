@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from quorbit.diagnosis.caveats import CLUSTERED
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNEVEN, UNSAFE
-from quorbit.study.caveats import REVERSED, advise_duration, format_times
+from quorbit.study.caveats import REVERSED, advise_duration, find_open_rates, format_times
 from quorbit.study.comparison import Comparison
 from quorbit.study.design import PROTOCOL, join_words
 from quorbit.study.findings import WARNED, Caveat
@@ -34,8 +34,6 @@ CONFIRMATION: Final = "workload.confirmation_ms.p50"
 MINING_INTERVAL: Final = "consensus.mining_interval_ms"
 LONGER: Final = 1.1
 """Finality misleads if it is within this factor of the best, while transactions take longer by more than this."""
-MOST_UNDECIDED: Final = 0.1
-"""With a larger share of undecided runs, the success rate of the decided ones is too biased for a trend."""
 _ONLY_SHIFTED: Final = 'the placement (but select = "spread" keeps nearly the same distances)'
 
 
@@ -116,16 +114,18 @@ def _describe_results(writer: Writer) -> dict[str, int | None]:
     """Return the sentences on the results, the main one first, each with the index of its factor if it has one."""
     if not any(estimate.count for estimate in writer.estimates.values()):
         return {f"No run has a value of {writer.noun}.": None}
-    if writer.metric.is_success and len(writer.estimates) > 1 and _has_open_rates(writer.comparison):
+    if writer.metric.is_success and len(writer.estimates) > 1 and _needs_open_rates(writer):
         return {"The success rates cannot be compared, because the undecided runs may all have failed.": None}
     factors = _describe_factors(writer)
     first, *others = factors or describe_ranking(writer)
     return {with_mining_interval(first, writer.comparison): None} | {text: factors.get(text) for text in others}
 
 
-def _has_open_rates(comparison: Comparison) -> bool:
-    variants = comparison.runs.values()
-    return any(sum(row.outcome == UNDECIDED for row in rows) > MOST_UNDECIDED * len(rows) for rows in variants)
+def _needs_open_rates(writer: Writer) -> bool:
+    """Return True if some success rates are open, and no two others can be compared without them."""
+    sound = {name for name, each in writer.estimates.items() if each.count and not writer.find_doubt(name)}
+    has_pair = any(len(sound.intersection(group)) > 1 for group in writer.design.groups())
+    return bool(find_open_rates(writer.comparison.runs)) and not has_pair
 
 
 # What happened
