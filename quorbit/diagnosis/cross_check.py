@@ -85,8 +85,8 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
     """The factor on `propagation.mean_weighted_ms`; only for mining and Gasper. Forks also follow the blocks of a slow
     minority, which a median hides."""
     loss: ScaledLoss | None = None
-    """The table whose loss follows the mean delay worst. Only if the run predicts those of several, and has no faults
-    or gaps in contact."""
+    """The table whose stale rate changes by the most percentage points. Only if the run predicts those of several,
+    and has no faults or gaps in contact."""
 
     @property
     def times(self) -> list[ScaledTime]:

@@ -141,7 +141,7 @@ def test_a_small_table_is_judged_by_its_own_loss(rate_mbps, moves):
     assert ('queues, committee table "small" loses about' in " ".join(answer(result).details)) == moves
 
 
-def test_the_named_table_is_the_one_that_the_mean_delay_does_not_describe():
+def test_the_named_table_has_the_largest_change_in_points_and_not_the_largest_factor():
     """Slow start multiplies most delays by seven. The station's blocks already wait for its uplink."""
     rerun = checked(one_small_miner(1), "workload.block_bytes=200000").cross_check.full
     assert rerun.loss.table == "small"
