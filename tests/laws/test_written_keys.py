@@ -58,7 +58,7 @@ CASES = {case.name: case for case in BASES} | {
 }
 
 MAY_IDLE = {
-    "it judges or describes a run": "expect.* real_chain.nodes",
+    "it judges or describes a run": "expect.* real_chain.nodes real_chain.preset",
     "it is slow to try, and has tests of its own": "network.store_and_forward",
     "it is for real processes": "mqtt.* times_from",
     "it stands for other keys, which are tried": "chain constellation",
