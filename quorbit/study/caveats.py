@@ -52,7 +52,7 @@ MOST_STAKE: Final = 0.9
 """If a committee table has more than this share of the stake, it is no surprise that only its replicas led."""
 MOST_UNDECIDED: Final = 0.1
 """With a larger share of undecided runs, the success rate of the decided ones is too biased to be compared."""
-FLATTERING: Final = ("no_transport", "no_access_delay", "unlimited_antennas")
+OPTIMISTIC: Final = ("no_transport", "no_access_delay", "unlimited_antennas")
 """The kinds of a run's caveats which say that a real network is slower. Queues can also make it faster."""
 
 
@@ -287,7 +287,7 @@ def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     found: dict[str, tuple[RunCaveat, dict[str, None]]] = {}
     for name, rows in runs.items():
         for row in rows:
-            settled = FLATTERING if metric.is_success and row.outcome == STOPPED else ()
+            settled = OPTIMISTIC if metric.is_success and row.outcome == STOPPED else ()
             for caveat in (each for each in row.caveats if each.kind not in (*irrelevant, *settled)):
                 found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
     for text, (caveat, names) in found.items():
