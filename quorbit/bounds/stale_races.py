@@ -11,11 +11,9 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
+from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.network.arrays import BoolArray, FloatArray, IntArray
 
-MOST_STALE: Final = 0.1
-"""The highest stale rate of any miner in contact that is predicted. The relative error can be as large as the rate
-itself, and twice that with two miners."""
 HELD_UP: Final = 10
 """A block has waited for a contact if it took this many times the median delay, and more than a second."""
 NEVER_S: Final = 1e9

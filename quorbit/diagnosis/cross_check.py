@@ -8,6 +8,7 @@ from typing import Annotated, Final
 from quorbit.diagnosis.caveats import QUEUED_COPIES, RunCaveat
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
+from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.time_units import format_duration
 
 NOTABLE_RATIO: Final = 1.25
@@ -18,6 +19,8 @@ TRANSACTION_LATENCY: Final = "running.transaction_latency_ms.p50"
 PROPAGATION_TO_50: Final = "propagation.t50_ms.p50"
 PROPAGATION_TO_90: Final = "propagation.t90_ms.p50"
 MEAN_DELAY: Final = "propagation.mean_weighted_ms"
+MOST_LOSSES: Final = 3
+"""Number of committee tables whose changed losses a sentence gives."""
 _EVENTS: Final = {
     FINALITY: "a block is final",
     CONFIRMATION: "a client has its confirmation",
@@ -62,10 +65,18 @@ class ScaledLoss(ReportPart, frozen=True, kw_only=True):
     """The table's key in `consensus.by_committee`."""
     ratio: float
     """Its rate under the fuller model, divided by that under the scenario's own, from a few sample blocks."""
+    estimate: float
+    """The run's predicted rate, multiplied by `ratio`. Above 0.1, both are beyond the formula's range."""
+
+    @property
+    def in_range(self) -> bool:
+        return self.estimate <= MOST_STALE
 
     @property
     def finding(self) -> str:
-        return f'committee table "{self.table}" loses about {format_factor(self.ratio)} times as many blocks'
+        after = f"about {format_factor(100 * self.estimate)}" if self.in_range else f"over {100 * MOST_STALE:g}"
+        before = format_factor(100 * self.estimate / self.ratio)
+        return f'committee table "{self.table}" loses {after} % of its blocks instead of {before} %'
 
 
 class Rerun(ReportPart, frozen=True, kw_only=True):
@@ -82,11 +93,11 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
     client: ScaledTime | None = None
     """The time that clients wait. Only if some of their transactions finished in both reruns."""
     mean_delay_ratio: float | None = None
-    """The factor on `propagation.mean_weighted_ms`; only for mining and Gasper. Forks also follow the blocks of a slow
-    minority, which a median hides."""
-    loss: ScaledLoss | None = None
-    """The table whose stale rate changes by the most percentage points. Only if the run predicts those of several,
-    and has no faults or gaps in contact."""
+    """The factor on `propagation.mean_weighted_ms`; only for mining and Gasper. Forks also depend on the blocks of a
+    slow minority, which a median hides."""
+    losses: Sequence[ScaledLoss] = ()
+    """Each table's stale rate, first the one that changes by the most percentage points. Empty unless the run predicts
+    those of several, and has no faults or gaps in contact."""
 
     @property
     def times(self) -> list[ScaledTime]:
@@ -102,8 +113,12 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
         return self.moves_median or is_notable(self.mean_delay_ratio or 1.0)
 
     @property
+    def moved_losses(self) -> list[ScaledLoss]:
+        return [each for each in self.losses if is_notable(each.ratio)]
+
+    @property
     def moves(self) -> bool:
-        return self.moves_delays or (self.loss is not None and is_notable(self.loss.ratio))
+        return self.moves_delays or bool(self.moved_losses)
 
     @property
     def option(self) -> str:
@@ -111,10 +126,9 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
 
     def describe(self) -> str:
         findings = [each.finding for each in self.times]
-        if self.mean_delay_ratio is not None:
+        if self.mean_delay_ratio is not None and is_notable(self.mean_delay_ratio):
             findings.append(f"the mean delay is {format_factor(self.mean_delay_ratio)} times as long")
-        if self.loss is not None:
-            findings.append(self.loss.finding)
+        findings += (each.finding for each in self.moved_losses[:MOST_LOSSES])
         return f"with {self.name}, {', and '.join(findings)}"
 
 

@@ -443,17 +443,15 @@ def mean_block_bytes(numbers: Numbers) -> float | None:
 
 def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
     """Yield a caveat if varying a setting had no effect, meaning that different values gave identical runs."""
-    latency = "consensus.transaction_latency_ms.p50"
     for index, factor in enumerate(design.factors):
         if factor.key.startswith("mqtt."):
             continue  # no such value has run, as the runs' warning says
         found: dict[tuple[int, ...], list[str]] = {}
         for group in design.groups(index):
-            alike: dict[tuple[tuple[int, str, float | None], ...], list[str]] = {}
+            alike: dict[tuple[object, ...], list[str]] = {}
             for name in group:
-                made = (row for row in runs[name] if row.digest)
-                if digests := tuple((row.repetition, row.digest, row.numbers.get(latency)) for row in made):
-                    alike.setdefault(digests, []).append(name)
+                if results := tuple(_identify(row) for row in runs[name] if row.digest):
+                    alike.setdefault(results, []).append(name)
             for names in (names for names in alike.values() if len(names) > 1):
                 found.setdefault(tuple(design.variants[name][index] for name in names), []).extend(names)
         for levels, names in found.items():
@@ -463,6 +461,12 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
                 clause = f"some values of the {noun} give identical runs: {same}"
             groups = [name for group in design.groups(index) if not set(group).isdisjoint(names) for name in group]
             yield Caveat("no_effect", names, clause, design.qualify(design.describe(groups), clause), marked=False)
+
+
+def _identify(row: Row) -> tuple[object, ...]:
+    """Return what identical runs share. The digest covers neither the transactions' wait nor the sample blocks."""
+    predicted = [value for key, value in sorted(row.numbers.items()) if key.endswith(".stale_rate.predicted")]
+    return row.repetition, row.digest, row.numbers.get("consensus.transaction_latency_ms.p50"), *predicted
 
 
 # Warnings of runs

@@ -9,11 +9,21 @@ import msgspec
 
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.diagnosis.caveats import RunCaveat
-from quorbit.diagnosis.cross_check import NOTABLE_RATIO, CrossCheck, Rerun, ScaledTime, format_factor
+from quorbit.diagnosis.cross_check import (
+    MOST_LOSSES,
+    NOTABLE_RATIO,
+    CrossCheck,
+    Rerun,
+    ScaledLoss,
+    ScaledTime,
+    format_factor,
+)
 from quorbit.escaping import command_line
+from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.report.number_format import counted
 from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.study.comparison import Comparison
+from quorbit.study.design import join_words
 from quorbit.study.row import Job, Row
 from quorbit.study.stored_study import digest_of
 from quorbit.virtual.cross_check_plan import TOO_COSTLY, allowed_events, plan_cross_check, spent_events
@@ -86,7 +96,8 @@ def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
     found = {}
     for name, group in groups.items():
         reruns = [rerun for rerun, _ in group]
-        summary = f"{_describe_change(reruns)} with {name}"
+        changes = ", and ".join(_describe_changes(reruns))
+        summary = f"in a few blocks of the first repetition with {name}, {changes}"
         if unchecked := sum(_lacks(check, name) for check in checks.values()):
             summary += f" ({counted(unchecked, 'variant')} not checked)"
         option = command_line("--set", *_longest_settings(reruns))
@@ -96,16 +107,31 @@ def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
     return found
 
 
-def _describe_change(reruns: Sequence[Rerun]) -> str:
-    if all(rerun.moves_median for rerun in reruns):
-        subject, ratios = "times", [each.ratio for rerun in reruns for each in rerun.times if each.moves]
-    elif any(rerun.loss for rerun in reruns):
-        subject = "losses of blocks"
-        ratios = [each.loss.ratio if each.loss else _delay_ratio(each) for each in reruns]
-    else:
-        subject, ratios = "mean delays, which forks follow,", [_delay_ratio(each) for each in reruns]
+def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
+    """Yield a clause for each kind of figure that moves. A table's losses say more than the mean delay behind them."""
+    delayed = [each for each in reruns if each.moves_median or not each.moved_losses]
+    if not all(rerun.moves_median for rerun in delayed):
+        yield f"mean delays, which forks depend on, {_change_by([_delay_ratio(each) for each in delayed])}"
+    elif delayed:
+        yield f"times {_change_by([each.ratio for rerun in delayed for each in rerun.times if each.moves])}"
+    losses = [each for rerun in reruns for each in rerun.moved_losses]
+    if in_range := [each for each in losses if each.in_range]:
+        yield f"{_losses_of(in_range)} {_change_by([each.ratio for each in in_range])}"
+    if beyond := [each for each in losses if not each.in_range]:
+        yield f"{_losses_of(beyond)} can exceed {100 * MOST_STALE:g} %"
+
+
+def _change_by(ratios: Sequence[float]) -> str:
     factor = " to ".join(dict.fromkeys(map(format_factor, (min(ratios), max(ratios)))))
-    return f"{subject} change by a factor of {factor}"
+    return f"change by a factor of {factor}"
+
+
+def _losses_of(losses: Sequence[ScaledLoss]) -> str:
+    """Name the tables, because the footnote also stands under the figures of the others."""
+    tables = list(dict.fromkeys(f'"{each.table}"' for each in losses))
+    if others := tables[MOST_LOSSES:]:
+        tables = [*tables[:MOST_LOSSES], counted(len(others), "other table")]
+    return f"the losses of {join_words(tables)}"
 
 
 def _delay_ratio(rerun: Rerun) -> float:
@@ -128,7 +154,7 @@ def _longest_settings(reruns: Sequence[Rerun]) -> list[str]:
 
 
 def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterator[str]:
-    """Yield a sentence for each fuller model under which another variant is clearly ahead of the study's leader."""
+    """Yield a sentence for each fuller model under which another variant may be ahead of the study's leader."""
     for reruns in (
         {name: check.full for name, check in checks.items() if check.full},
         {name: check.one_antenna for name, check in checks.items() if check.one_antenna},
@@ -137,8 +163,8 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
             factor, new, old = max(changes)
             label = comparison.design.label
             yield (
-                f"But with {reruns[new].name}, {label(new)} is ahead: in a few blocks, {label(old)} then takes"
-                f" {format_factor(factor)} times as long."
+                f"But with {reruns[new].name}, {label(new)} may be ahead: in a few blocks of the first repetition,"
+                f" {label(old)} then takes {format_factor(factor)} times as long."
             )
 
 

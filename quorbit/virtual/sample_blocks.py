@@ -15,13 +15,14 @@ import msgspec
 import numpy as np
 
 from quorbit.bounds.fork_rates import why_no_races
-from quorbit.bounds.stale_races import MOST_STALE, NEVER_S, Losses, MiningRules, Samples, predict_losses
+from quorbit.bounds.stale_races import NEVER_S, Losses, MiningRules, Samples, predict_losses
 from quorbit.consensus.effects import Broadcast, Held, SetTimer
 from quorbit.consensus.messages import GENESIS, Message
 from quorbit.consensus.protocols.longest_chain import LongestChain, LongestChainParameters, Mined, mined
 from quorbit.consensus.replica import Recovered, Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import NOT_YET
+from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.network.arrays import SECOND_NS, BoolArray, FloatArray, IntArray
 from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble

@@ -85,10 +85,13 @@ def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, cha
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
     verdict = analyse(rows, "consensus.fork_rate.value", (), checks=checks).verdict
     assert ("But with queues" in verdict) == changes
-    assert ("slow is ahead: in a few blocks, fast then takes 2 times as long." in verdict) == changes
+    assert ("slow may be ahead: in a few blocks of the first repetition, fast then takes 2 times" in verdict) == changes
 
 
-@pytest.mark.parametrize(("first_ms", "clause"), [(112, ""), (150, "b is ahead: in a few blocks, a then takes 1.4 ")])
+@pytest.mark.parametrize(
+    ("first_ms", "clause"),
+    [(112, ""), (150, "b may be ahead: in a few blocks of the first repetition, a then takes 1.4 ")],
+)
 def test_a_new_leader_must_lead_in_the_reruns_themselves(first_ms, clause):
     """The model doubles a's first repetition. If that was a fast one, twice a's mean overstates what was seen."""
     key, checks = "consensus.finality_ms.p50", {}
@@ -164,15 +167,42 @@ def test_a_footnote_names_the_mean_if_only_that_moves_and_counts_unchecked_varia
     checks = {"a": CrossCheck(full=rerun), "b": CrossCheck(skipped="too long")}
     study = analyse(mining_rows({"a": (3, 4), "b": (30, 31)}), "consensus.fork_rate.value", (), checks=checks)
     assert study.footnotes()[0].startswith(
-        "† Mean delays, which forks follow, change by a factor of 0.33 with queues (1 variant not checked);"
+        "† In a few blocks of the first repetition with queues, mean delays, which forks depend on, change by a factor"
+        " of 0.33 (1 variant not checked);"
     )
 
 
-def test_a_footnote_names_a_loss_that_no_delay_of_the_chain_shows():
-    block, loss = ScaledTime(metric=PROPAGATION_TO_90, ratio=1, estimate_ms=100), ScaledLoss(table="mine", ratio=2.4)
-    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, loss=loss)
+@pytest.mark.parametrize(
+    ("time_ratio", "losses", "changes"),
+    [
+        (1, [("mine", 2.4, 0.02), ("pools", 1, 0.001)], 'the losses of "mine" change by a factor of 2.4'),
+        (3, [("mine", 1, 0.02)], "times change by a factor of 3"),
+        (3, [("mine", 3, 0.18)], 'times change by a factor of 3, and the losses of "mine" can exceed 10 %'),
+        (
+            1,
+            [(name, ratio, 0.02) for ratio, name in enumerate("abcd", 2)],
+            'the losses of "a", "b", "c" and 1 other table change by a factor of 2 to 5',
+        ),
+    ],
+)
+def test_a_footnote_names_a_loss_that_no_delay_of_the_chain_shows(time_ratio, losses, changes):
+    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=time_ratio, estimate_ms=100)
+    found = [ScaledLoss(table=table, ratio=ratio, estimate=estimate) for table, ratio, estimate in losses]
+    rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, losses=found)
     study = analyse(mining_rows({"a": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": CrossCheck(full=rerun)})
-    assert study.footnotes()[0].startswith("† Losses of blocks change by a factor of 2.4 with queues;")
+    assert study.footnotes()[0].startswith(f"† In a few blocks of the first repetition with queues, {changes};")
+
+
+@pytest.mark.parametrize("rates", [(0.01, 0.01), (0.01, 0.02)])
+def test_a_key_that_changes_only_a_predicted_loss_has_an_effect(rates):
+    """A small miner has no block in a short run, so its link does not change the digest."""
+    key, variants = "consensus.by_committee.mine.stale_rate.predicted", variants_of(["network.gsl_rate_mbps=1,2"])
+    rows = [
+        Row(key="", variant=variant.name, repetition=0, ok=True, digest="same", numbers=HEALTHY | {key: rate})
+        for variant, rate in zip(variants, rates, strict=True)
+    ]
+    kinds = [each.kind for each in analyse(rows, key, (), design_of(variants)).caveats]
+    assert ("no_effect" in kinds) == (rates[0] == rates[1])
 
 
 def test_counts_that_happen_to_agree_do_not_give_an_exact_ratio():

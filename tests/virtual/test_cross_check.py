@@ -3,14 +3,17 @@
 import json
 import re
 import shlex
+from functools import cache
 from pathlib import Path
 
+import msgspec
 import numpy as np
 import pytest
 import tomli_w
 
 from quorbit import Result, load_scenario, load_study, make_scenario, run_study, simulate
 from quorbit.cli import main
+from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
@@ -95,7 +98,7 @@ def test_a_measured_caveat_replaces_the_guess_and_the_metrics_stay():
     assert result.cross_check.full.block.ratio == pytest.approx(7, rel=0.1)
     assert result.cross_check.tuned.block.ratio == pytest.approx(1, rel=0.1)
     assert result.cross_check.full.mean_delay_ratio == pytest.approx(7, rel=0.1)
-    assert answer(result).details[2].startswith("Forks follow the mean delay of all blocks, which is then 7")
+    assert answer(result).details[2].startswith("Forks depend on the mean delay of all blocks, which is then 7")
 
 
 def test_forks_are_judged_also_by_the_blocks_of_a_slow_minority():
@@ -137,15 +140,58 @@ def test_a_small_table_is_judged_by_its_own_loss(rate_mbps, moves):
     before, after = (each.consensus.by_committee["small"].stale_rate.predicted for each in (result, whole))
     rerun = result.cross_check.full
     assert (rerun.moves_delays, rerun.moves, after > 2 * before) == (False, moves, moves)
-    assert rerun.loss.ratio == pytest.approx(after / before, rel=0.2)
+    (small,) = (each for each in rerun.losses if each.table == "small")
+    assert (small.ratio, small.estimate) == pytest.approx((after / before, after), rel=0.2)
     assert ('queues, committee table "small" loses about' in " ".join(answer(result).details)) == moves
 
 
-def test_the_named_table_has_the_largest_change_in_points_and_not_the_largest_factor():
+def test_the_first_table_has_the_largest_change_in_points_and_not_the_largest_factor():
     """Slow start multiplies most delays by seven. The station's blocks already wait for its uplink."""
     rerun = checked(one_small_miner(1), "workload.block_bytes=200000").cross_check.full
-    assert rerun.loss.table == "small"
-    assert 2 < rerun.loss.ratio < rerun.mean_delay_ratio / 1.5
+    assert rerun.losses[0].table == "small"
+    assert 2 < rerun.losses[0].ratio < rerun.mean_delay_ratio / 1.5
+
+
+def with_losses(*losses, mean_delay_ratio=1.0):
+    """Return the details of an answer whose cross-check found these (table, ratio, estimate)."""
+    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=1, estimate_ms=100)
+    found = [ScaledLoss(table=table, ratio=ratio, estimate=estimate) for table, ratio, estimate in losses]
+    rerun = Rerun(name="queues", settings=[], blocks=6, block=block, mean_delay_ratio=mean_delay_ratio, losses=found)
+    return answer(msgspec.structs.replace(two_small_miners(), cross_check=CrossCheck(full=rerun))).details
+
+
+@cache
+def two_small_miners():
+    tables = one_small_miner(1)
+    tables["committee"].append({"on": "s1", "count": 1, "select": "random", "name": "other"})
+    return simulate(make_scenario(tables))
+
+
+def test_a_small_loss_that_multiplies_is_named_beside_a_large_one_that_stays():
+    _, loss, own, *_ = with_losses(("small", 1.1, 0.011), ("other", 4, 0.0008))
+    assert loss == 'With queues, committee table "other" loses about 0.08 % of its blocks instead of 0.02 %.'
+    assert own.startswith("In this run's own model, committee table ")
+
+
+def test_a_loss_beyond_the_range_of_the_formula_gets_no_figure():
+    assert with_losses(("small", 3, 0.18))[1].endswith("loses over 10 % of its blocks instead of 6 %.")
+
+
+def test_only_three_changed_losses_are_given():
+    loss = with_losses(*((name, 2, 0.02) for name in "abcde"))[1]
+    assert loss.endswith('"c" loses about 2 % of its blocks instead of 1 %; the losses of 2 other tables change too.')
+
+
+def test_a_longer_delay_that_costs_no_blocks_is_said_to_cost_none():
+    details = with_losses(("small", 1, 0.02), mean_delay_ratio=5)
+    assert details[3] == "No committee table's predicted losses change by over a quarter."
+
+
+def test_a_lost_sample_block_is_reported(monkeypatch):
+    monkeypatch.setattr(cross_check, "sample_stale_rates", lambda *_: {})
+    check = checked(one_small_miner(1000)).cross_check
+    assert not check.full.losses
+    assert "the sample blocks gave no stale rates" in check.skipped
 
 
 def test_tables_are_not_compared_under_a_fault():
@@ -276,7 +322,7 @@ def test_a_study_checks_each_variant_once_and_names_a_new_leader(command):
     code, out, warnings = command("sweep", tables, *words)
     verdict = json.loads(Path("study/study.json").read_text())["verdict"]
     assert (code, warnings) == (0, [])
-    assert "PBFT is ahead: in a few blocks, Minimmit then takes" in verdict
+    assert "PBFT may be ahead: in a few blocks of the first repetition, Minimmit then takes" in verdict
     assert "may be several times slower" not in out
     assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 2
     assert len(load_study("study").runs) == 4
