@@ -110,6 +110,8 @@ class Metric:
     def most(self, numbers: Numbers) -> float | None:
         """Return the largest possible value, given a run's metrics by key, or None if no maximum is known."""
         limit = self._definition.limit
+        if limit is None and self.label.unit == PERCENT and not self.is_own:
+            return 1.0
         if limit is None:  # nothing takes longer than the run
             timed = self.among and self.label.unit == "ms" and "engine.virtual_s" in numbers
             return 1e3 * numbers["engine.virtual_s"] if timed else None

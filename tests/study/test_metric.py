@@ -86,6 +86,13 @@ def test_no_interval_reaches_beyond_what_is_possible() -> None:
     assert 0 < variant["from"] < variant["mean"] < variant["to"] == 1000.0
 
 
+def test_the_interval_of_a_predicted_share_ends_at_100_percent() -> None:
+    key = "consensus.by_committee.farm.stale_rate.predicted"
+    rows = [Row(key="", variant="a", repetition=i, ok=True, numbers={key: each}) for i, each in enumerate((1e-4, 0.9))]
+    (variant,) = analyse(rows, key, ("start",)).to_dict()["variants"]
+    assert variant["to"] == 1.0
+
+
 def test_what_survivors_leave_out_stands_beside_the_verdict() -> None:
     """Those transactions that became final were as fast as the others."""
 
