@@ -6,6 +6,7 @@ table through the same network, and `bounds/stale_races.py` evaluates their dela
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -28,6 +29,7 @@ from quorbit.scenario.dishes import SLOT_S
 from quorbit.virtual.assemble import assemble
 from quorbit.world.fault_windows import episodes_of
 from quorbit.world.gossip_peers import with_relays
+from quorbit.world.host_rates import uplinks_gbps
 
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
@@ -38,6 +40,8 @@ if TYPE_CHECKING:
 
 SAMPLES: Final = 32
 """Number of sample blocks of each table."""
+SIMILAR_RATES: Final = 4
+"""Link rates that count as similar differ by less than this factor."""
 SAMPLED_SHARE: Final = 0.9
 """The part of the simulation in which samples are sent. The rest lets the last ones arrive."""
 INTERMITTENT_SAMPLES: Final = 200
@@ -93,7 +97,7 @@ def with_predicted_losses(result: Result, setup: Setup) -> Result:
 
 
 def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, float]:
-    """Predict each table's stale rate from `count` sample blocks each; empty if some block never reaches a miner.
+    """Predict each table's stale rate from about `count` sample blocks; empty if some block never reaches a miner.
 
     A few blocks are enough to compare two network models. The miners must stay in contact.
     """
@@ -101,12 +105,27 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
     assert rules is not None, "the run itself has predicted rates"
     duration_s, intermittent = rules.interval_s * count, np.zeros(setup.hosts, dtype=np.bool_)
     world = _sampled_world(setup.world, result, duration_s, duration_s)
-    planned = sorted(_plan_samples(rules.power, groups, intermittent, world.network.duration_ns, count))
-    samples = _send_samples(world, planned, rules.power > 0, intermittent)
+    strata, mines = _stratify(world), rules.power > 0
+    per_stratum = math.ceil(count * len(np.unique(groups[mines])) / len(np.unique(strata[mines])))
+    planned = sorted(_plan_samples(rules.power, strata, intermittent, world.network.duration_ns, per_stratum))
+    samples = _send_samples(world, planned, mines, intermittent)
     if samples is None:
         return {}
     shares = _with_losses(result.consensus, samples, predict_losses(samples, rules, intermittent), groups).by_committee
     return {name: rate for name, share in (shares or {}).items() if (rate := share.stale_rate.predicted)}
+
+
+def _stratify(world: World) -> IntArray:
+    """Number the hosts so that those of one table with similar link rates are alike.
+
+    A few samples of a whole table would miss its one slow host, or give it far too much weight.
+    """
+    down_mbps = {f"gs/{each.name}": getattr(each.gsl_rate_mbps, "down", None) for each in world.scenario.ground_station}
+    downlinks_mbps = [down_mbps.get(host) or math.inf for host in world.hosts]
+    hosts = len(world.groups)
+    rates = np.array([uplinks_gbps(world)[:hosts], downlinks_mbps[:hosts]])
+    kinds = np.vstack([world.groups, np.floor(np.log(rates) / np.log(SIMILAR_RATES))])
+    return np.unique(kinds, axis=1, return_inverse=True)[1].reshape(-1)
 
 
 def count_samples(setup: Setup) -> int:

@@ -182,9 +182,21 @@ def test_only_three_changed_losses_are_given():
     assert loss.endswith('"c" loses about 2 % of its blocks instead of 1 %; the losses of 2 other tables change too.')
 
 
-def test_a_longer_delay_that_costs_no_blocks_is_said_to_cost_none():
-    details = with_losses(("small", 1, 0.02), mean_delay_ratio=5)
-    assert details[3] == "No committee table's predicted losses change by over a quarter."
+def test_a_loss_that_stays_is_not_mentioned():
+    """A few blocks cannot show that nothing changes."""
+    assert "With queues, committee table" not in " ".join(with_losses(("small", 1, 0.02), mean_delay_ratio=5))
+
+
+@pytest.mark.parametrize("slow", [0, 1])
+def test_a_table_s_one_slow_station_counts_with_its_own_power(slow):
+    """Three samples in proportion to the power would come from the stations 0, 2 and 4."""
+    stations = [{"name": f"g{number}", "latitude_deg": 51, "longitude_deg": number} for number in range(5)]
+    stations[slow]["gsl_rate_mbps"] = {"up": 0.05}
+    tables = one_small_miner(1000) | {"ground_stations": [], "ground_station": stations}
+    tables["committee"][1] |= {"count": 5, "weight": 0.2}
+    result, whole = checked(tables), simulate(make_scenario(tables, ["network.model=links", *TCP]))
+    small = result.cross_check.full.moved_losses[0]
+    assert small.estimate == pytest.approx(whole.consensus.by_committee["small"].stale_rate.predicted, rel=0.2)
 
 
 def test_a_lost_sample_block_is_reported(monkeypatch):
