@@ -114,11 +114,12 @@ def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
         yield f"mean delays, which forks depend on, {_change_by([_delay_ratio(each) for each in delayed])}"
     elif delayed:
         yield f"times {_change_by([each.ratio for rerun in delayed for each in rerun.times if each.moves])}"
-    losses = [each for rerun in reruns for each in rerun.moved_losses]
-    if in_range := [each for each in losses if each.in_range]:
-        yield f"{_losses_of(in_range)} {_change_by([each.ratio for each in in_range])}"
-    if beyond := [each for each in losses if not each.in_range]:
-        yield f"{_losses_of(beyond)} can exceed {100 * MOST_STALE:g} %"
+    if losses := [each for rerun in reruns for each in rerun.moved_losses]:
+        ratios = [each.ratio for each in losses if each.in_range]
+        changes = [_change_by(ratios)] if ratios else []
+        if len(ratios) < len(losses):
+            changes.append(f"exceed {100 * MOST_STALE:g} %")
+        yield f"{_losses_of(losses)} {', or '.join(changes)}"
 
 
 def _change_by(ratios: Sequence[float]) -> str:

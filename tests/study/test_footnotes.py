@@ -177,7 +177,8 @@ def test_a_footnote_names_the_mean_if_only_that_moves_and_counts_unchecked_varia
     [
         (1, [("mine", 2.4, 0.02), ("pools", 1, 0.001)], 'the losses of "mine" change by a factor of 2.4'),
         (3, [("mine", 1, 0.02)], "times change by a factor of 3"),
-        (3, [("mine", 3, 0.18)], 'times change by a factor of 3, and the losses of "mine" can exceed 10 %'),
+        (3, [("mine", 3, 0.18)], 'times change by a factor of 3, and the losses of "mine" exceed 10 %'),
+        (1, [("a", 3, 0.18), ("b", 2, 0.02)], 'the losses of "a" and "b" change by a factor of 2, or exceed 10 %'),
         (
             1,
             [(name, ratio, 0.02) for ratio, name in enumerate("abcd", 2)],
