@@ -46,6 +46,11 @@ def quickly(cases: Iterable[Any], quick: Callable[[Any], bool]) -> list[Any]:
     return [case if quick(case) else validated([case])[0] for case in cases]
 
 
+def same_examples() -> bool:
+    """Return `derandomize` for a property whose examples stay the same, except in the new cases of `make validate`."""
+    return settings.default is not settings.get_profile("fresh")
+
+
 def drawn(few: int, many: int, **how: Any) -> Callable[[Any], Any]:
     """Configure an expensive property: `make test` draws a few examples, and `make validate` many."""
     count = sample(few, many) if os.environ.get(EXAMPLES) == "all" else few

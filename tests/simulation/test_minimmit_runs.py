@@ -27,14 +27,14 @@ from quorbit.protocol import (
     Vote,
 )
 from quorbit.result.model import Result
-from tests.cases import drawn
+from tests.cases import drawn, same_examples
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.mail import Mail
 from tests.simulation.runs import crash, failed, heights, kinds, partition
 from tests.simulation.test_restarts import cases, check_leader_based
 from tests.simulation.test_view_changes import check_trouble, run, troubles
 
-quick = drawn(2, 4, derandomize=True)
+quick = drawn(2, 4, derandomize=same_examples())
 DELTA_MS, DELAY_MS = 20, 10
 TIMER_NS = 2 * DELTA_MS * MS + 1
 """What arrives just at 2Δ is in time."""

@@ -19,11 +19,11 @@ from quorbit.consensus.protocols.pbft import Pbft
 from quorbit.consensus.protocols.raft import Raft
 from quorbit.consensus.protocols.tendermint import Tendermint
 from quorbit.protocol import Effect, Persist
-from tests.cases import drawn, validated
+from tests.cases import drawn, same_examples, validated
 from tests.laboratory import constant, run_matrix
 from tests.simulation.runs import SAFETY, crash, failed, heights, kinds, least, matrices, partition
 
-quick = drawn(3, 15, derandomize=True)
+quick = drawn(3, 15, derandomize=same_examples())
 
 DELTA_MS = 20.0
 CRASHING_S, DURATION_S = 2.0, 6.0

@@ -11,7 +11,7 @@ from hypothesis import given
 from quorbit.consensus.notarizing import NOTARIZE, Nullify
 from quorbit.consensus.protocols.simplex import FINALIZE, Simplex
 from quorbit.protocol import Broadcast, Effect, View, Vote
-from tests.cases import drawn
+from tests.cases import drawn, same_examples
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.mail import Mail
 from tests.simulation.runs import crash, failed, heights, kinds
@@ -19,7 +19,7 @@ from tests.simulation.test_restarts import cases
 from tests.simulation.test_restarts import restart as run_with_restarts
 from tests.simulation.test_view_changes import run, troubles
 
-quick = drawn(2, 4, derandomize=True)
+quick = drawn(2, 4, derandomize=same_examples())
 DELTA_MS, DELAY_MS = 20, 10
 EAGER = {"block_interval_ms": 0}
 """What the other tests of view changes let leaders wait for is in the way of exact figures."""

@@ -33,7 +33,7 @@ from quorbit.protocol import (
 )
 from quorbit.result.model import Result
 from quorbit.starter.my_protocol import MyProtocol
-from tests.cases import drawn, sample
+from tests.cases import drawn, same_examples, sample
 from tests.laboratory import MS, constant, run_matrix
 from tests.simulation.runs import crash, failed, heights
 from tests.simulation.test_restarts import cases, check_leader_based
@@ -42,7 +42,7 @@ from tests.simulation.test_view_changes import check_trouble, run, troubles
 
 STARTER = "quorbit.starter.my_protocol:MyProtocol"
 WICKED = 3
-quick = drawn(2, 6, derandomize=True)
+quick = drawn(2, 6, derandomize=same_examples())
 
 
 @pytest.mark.validate

@@ -13,9 +13,10 @@ from hypothesis import strategies as st
 from quorbit.checks.invariants import Verdict, progress_verdict
 from quorbit.consensus.protocols.streamlet import Streamlet
 from quorbit.protocol import Block, QuorumCertificate
+from tests.cases import same_examples
 from tests.simulation.epochs import Epochs, Schedule
 
-quick = settings(max_examples=100, derandomize=True)
+quick = settings(max_examples=100, derandomize=same_examples())
 
 SYNCHRONOUS = 4
 """Epochs with honest leaders that make a new block final: the paper proves five, TLC finds four for small models."""

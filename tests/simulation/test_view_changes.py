@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.cases import drawn, quickly
+from tests.cases import drawn, quickly, same_examples
 from tests.laboratory import constant, run_matrix
 from tests.simulation.runs import crash, failed, heights, kinds, least, matrices, partition, tolerated
 
@@ -28,7 +28,7 @@ LEADER_BASED = [
 WATCHED = ["minimmit"]
 """Watched for contradiction in the same few troubles, so those are not run twice."""
 DELTA_MS = 20.0
-quick = drawn(1, 6, derandomize=True)
+quick = drawn(1, 6, derandomize=same_examples())
 
 
 def run(protocol: str, delay_ns: Any, duration_s: float, *faults: dict[str, Any], **options: Any) -> Any:
