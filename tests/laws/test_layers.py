@@ -158,6 +158,7 @@ PAIRS = [
     ("cosmos_hub", {PROTOCOL: "hotstuff"}, {"consensus.delta_ms": 300}),
     ("cosmos_hub", {PROTOCOL: "hotstuff", "consensus.timeout_ms": 14_000}, {"consensus.delta_ms": 300}),
     ("cosmos_hub", {"duration_s": 40}, {PROTOCOL: "hotstuff"}),
+    ("cosmos_hub", {"consensus.parameters.block_interval_ms": 300}, {PROTOCOL: "mahi_mahi"}),
     ("cardano", {"duration_blocks": 25}, {INTERVAL: 10}),
     ("cardano", {INTERVAL: 10}, {INTERVAL: 40}),
     ("cardano", {PROTOCOL: "tendermint"}, {PROTOCOL: "jolteon"}),

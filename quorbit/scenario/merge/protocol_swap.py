@@ -41,7 +41,10 @@ def adapt_to_protocol(layers: Layers, protocol: type[Replica], origin: Origin) -
     """
     leftovers = _find_leftovers(layers, protocol, origin)
     paces = [each for each in leftovers if each.interval_s is not None]
-    old_pace = max(paces, key=lambda each: (layers.rank(each.path), each.interval_s), default=None)
+    # In a stored file, the user's pace and the preset's have the same rank.
+    old_pace = max(
+        paces, key=lambda each: (layers.rank(each.path), layers.is_own(each.path), each.interval_s), default=None
+    )
     if "real_chain" not in layers.tables:
         for each in leftovers:
             _report(layers, each, _advise_pace(layers, protocol, each))
