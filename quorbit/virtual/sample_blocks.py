@@ -116,7 +116,7 @@ def sample_stale_rates(result: Result, setup: Setup, count: int) -> dict[str, fl
 
 
 def _stratify(world: World) -> IntArray:
-    """Number the hosts so that those of one table with similar link rates are alike.
+    """Return each host's stratum: a number that it shares with the hosts of its table that have similar link rates.
 
     A few samples of a whole table would miss its one slow host, or give it far too much weight.
     """
