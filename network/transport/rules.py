@@ -51,6 +51,20 @@ class TransportRules:
         return 1160 if self.quic else 1448
 
     @cached_property
+    def header_bytes(self) -> int:
+        """The bytes that a packet has besides its segment."""
+        # IPv4 takes 20, and TCP with timestamps 32. UDP takes 8, and QUIC the 40 that its datagram has left.
+        return 68 if self.quic else 52
+
+    @cached_property
+    def packet_bytes(self) -> int:
+        return self.segment_bytes + self.header_bytes
+
+    def wire_bytes(self, size_bytes: int) -> int:
+        """Return the size of the packets that carry `size_bytes` of data."""
+        return size_bytes + self.header_bytes * -(-size_bytes // self.segment_bytes)
+
+    @cached_property
     def initial_window_bytes(self) -> int:
         return self.initial_window * self.segment_bytes
 
