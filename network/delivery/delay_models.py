@@ -70,6 +70,7 @@ MODELS: dict[str, ModelEntry] = {
         ModelEntry(
             "latency", "routed propagation delay, and transmission at the slowest link of the route", laboratory=False
         ),
+        ModelEntry("full", "queues at links and a transport, with shortcuts that make it fast", laboratory=False),
         ModelEntry("links", "messages cross every link one by one, with queues", laboratory=False),
         ModelEntry(
             "fixed",

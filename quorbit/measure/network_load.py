@@ -342,15 +342,15 @@ def _busiest_lasers_share(links: Mapping[tuple[str, str], LinkUse], lasers: int 
 
 
 def _busy_link(link: tuple[str, str], use: LinkUse) -> BusyLink:
-    queues = use.utilisation is not None
+    waited_ns, longest_ns = (None, None) if use.utilisation is None else (use.waited_ns, use.longest_wait_ns)
     return BusyLink(
         source=link[0],
         target=link[1],
         messages=use.messages,
         bytes=use.bytes,
         utilisation=None if use.utilisation is None else round(use.utilisation, 6),
-        queueing_ms=_mean_ms(use.waited_ns, use.messages) if queues else None,
-        longest_queueing_ms=use.longest_wait_ns / MS if queues else None,
+        queueing_ms=None if waited_ns is None else _mean_ms(waited_ns, use.messages),
+        longest_queueing_ms=None if longest_ns is None else longest_ns / MS,
     )
 
 
