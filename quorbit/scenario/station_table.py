@@ -1,22 +1,31 @@
 """Expands `ground_stations` where it names a file, and reports that file's untidy rows."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
+from typing import Final
 
 from quorbit.consensus.replica import Lottery, Replica
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.cities import separate_cities
+from quorbit.scenario.files.data_files import read_rtts
 from quorbit.scenario.files.station_files import StationUse, read_stations
 from quorbit.scenario.files.untidy_rows import MOST_NAMED, Flaw, StationRow, describe_flaws, describe_share
 from quorbit.scenario.host_values import station_hosts
-from quorbit.scenario.merge.layers import table_at, tables_at
+from quorbit.scenario.merge.layers import table_at, tables_at, walk
 from quorbit.scenario.mistakes import Mistake
 from quorbit.scenario.models import Scenario
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL
 from quorbit.scenario.network_keys import LABORATORY_MODELS
+from quorbit.scenario.place_names import place_key, without_number
 from quorbit.scenario.quantities import existing_file, in_short
 from quorbit.scenario.toml_line_numbers import KeyPath
+
+_STATION_USERS: Final = ("committee", "follower", "client", "program", "fault")
+"""The arrays of tables that can name or count stations."""
 
 
 @dataclass(frozen=True)
@@ -32,8 +41,7 @@ class StationTable:
 
     def explain(self, mistakes: Sequence[Mistake]) -> Iterator[str]:
         """Yield a sentence on the rows that were left out, if `mistakes` may be in counting or naming one of them."""
-        users = ("committee", "follower", "client", "program", "fault")
-        if not all(row.is_used for row in self.rows) and any(each.path[0] in users for each in mistakes):
+        if not all(row.is_used for row in self.rows) and any(each.path[0] in _STATION_USERS for each in mistakes):
             yield f"{self.file}: {describe_flaws(self.rows, [0.0] * len(self.rows))}"
 
     def untidy_warning(self, scenario: Scenario, *, from_file: bool) -> Iterator[str]:
@@ -75,7 +83,7 @@ def expand_station_table(tables: dict[str, object], folder: Path, protocol: type
         return StationTable()  # `Reader` reports the wrong type
     try:
         path = existing_file(Path(file), {"folder": folder})
-        read = read_stations(path, _use_of(tables, protocol))
+        read = read_stations(path, _use_of(tables, folder, protocol))
     except TableError as error:
         return StationTable(mistakes=[Mistake(("ground_stations",), f"line {error.line} {error.text}", file)])
     except ValueError:
@@ -89,15 +97,29 @@ def expand_station_table(tables: dict[str, object], folder: Path, protocol: type
     return StationTable(path, read.rows, lines, read.warnings)
 
 
-def _use_of(tables: dict[str, object], protocol: type[Replica] | None) -> StationUse:
+def _use_of(tables: dict[str, object], folder: Path, protocol: type[Replica] | None) -> StationUse:
     network = table_at(tables, "network")
     hosts = [each for each in tables_at(tables, "committee") if each.get("on") in (GROUND, TERRESTRIAL)]
     hosts = [each for each in hosts if "cities" not in each]
     has_relays = protocol is not None and isinstance(protocol.facts.shape, Lottery)
+    named = cache(lambda: {place_key(name) for name in _named_places(tables, folder)})
     return StationUse(
         satellites=bool(tables.get("shell")) and network.get("model") not in LABORATORY_MODELS,
         store_and_forward=bool(network.get("store_and_forward")),
         host_rates=bool(hosts) and table_at(network, "transport").get("kind", "none") != "none",
         voters=not has_relays and any(isinstance(each.get("select", "spread"), str) for each in hosts),
         epochs="epochs" in table_at(tables, "consensus"),
+        names_place=lambda name: place_key(name) in named(),
     )
+
+
+def _named_places(tables: dict[str, object], folder: Path) -> Iterator[str]:
+    """Yield the words by which the parsed `tables`, or their file of round trips, may refer to a station or a city."""
+    for path, value in walk({array: tables_at(tables, array) for array in _STATION_USERS}):
+        if path[-2:-1] == ("cities",):
+            yield str(path[-1])
+        elif isinstance(value, str):
+            yield from (without_number(re.sub(r"^(link/)?(city|gs|net)/", "", end)) for end in value.split("~"))
+    if isinstance(file := table_at(tables, "network").get("terrestrial"), str):
+        with suppress(TableError, ValueError):  # it names no file, or the file has its own check
+            yield from read_rtts(existing_file(Path(file), {"folder": folder})).labels

@@ -8,6 +8,7 @@ from quorbit import ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.scenario.load import changed_scenario, load_warnings
 from quorbit.world.build import build_world
 from quorbit.world.host_rates import uplinks_gbps
+from quorbit.world.network_objects import stations_of, terrestrial_delays_ns
 from tests.shared import shared
 
 ALL = [{"on": "terrestrial", "select": "all"}]
@@ -192,6 +193,57 @@ def test_a_placeholder_is_no_city_and_no_rate(load, cell):
     rate = "-" if cell == "#N/A" else cell
     stations = load(with_columns("city,uplink_mbps", "Ulm,5", f"{cell},{rate}")).ground_station
     assert [(each.city, each.uplink_mbps) for each in stations] == [("Ulm", 5), (None, None)]
+
+
+WORDS = ["NA", "na", "None", "null", "nan", "NaN", "unknown", "N/A", "n.a."]
+
+
+@pytest.mark.parametrize("word", WORDS)
+def test_any_word_is_a_name_an_operator_and_an_id(load, word):
+    (station,) = load(f"name,lat,lon,operator,id\n{word},50,8,{word},{word}").ground_station
+    assert (station.name, station.operator, station.id) == (word.replace("/", "-"), word.replace("/", "-"), word)
+
+
+def test_na_is_a_city_but_no_number(load):
+    scenario = load("name,lat,lon,city,altitude_m\na,40,-74,NA,NA\n,38,-122,NA,5")
+    found = [(each.name, each.city, each.altitude_m) for each in scenario.ground_station]
+    assert found == [("a", "NA", 0), ("NA", "NA", 5)]
+    assert not any('"city"' in each for each in load_warnings(scenario))
+
+
+@pytest.mark.parametrize("word", WORDS)
+def test_a_city_with_round_trips_is_no_placeholder(load, tmp_path, word):
+    (tmp_path / "rtt.csv").write_text(f"source,target,rtt_ms\n{word},EU,90\n", encoding="utf-8")
+    scenario = load(with_columns("city", word, word, "EU"), network={"terrestrial": "rtt.csv"})
+    assert terrestrial_delays_ns(scenario, stations_of(scenario))[0].tolist() == [0, 0, 45_000_000]
+
+
+@pytest.mark.parametrize(
+    ("word", "target"), [("NA", "NA"), ("None", "none"), ("nan", "city/Nan"), ("N/A", ["city/N-A"])]
+)
+def test_a_city_with_a_fault_is_no_placeholder(load, word, target):
+    scenario = load(with_columns("city", word, "null", "EU", "EU"), fault=[{"kind": "crash", "target": target}])
+    assert [each.city for each in scenario.ground_station] == [word.replace("/", "-"), None, "EU", "EU"]
+
+
+@pytest.mark.parametrize("table", [{"select": ["net/None-2"]}, {"cities": {"None": 1}}])
+def test_a_station_that_is_called_after_its_city_can_be_selected(load, table):
+    scenario = load("name,lat,lon,city\n,45,7,None\n,45,8,None", committee=[{"on": "terrestrial", **table}])
+    assert [each.name for each in scenario.ground_station[:2]] == ["None", "None-2"]
+
+
+def test_a_placeholder_leaves_a_station_in_the_city_of_its_name(load):
+    text = "name,lat,lon,city\nUlm 1,48,10,Ulm\nUlm 2,48,10,unknown"
+    scenario = load(text, fault=[{"kind": "crash", "target": "Ulm"}])
+    assert [each.city_name for each in scenario.ground_station] == ["Ulm", "Ulm"]
+
+
+@pytest.mark.parametrize("text", [None, "source,target,rtt_ms\na,b,slow\n"])
+def test_a_placeholder_does_not_hide_a_bad_file_of_round_trips(load, tmp_path, text):
+    if text:
+        (tmp_path / "rtt.csv").write_text(text, encoding="utf-8")
+    with pytest.raises(ScenarioError, match=r"network\.terrestrial"):
+        load(with_columns("city", "unknown"), network={"terrestrial": "rtt.csv"})
 
 
 def test_two_columns_of_cities_need_not_agree(load):

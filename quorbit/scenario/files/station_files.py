@@ -77,7 +77,9 @@ _STATION_LAYOUTS: Final = tuple(
 
 
 _PLACEHOLDER: Final = re.compile(r"[-–—/~?. ]*|NaN|nan|(?i:n[/.]?a\.?|null|none|unknown)")
-"""Matches what people and programs write for "no value"."""
+"""Matches what people and programs write for "no value". Some of these words are names too."""
+_NO_NAME: Final = "-/~ "
+"""The characters that are stripped from the ends of a name."""
 
 
 @dataclass(frozen=True)
@@ -91,6 +93,8 @@ class StationUse:
     voters: bool = False
     """True if any station may be selected as a replica that needs a stake."""
     epochs: bool = False
+    names_place: Callable[[str], bool] = lambda _: False
+    """Tells whether the scenario refers to a place of this name."""
 
     @property
     def columns(self) -> list[Column]:
@@ -126,7 +130,7 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     """
     table = TableFile(path)
     header = _find_header(table, use)
-    cells = [(line, _filled_cells(header, row)) for line, row in table.below(header)]
+    cells = [(line, _filled_cells(header, row, use)) for line, row in table.below(header)]
     if not cells:
         why = ", but comments; remove the # in front of each" if _commented_stations(table, header) else ""
         raise TableError(path, header.line, f"has no rows under its header{why}")
@@ -166,19 +170,29 @@ def _find_header(table: TableFile, use: StationUse) -> Header:
     return header
 
 
-def _filled_cells(header: Header, cells: Sequence[str]) -> _Cells:
+def _filled_cells(header: Header, cells: Sequence[str], use: StationUse = _ANY_USE) -> _Cells:
     found = {name: cells[place] for name, place in header.places.items() if place < len(cells)}
-    return {name: cell for name, cell in found.items() if _has_value(name, cell)}
+    return {name: cell for name, cell in found.items() if _has_value(name, cell, use)}
 
 
-def _has_value(column: str, cell: str) -> bool:
+def _has_value(column: str, cell: str, use: StationUse) -> bool:
     if column in COORDINATE_FORMATS:
         return any(map(str.isdigit, cell)) and not is_error(cell)
     if column == "id":
         return bool(cell)
     if column in ("name", "operator"):  # a validator may call itself "Unknown"
-        return bool(cell.strip("-/~ "))
-    return not (_PLACEHOLDER.fullmatch(cell) or (column == "city" and is_error(cell)))
+        return bool(cell.strip(_NO_NAME))
+    if column == "city":
+        return _is_city(cell, use)
+    return not _PLACEHOLDER.fullmatch(cell)
+
+
+def _is_city(cell: str, use: StationUse) -> bool:
+    """Return True if a cell names a city or a region. A placeholder does only if the scenario refers to it."""
+    if not cell.strip(_NO_NAME) or is_error(cell):
+        return False
+    is_code = cell.upper() == "NA"  # North America, Namibia or Naples
+    return is_code or not _PLACEHOLDER.fullmatch(cell) or use.names_place(cell)
 
 
 def _read_rows(table: TableFile, header: Header, cells: Sequence[tuple[int, _Cells]]) -> list[StationRow]:
