@@ -216,7 +216,7 @@ def _build(given: Input) -> Scenario:
     draft._duration_blocks = origin.duration_blocks
     repeats_a_run = TABLE in given.tables and not given.settings
     draft._origin = stored_origin if repeats_a_run else origin.with_derived(_filled_in(draft, layers, origin))
-    draft._excused = handed_over | copied
+    draft._excused = handed_over | copied | station_table.explained
     return draft
 
 

@@ -12,7 +12,7 @@ from quorbit.consensus.replica import Lottery, Replica
 from quorbit.network.tables.table_files import TableError
 from quorbit.scenario.cities import separate_cities
 from quorbit.scenario.files.data_files import read_rtts
-from quorbit.scenario.files.station_files import StationUse, read_stations
+from quorbit.scenario.files.station_files import RATES, StationUse, read_stations
 from quorbit.scenario.files.untidy_rows import MOST_NAMED, Flaw, StationRow, describe_flaws, describe_share
 from quorbit.scenario.host_values import station_hosts
 from quorbit.scenario.merge.layers import table_at, tables_at, walk
@@ -38,6 +38,8 @@ class StationTable:
     """The file and the line of each station."""
     warnings: tuple[str, ...] = ()
     mistakes: Sequence[Mistake] = ()
+    explained: frozenset[KeyPath] = frozenset()
+    """The keys of which `warnings` say where they act, so that they need no warning as unused keys."""
 
     def explain(self, mistakes: Sequence[Mistake]) -> Iterator[str]:
         """Yield a sentence on the rows that were left out, if `mistakes` may be in counting or naming one of them."""
@@ -94,7 +96,10 @@ def expand_station_table(tables: dict[str, object], folder: Path, protocol: type
         ("ground_station", len(stations) + index): (folder / file, line) for index, (line, _) in enumerate(read.tables)
     }
     tables["ground_station"] = [*stations, *(table for _, table in read.tables)]
-    return StationTable(path, read.rows, lines, read.warnings)
+    rates = ((*station, "gsl_rate_mbps", key) for station in lines for key in RATES.values())
+    return StationTable(
+        path, read.rows, lines, read.warnings, explained=frozenset(rates if read.explains_rates else ())
+    )
 
 
 def _use_of(tables: dict[str, object], folder: Path, protocol: type[Replica] | None) -> StationUse:

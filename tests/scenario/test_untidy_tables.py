@@ -277,6 +277,28 @@ def test_a_radio_does_not_limit_its_stations_fibre(load):
     assert uplinks_gbps(world) == [inf] * 4
 
 
+@pytest.mark.parametrize(
+    ("headings", "tables", "ending"),
+    [
+        ("uplink_mbps,downlink_mbps", TCP, 'on fibre; to limit each host\'s own line too, remove "downlink_mbps"'),
+        ("uplink_mbps,downlink_mbps", {}, "give the file a column uplink_mbps and no downlink"),
+        ("up_mbps,down_mbps", TCP, "give the file a column uplink_mbps and no downlink"),
+        ("up_mbps", TCP, "The rate of a host's own line is uplink_mbps"),
+    ],
+)
+def test_a_radio_of_a_host_on_fibre_gets_one_warning_whose_advice_works(load, headings, tables, ending):
+    (warning,) = warnings_of(load(with_columns(headings, *[",".join("8" for _ in headings.split(","))] * 4), **tables))
+    assert warning.endswith(ending)
+    assert uplinks_gbps(build_world(load(with_columns("uplink_mbps", *[8] * 4), **TCP))) == [0.008] * 4
+
+
+def test_another_unused_column_of_a_radio_gets_the_same_advice(load):
+    of_file, of_key = warnings_of(load(with_columns("uplink_mbps,downlink_mbps,mask", *["8,80,10"] * 4), **TCP))
+    assert of_file.endswith('remove "downlink_mbps"')
+    assert of_key.startswith("ground_station.elevation_mask_deg (of")
+    assert of_key.endswith("a column uplink_mbps and no downlink")
+
+
 def test_a_published_table_of_validators_loads_with_its_stakes():
     file = shared("data/latency/solana-epoch860-by-datacenter.csv")
     scenario = make_scenario({"ground_stations": str(file), "committee": ALL})

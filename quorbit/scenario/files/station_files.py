@@ -112,6 +112,8 @@ class StationRows:
 
     rows: list[StationRow]
     warnings: tuple[str, ...]
+    explains_rates: bool = False
+    """True if a warning says that the rows' rates act only on links to satellites."""
 
     @property
     def tables(self) -> list[tuple[int, dict[str, object]]]:
@@ -147,14 +149,14 @@ def read_stations(path: Path, use: StationUse = _ANY_USE) -> StationRows:
     comments = _commented_stations(table, header)
     rows += [StationRow(line, {}, [Flaw.COMMENT]) for line, _ in comments]
     _add_stakes(table, header, rows, [filled for _, filled in (*cells, *comments)], use)
-    _add_host_uplinks(table, header, placed, use)
+    explains_rates = _add_host_uplinks(table, header, placed, use)
     for row in placed:
         if row.is_used and row.keys["latitude_deg"] == row.keys["longitude_deg"] == 0:
             row.flaws.append(Flaw.AT_ZERO)
     table.warnings += _name_stations(path, placed)
     if tuple(header.names) in (layout.names for layout in _STATION_LAYOUTS):
         table.unread.clear()  # Hypatia's x, y and z repeat the position
-    return StationRows(rows, table.all_warnings())
+    return StationRows(rows, table.all_warnings(), explains_rates)
 
 
 def _find_header(table: TableFile, use: StationUse) -> Header:
@@ -262,14 +264,18 @@ def _add_stakes(
                 row.flaws.append(Flaw.ZERO_STAKE)
 
 
-def _add_host_uplinks(table: TableFile, header: Header, rows: Sequence[StationRow], use: StationUse) -> None:
-    """Let a column `uplink` limit each host's own line too, unless the table is one of radios."""
+def _add_host_uplinks(table: TableFile, header: Header, rows: Sequence[StationRow], use: StationUse) -> bool:
+    """Let a column `uplink` limit each host's own line too, unless the table is one of radios.
+
+    Return True if it is one of radios, and a warning says so.
+    """
     up, down = (header.names[header.places[name]] if name in header.places else "" for name in RATES)
     if "uplink" not in up.lower():
-        return
+        return False
     has_stakes = STAKE.name in header.places
-    if down and not has_stakes:
-        taken = f'only the rate to a satellite, because it stands beside "{down}"'
+    is_of_radios = bool(down) and not has_stakes
+    if is_of_radios:
+        taken = f'only the rate to a satellite, because it stands beside "{down}", and neither has an effect on fibre'
         remedy = f'to limit each host\'s own line too, remove "{down}"'
     else:
         taken = "also the rate of each host's own line, and not only that to a satellite"
@@ -280,6 +286,7 @@ def _add_host_uplinks(table: TableFile, header: Header, rows: Sequence[StationRo
     is_of_validators = has_stakes and not (down or use.satellites)
     if use.host_rates and not is_of_validators:
         table.warnings.append(f'{table.file}: "{up}" is {taken}; {remedy}')
+    return is_of_radios and use.host_rates
 
 
 def _default_of(column: str) -> str:

@@ -79,11 +79,24 @@ STATION_WITH_REPLICA: Final = Needs(
     lambda station, used: station.name in used.replica_stations,
     "at a station without a replica; name it in committee.select, or move its replica with quorbit compare --worlds",
 )
+
+
+def _advise_on_own_line(used: Any) -> str:
+    """Say how to limit a host's own line. In a file of radios, a column with the key's name does not."""
+    stations, from_file = used.scenario.ground_station, used.scenario._sources.tables
+    rows = (each for index, each in enumerate(stations) if ("ground_station", index) in from_file)
+    if any(each.gsl_rate_mbps and each.gsl_rate_mbps.down and each.uplink_mbps is None for each in rows):
+        return "To limit a host's own line, give the file a column uplink_mbps and no downlink"
+    return "The rate of a host's own line is uplink_mbps"
+
+
 LINKED_STATION: Final = Needs(
     # A station that nothing uses is either named as a whole, or a spare entry of a catalogue.
     lambda station, used: station.name in used.linked_stations or station.name not in used.stations,
-    'at a station that uses no link to a satellite; that takes a constellation, and committee.on = "ground".'
-    " The rate of a host's own line is uplink_mbps",
+    lambda used: (
+        'at a station that uses no link to a satellite; that takes a constellation, and committee.on = "ground". '
+        + _advise_on_own_line(used)
+    ),
 )
 
 
