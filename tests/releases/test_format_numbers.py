@@ -95,7 +95,11 @@ def misread(tree, stored, copies):
     return {name: wrong for name, wrong in found.items() if wrong}
 
 
-@pytest.fixture(scope="module", params=[None, pytest.param("492c1ab", marks=pytest.mark.full)], ids=["last", "1.1.0"])
+@pytest.fixture(
+    scope="module",
+    params=[None, *(pytest.param(commit, marks=pytest.mark.full) for commit in ("492c1ab", "d7510b1"))],
+    ids=["last", "1.1.0", "1.2.0"],
+)
 def earlier(request, release):
     return release(request.param)
 
