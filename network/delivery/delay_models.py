@@ -1,8 +1,8 @@
 """The choices for the scenario key `network.model`, which determine where a run's message delays come from.
 
-The models `latency` and `links` compute delays from the positions of satellites and stations. The other models are
-synthetic and ignore positions; the code calls them "laboratory" models. A model with a fixed or random delay needs no
-code besides its entry in `MODELS`.
+The models `latency`, `full` and `links` compute delays from the positions of satellites and stations. The other models
+are synthetic and ignore positions; the code calls them "laboratory" models. A model with a fixed or random delay needs
+no code besides its entry in `MODELS`.
 """
 
 from __future__ import annotations
@@ -26,6 +26,12 @@ class ModelEntry:
     """Short description of the model for the reference page."""
     laboratory: bool = True
     """True if delays come from the scenario's keys instead of from geometry."""
+    queues: bool = False
+    """True if messages queue at each link of their route."""
+    own_transport: bool = False
+    """True if the model always has a transport, which is warm TCP unless the scenario chooses another."""
+    shortcuts: bool = False
+    """True if messages skip the links at which they would not wait. The times at single links are then unknown."""
     keys: tuple[Key, ...] = ()
     """The model's numeric keys in `[network]`, in the order in which its functions take their values."""
     file: str | None = None
@@ -70,8 +76,15 @@ MODELS: dict[str, ModelEntry] = {
         ModelEntry(
             "latency", "routed propagation delay, and transmission at the slowest link of the route", laboratory=False
         ),
-        ModelEntry("full", "queues at links and a transport, with shortcuts that make it fast", laboratory=False),
-        ModelEntry("links", "messages cross every link one by one, with queues", laboratory=False),
+        ModelEntry(
+            "full",
+            "queues at links and a transport, by default warm TCP, with shortcuts that make it fast",
+            laboratory=False,
+            queues=True,
+            own_transport=True,
+            shortcuts=True,
+        ),
+        ModelEntry("links", "messages cross every link one by one, with queues", laboratory=False, queues=True),
         ModelEntry(
             "fixed",
             "one delay for all pairs",

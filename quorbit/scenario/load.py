@@ -38,6 +38,7 @@ from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.key_validation import Reader
 from quorbit.scenario.merge.conflicts import PROTOCOL, advise_on_relays, settle_conflicts
 from quorbit.scenario.merge.layers import Input, Layers, name_shells, table_at, tables_at, value_at
+from quorbit.scenario.merge.model_transport import imply_transport, lost_transport_warnings
 from quorbit.scenario.merge.moved_hosts import keep_host_values
 from quorbit.scenario.merge.origin import DELTA, DURATION, LATENESS, TABLE, VERIFICATION, Origin, record_origin
 from quorbit.scenario.merge.protocol_swap import adapt_to_protocol, read_shared_pace
@@ -177,6 +178,8 @@ def _build(given: Input) -> Scenario:
     _locate_code(tables, folder)
     protocol = try_load_protocol(tables, folder)
     origin = _adapt(layers, protocol, stored_origin if given.settings else Origin())
+    repeats_a_run = TABLE in given.tables and not given.settings
+    record = imply_transport(layers, stored_origin if repeats_a_run else origin)
     mistakes = [*command.mistakes, *convert_duration(tables, protocol), *expand_cities(tables, folder)]
     if stored_stations is None:  # a stored scenario already names these cities, or must repeat an older run
         separate_cities(tables_at(tables, "ground_station"))
@@ -214,9 +217,8 @@ def _build(given: Input) -> Scenario:
     draft._sources = replace(sources, warnings=(*untidy, *sources.warnings, *reader.warnings))
     draft._input = given
     draft._duration_blocks = origin.duration_blocks
-    repeats_a_run = TABLE in given.tables and not given.settings
-    draft._origin = stored_origin if repeats_a_run else origin.with_derived(_filled_in(draft, layers, origin))
     draft._excused = handed_over | copied | station_table.explained
+    draft._origin = record if repeats_a_run else record.with_derived(_filled_in(draft, layers, origin))
     return draft
 
 
@@ -264,7 +266,9 @@ def _merge(tables: dict[str, object], given: Input) -> tuple[Layers, Origin]:
     is_known = stored and str(value_at(tables, PROTOCOL)) in BUILT_IN
     protocol = try_load_protocol(tables, given.folder) if is_known else None
     origin, inherited = reopen(tables, protocol, partial(_fill_in_defaults, protocol=protocol), given.settings)
+    lost = lost_transport_warnings(tables, origin)
     layers = Layers.stack(tables, given.settings, given.sources, inherited)
+    layers.warnings += lost
     settle_conflicts(layers)
     if stored and tables.get("ground_station") and "ground_stations" in tables:
         # A stored scenario does not say which of its stations once came from that key.

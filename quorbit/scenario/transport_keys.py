@@ -40,7 +40,8 @@ class TransportTable(Table):
         Literal["none", "tcp", "quic"], Choice(), Label("Transport", values=_KINDS), Varied("Transport")
     ] = "none"
     """Transport protocol. none: a message of any size is sent at once, without waiting for
-    acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message."""
+    acknowledgements. tcp: Linux's TCP. quic: QUIC with one stream for each message. With `network.model = "full"`, none
+    becomes tcp."""
     control: Annotated[
         Control, Choice(), Label("Congestion control", values=_CONTROLS), Refines("Transport"), _CONNECTIONS
     ] = "cubic"
@@ -66,7 +67,7 @@ class TransportTable(Table):
     warm: Annotated[Flag, Label("Warm connections"), Varied("Transport"), _CONNECTIONS] = False
     """If true, connections start as after long use: open, and with the congestion window that earlier messages of the
     same size would have left. With `restart_after_idle`, that is the initial window unless the connection is never
-    idle. A connection that is opened after a crash is new."""
+    idle. A connection that is opened after a crash is new. When left out, it is true with `network.model = "full"`."""
     lanes: Annotated[
         Literal["one", "by_type"],
         Choice(),

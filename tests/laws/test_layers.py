@@ -20,7 +20,7 @@ from quorbit.scenario.load import changed_scenario, load_warnings, stored_scenar
 from quorbit.study.study_file import read_study
 from quorbit.study.study_options import MergedStudy
 from quorbit.world.build import build_world
-from tests.cases import sized
+from tests.cases import sized, validated
 from tests.laws.harness import BASES, Case, Tally, as_options, draw_change, draw_key, rng_for
 
 NAMES = [base.name for base in BASES]
@@ -133,7 +133,7 @@ def test_a_few_changes_mean_the_same_however_they_are_made(name, tmp_path):
 @pytest.mark.ci_cases("bitcoin", "cardano", "cosmos_hub", "ethereum")
 def test_many_changes_mean_the_same_however_they_are_made(name, tmp_path):
     swaps = [{"consensus.protocol": protocol} for protocol in BUILT_IN]
-    changes = [*COMPOSED, *rng_for(name).sample(swaps, sized(1, len(swaps))), *draw_changes(name, sized(2, 60))]
+    changes = [*COMPOSED, FULL, *rng_for(name).sample(swaps, sized(1, len(swaps))), *draw_changes(name, sized(2, 60))]
     if name == "bitcoin":  # only miners can do without stake
         changes.append({"committee.1.count": 0})
         changes = [
@@ -147,6 +147,8 @@ SLOT = "consensus.parameters.slot_ms"
 INTERVAL = "consensus.parameters.block_interval_s"
 PROTOCOL = "consensus.protocol"
 CRASH = {"fault": [{"kind": "crash", "target": "replica/1", "window_s": [600, 700]}]}
+MODEL, KIND, WARM = "network.model", "network.transport.kind", "network.transport.warm"
+FULL = {MODEL: "full"}
 PAIRS = [
     ("ethereum", {SLOT: 6000, "committee.0.count": 12}, {SLOT: 3000}),
     ("ethereum", {"consensus.parameters.publish_ms": 1280}, {SLOT: 3000}),
@@ -164,6 +166,11 @@ PAIRS = [
     ("cardano", {PROTOCOL: "tendermint"}, {PROTOCOL: "jolteon"}),
     ("bitcoin", {"committee.0.count": 6}, {"committee.0.count": 8, "committee.1.count": 0}),
     ("smoke", {"seed": 2}, {PROTOCOL: "pbft"}),
+    ("cosmos_hub", FULL, {MODEL: "latency"}),
+    ("cosmos_hub", {WARM: False}, FULL),
+    ("cosmos_hub", {KIND: "none"}, FULL),
+    ("cardano", FULL | {KIND: "none"}, {MODEL: "links"}),
+    ("cardano", FULL, {MODEL: "links", "network.dissemination": "flood"}),
 ]
 WITH_CONTACTS = [
     ("five_satellites", {"seed": 2}, {PROTOCOL: "streamlet"}),
@@ -264,3 +271,63 @@ def test_many_second_changes_mean_the_same_whatever_came_between(name, first, se
 def test_drawn_second_changes_mean_the_same_whatever_came_between(name, tmp_path):
     for first, second in islice(draw_two_changes(name), sized(3, 30)):
         compare_two_changes(name, first, second, tmp_path)
+
+
+TRANSPORTS = [
+    ({}, ("tcp", True)),
+    ({WARM: False}, ("tcp", False)),
+    ({KIND: "none"}, ("tcp", True)),
+    ({KIND: "quic"}, ("quic", True)),
+    ({KIND: "tcp", WARM: True}, ("tcp", True)),
+]
+"""What a user writes, and the kind and warmth that `full` makes of it."""
+
+
+def transport_of(scenario):
+    return scenario.network.transport.kind, scenario.network.transport.warm
+
+
+def edited(file, old, new):
+    text = file.read_text()
+    assert text.count(old) == 1
+    file.write_text(text.replace(old, new))
+    return file
+
+
+@pytest.mark.parametrize(("own", "expected"), [*TRANSPORTS[:2], *validated(TRANSPORTS[2:])], ids=str)
+def test_full_brings_its_transport_and_takes_it_away_again(own, expected, tmp_path):
+    plain, full = (load_scenario("smoke", set=own | model) for model in ({}, FULL))
+    assert transport_of(full) == expected
+    assert any('"none" is not used' in each for each in load_warnings(full)) == (own.get(KIND) == "none")
+    for before, after in ((plain, full), (full, plain)):
+        old, new = (f'model = "{each.network.model}"' for each in (before, after))
+        stored = store(before, tmp_path / "stored.toml")
+        assert load_scenario(stored).toml() == before.toml()
+        changed = load_scenario(stored, [f"network.{new}"])
+        assert (changed, load_warnings(changed)) == (after, load_warnings(after))
+        assert changed_scenario(stored_scenario(stored), [f"network.{new}"]) == after
+        assert load_scenario(edited(stored, old, new)) == after
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize("own", [own for own, _ in TRANSPORTS], ids=str)
+def test_full_and_the_way_back_mean_the_same_whatever_came_between(own, tmp_path):
+    compare_two_changes("smoke", own, FULL, tmp_path)
+    compare_two_changes("smoke", own | FULL, {MODEL: "links"}, tmp_path)
+    compare_two_changes("smoke", own | FULL, {WARM: False}, tmp_path)
+
+
+def test_a_stored_default_without_a_record_is_not_the_users(tmp_path):
+    file = tmp_path / "old.toml"
+    file.write_text(load_scenario("smoke").toml().partition("[origin")[0])
+    full = load_scenario(file, set=FULL)
+    assert (transport_of(full), load_warnings(full)) == (("tcp", True), ())
+
+
+def test_edits_of_a_stored_full_scenario_act_or_are_named(tmp_path):
+    file = store(load_scenario("smoke", set=FULL), tmp_path / "stored.toml")
+    edited(file, "first_leader = 0", "first_leader = 1")
+    assert transport_of(load_scenario(file, set={MODEL: "links"})) == ("none", False)
+    assert transport_of(load_scenario(edited(file, "warm = true\nlanes", "warm = false\nlanes"))) == ("tcp", False)
+    (warning,) = load_warnings(load_scenario(edited(file, '"full"', '"links"')))
+    assert warning.startswith("the stored network.transport.kind came with")

@@ -46,6 +46,10 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fie
     """What some of those were before they were adapted to other keys."""
     derived: dict[str, Any] = {}
     """The values that were left out, and computed from other keys or taken from a default."""
+    stated_transport: list[str] = []
+    """Which of `kind` and `warm` in `[network.transport]` were written, and not just stored as defaults."""
+    implied_transport: dict[str, Any] = {}
+    """The values that `network.model` gave those keys."""
 
     def with_derived(self, values: Mapping[KeyPath, object]) -> Origin:
         return replace(self, derived=self.derived | {key_text(path): value for path, value in values.items()})
@@ -70,7 +74,7 @@ def take_origin(tables: dict[str, Any]) -> Origin | None:
     del tables[TABLE]
     if origin.consensus_hash == _hash_consensus(tables):
         return origin
-    return Origin(extends=origin.extends, inherited=origin.inherited)
+    return replace(origin, consensus_hash="", duration_blocks=None, swapped=False, unadapted={}, derived={})
 
 
 def following_keys(tables: Mapping[str, Any]) -> list[KeyPath]:

@@ -18,6 +18,7 @@ from quorbit.scenario.checks.protocol import try_read_pace
 from quorbit.scenario.compute import Compute, GroupCompute
 from quorbit.scenario.host_sites import expand_sites
 from quorbit.scenario.merge.layers import find_preset, keys_of_preset, table_at, tables_at
+from quorbit.scenario.merge.model_transport import restore_transport
 from quorbit.scenario.merge.origin import (
     DELTA,
     LATENESS,
@@ -57,6 +58,7 @@ def reopen(
     stored, origin = is_stored(tables), read_record(tables)
     keys = [each.key for each in settings]
     if stored:
+        restore_transport(tables, origin or Origin())
         _remove_filled_in(tables, protocol, fill_in, keys)
     if origin is None:
         if stored:
