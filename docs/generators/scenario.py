@@ -45,7 +45,7 @@ _COMMON_KEYS = {
     "shell.inclination_deg": "the angle between the planes and the equator",
     "shell.phasing": "the offset between neighbouring planes",
     "shell.isl": "which satellites are linked",
-    "network.model": "the source of delays; `links` adds queues",
+    "network.model": "the source of delays; `full` adds TCP and queues",
     "network.transport.kind": "TCP or QUIC, which a real network has",
     "workload.transactions_per_s": "the load",
     "workload.block_bytes": "an exact block size, in place of a load",

@@ -41,6 +41,7 @@ UP_TO_PROGRAMS: Final = _OF_REPLICAS | {
 """Features of simulated replicas. A program does these things itself, so the scenario's keys for them are unused."""
 
 _REFUSALS: Final = {
+    Feature.FULL_NETWORK: 'real programs bring their own TCP or QUIC: for the queues, use "links"',
     Feature.CLIENTS: "real programs take no modelled clients: leave them out",
     Feature.BYZANTINE: "real programs cannot be made to misbehave: use another kind",
     Feature.STORE_AND_FORWARD: (

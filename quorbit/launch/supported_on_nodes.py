@@ -60,6 +60,8 @@ def check_for_nodes(scenario: Scenario, *, served: bool = False) -> None:
     # The crossings of a blackhole are computed in advance, and a served chain has no end.
     for use in features_of(scenario).outside(SUPPORTS - {Feature.BLACKHOLES} if served else SUPPORTS):
         remedy = _REMEDIES.get(use.name, "remove this key")
+        if use.feature is Feature.FULL_NETWORK:  # nodes have transports, but no queues
+            remedy += f' with network.transport.kind = "{scenario.network.transport.kind}"'
         where = "cannot be served" if use.feature in SUPPORTS else "exists in virtual time only"
         mistakes.append(use.refusal(f"{where}; {'' if served else 'use --clock stepped, or '}{remedy}"))
     if (scenario.consensus.epochs or scenario.follower) and served:

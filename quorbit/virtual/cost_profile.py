@@ -29,11 +29,12 @@ class Part(NamedTuple):
 
 
 ROUTES: Final = Part("links and routes", "network.reconfiguration_interval_s", ("network.routes", "network.space"))
+_TRANSPORT: Final = Part("the transport", "network.transport.kind", ("network.transport",))
 PARTS: Final = (
     Part("store and forward", "network.store_and_forward", ("network.routes.contact", "network.delivery.store_and")),
     Part("the links' queues", "network.model", ("network.delivery.queued_links", "network.delivery.link_table")),
     ROUTES,
-    Part("the transport", "network.transport.kind", ("network.transport",)),
+    _TRANSPORT,
     Part("gossip or shreds", "network.dissemination", ("network.spreading.gossip", "network.spreading.shreds")),
     Part("the application", "application", ("node.applications",)),
     Part("transactions", "workload", ("node.transactions", "virtual.client_streams")),
@@ -49,6 +50,8 @@ _NOT_FOR_MESSAGES: Final = (ROUTES.key, "application", "compute.signatures")
 
 def describe_cause(part: Part | None, share: float, messages: Counter[str], scenario: Scenario) -> str:
     """Return a clause that names what costs most, given the costliest part and the run's messages by kind."""
+    if part == _TRANSPORT and scenario.network.has_own_transport:
+        part = _TRANSPORT._replace(name="the transport and the links' queues", key="network.model")
     shared, submitted = messages[BATCH], messages[TRANSACTION]
     if part and part.key not in _NOT_FOR_MESSAGES and 2 * (shared + submitted) > messages.total():
         # The part that moves these messages is only their means.

@@ -13,6 +13,7 @@ from quorbit.network.space.constants import EARTH_EQUATORIAL_RADIUS_KM
 from quorbit.network.space.isl import closest_approach_km
 from quorbit.network.space.links import Links, Topology
 from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.assumptions.alternatives import has_queues
 from quorbit.scenario.checks.protocol import is_lottery
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import in_short
@@ -85,10 +86,10 @@ def explain_missing_isls(
 
 def keys_for_waiting(scenario: Scenario) -> str:
     """Return the settings that switch on store and forward, or "" if the scenario would be refused with them."""
-    keys = ["network.store_and_forward = true"]
-    if scenario.network.transport.kind != "none":
+    keys, origin = ["network.store_and_forward = true"], scenario._origin
+    if scenario.network.transport.kind != "none" and not (origin and "kind" in origin.implied_transport):
         keys.append('network.transport.kind = "none"')
-    if scenario.network.model == "links":
+    if has_queues(scenario):
         keys.append('network.model = "latency"')
     return _join_if_valid(scenario, keys)
 

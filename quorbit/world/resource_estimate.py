@@ -46,7 +46,7 @@ LONGEST_EXTREME_S: Final = 5
 
 _SATELLITE_BYTES, _SATELLITE_S = 1_400, 6e-6
 _LINKS_BYTES = 1_700
-"""Additional memory per satellite under model = "links", which simulates each link."""
+"""Additional memory per satellite in the models with queues, which simulate each link."""
 _PAIR_BYTES, _PAIR_IN_ORBIT_BYTES = 60, 120
 """Memory for the delay and route of one pair of replicas."""
 _CLIENT_BYTES, _CLIENT_PAIR_BYTES, _CLIENT_PAIR_IN_ORBIT_BYTES = 2_500, 10, 50
@@ -60,7 +60,7 @@ _SEAT_BYTES, _SEAT_S = 8_000, 2e-3
 _FAULT_BYTES = 2
 """Memory per network fault for each replica or client."""
 _CONNECTION_BYTES, _SPARSE_CONNECTION_BYTES, _CONNECTION_OVER_LINKS_BYTES = 570, 32, 1_500
-"""Memory for one connection of a transport: in general, if it carries only broadcast votes, and under "links"."""
+"""Memory for one connection of a transport: in general, if it carries only broadcast votes, and with queues."""
 _NODE_BYTES = 40_000_000
 """Private memory of one node process."""
 _FIBRE_BYTES = 100
@@ -221,7 +221,7 @@ def _network_needs(scenario: Scenario, places: Places, hosts: _HostCounts) -> It
 
 def _world_needs(scenario: Scenario, places: Places) -> Iterator[Need]:
     network = scenario.network
-    each_bytes = _SATELLITE_BYTES + (_LINKS_BYTES if network.model == "links" else 0)
+    each_bytes = _SATELLITE_BYTES + (_LINKS_BYTES if MODELS[network.model].queues else 0)
     for number, shell in enumerate(scenario.shell):
         if isinstance(shell, Walker):
             key = "planes" if shell.planes >= shell.satellites_per_plane else "satellites_per_plane"
@@ -415,10 +415,13 @@ def _connection_needs(scenario: Scenario, facts: ProtocolFacts, replicas: int) -
             count *= min(gossip.peers, gossip.push + gossip.lazy, replicas - 1)
     elif isinstance(facts.shape, AllToAll | TwoPaths | Lockstep):
         count, each_bytes = replicas * (replicas - 1), _SPARSE_CONNECTION_BYTES
-    if network.model == "links":
+    if MODELS[network.model].queues:
         each_bytes = _CONNECTION_OVER_LINKS_BYTES
     what = f"{count:,} connections between {replicas:,} replicas"
-    yield Need(("network", "transport", "kind"), network.transport.kind, what, float(count * each_bytes))
+    key, value = (
+        (("model",), network.model) if network.has_own_transport else (("transport", "kind"), network.transport.kind)
+    )
+    yield Need(("network", *key), value, what, float(count * each_bytes))
 
 
 def _least_sign_us(scenario: Scenario) -> float:

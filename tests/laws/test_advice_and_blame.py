@@ -23,6 +23,8 @@ NETWORKS = (
     {"network.transport.kind": "quic"},
     {"network.transport.kind": "none"},
     {"network.model": "links"},
+    {"network.model": "full"},
+    {"network.model": "full", "network.transport.kind": "quic"},
     {"network.terrestrial": "none", "network.hybrid": False},
 )
 

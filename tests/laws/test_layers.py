@@ -294,7 +294,7 @@ def edited(file, old, new):
     return file
 
 
-@pytest.mark.parametrize(("own", "expected"), [*TRANSPORTS[:2], *validated(TRANSPORTS[2:])], ids=str)
+@pytest.mark.parametrize(("own", "expected"), [TRANSPORTS[0], *validated(TRANSPORTS[1:])], ids=str)
 def test_full_brings_its_transport_and_takes_it_away_again(own, expected, tmp_path):
     plain, full = (load_scenario("smoke", set=own | model) for model in ({}, FULL))
     assert transport_of(full) == expected

@@ -97,6 +97,11 @@ def test_examples(name):
     assert_same_on_nodes(*shortened(scenario, sample(500, 2500)), without=["commit"] if name == NEVER_COMMITS else [])
 
 
+def test_the_full_network_model():
+    scenario = Case("smoke", {"network.model": "full", "workload.block_bytes": 50_000}).load()
+    assert_same_on_nodes(*shortened(scenario, 100))
+
+
 @pytest.mark.parametrize("protocol", BUILT_IN)
 @pytest.mark.ci_cases("pbft", "tendermint", "longest_chain", "gasper")
 def test_protocols_with_a_restart(protocol):

@@ -52,6 +52,7 @@ CASES = {case.name: case for case in BASES} | {
     "idle stations": IN_ORBIT.changed({"ground_station": STATIONS}),
     "idle satellites": CARDANO.changed({"constellation": "iridium"}),
     "flood": IN_ORBIT.changed({"network": {"model": "links", "dissemination": "flood"}}),
+    "full model": IN_ORBIT.changed({"network.model": "full"}),
     "shreds": IN_ORBIT.changed({"network.dissemination": "shreds"}),
     "quic": LABORATORY.changed({"network": {"model": "fixed", "delay_ms": 10, "transport": {"kind": "quic"}}}),
     "random delays": LABORATORY.changed({"network": {"model": "uniform", "delay_low_ms": 5, "delay_high_ms": 20}}),

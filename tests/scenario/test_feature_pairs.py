@@ -34,6 +34,7 @@ NETWORKS = {
     ),
     Feature.ROUTED_DELAYS: ({"on": "s"}, ORBIT | {"network.model": "latency"}),
     Feature.QUEUED_LINKS: ({"on": "s"}, ORBIT | {"network.model": "links"}),
+    Feature.FULL_NETWORK: ({"on": "s"}, ORBIT | {"network.model": "full"}),
     Feature.INTERNET: (
         LABORATORY | {"region": "NORTH_AMERICA"},
         {"network.model": "internet", "network.regions_file": str(REGIONS)},
@@ -226,7 +227,7 @@ def with_fault(folder, model, transport, *faults):
 @pytest.mark.validate
 @pytest.mark.parametrize("transport", ["none", "tcp"])
 @pytest.mark.parametrize("model", SWITCHES["network.model"])
-@pytest.mark.ci_cases("latency-*", "links-*", "contacts-*", "fixed-*")
+@pytest.mark.ci_cases("latency-*", "full-none", "links-*", "contacts-*", "fixed-*")
 def test_every_network_fault_acts_or_is_refused(folder, model, transport):
     try:
         calm = simulate(with_fault(folder, model, transport))

@@ -6,7 +6,7 @@ from typing import Any
 
 from quorbit.scenario.reference import scenario_schema
 
-CONDITION = re.compile(r'^\w+ = "\w+": ')
+CONDITION = re.compile(r'^\w+ = "\w+"( or "\w+")?: ')
 
 
 def meanings(schema: dict[str, Any]) -> Iterator[tuple[str, str]]:

@@ -79,7 +79,7 @@ def check_station(places: Places, station: GroundStationTable, path: KeyPath) ->
         yield Mistake((*path, "elevation_mask_deg"), text, station.elevation_mask_deg)
     given = [key for key in ("antennas", "setup_s", "horizon_deg") if getattr(station, key) is not None]
     if not station.has_antenna or network.laboratory or not places.draft.shell:
-        text = 'needs orbits: at least one [[shell]], and model = "latency" or "links"'
+        text = 'needs orbits: at least one [[shell]], and model = "latency", "full" or "links"'
         text = "does not go with fibre_only = true, as such a site has no antenna" if station.fibre_only else text
         text = "does not go with customer = true, as a customer has no antenna" if station.customer else text
         yield from (Mistake((*path, key), text) for key in given)

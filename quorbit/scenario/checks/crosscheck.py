@@ -334,8 +334,9 @@ def check_dissemination(places: Places) -> Iterator[Mistake]:
     """Check that the broadcast method suits the network model, and validate the gossip and compact block settings."""
     network = places.draft.network
     how = network.dissemination
-    if DISSEMINATIONS[how].over_links and network.model != "links":
-        yield Mistake(("network", "dissemination"), 'goes over single links: it needs model = "links"', how)
+    if DISSEMINATIONS[how].over_links and (network.has_own_transport or not MODELS[network.model].queues):
+        why = f', as "{network.model}" sends everything over connections' if network.has_own_transport else ""
+        yield Mistake(("network", "dissemination"), f'goes over single links: it needs model = "links"{why}', how)
     kinds = [FULL_BLOCKS_ONLY, *(kind.name for kind in network.compact.receiver)]
     for index, name in enumerate(kinds[1:]):
         if name in kinds[: index + 1]:

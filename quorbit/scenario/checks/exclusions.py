@@ -27,6 +27,8 @@ class Cause(NamedTuple):
 def check_exclusions(places: Places) -> Iterator[Mistake]:
     """Yield at most one mistake for each row of `EXCLUSIONS`."""
     causes = causes_in(places)
+    if Feature.FULL_NETWORK in causes:  # what excludes a transport needs another model, and its own check says which
+        causes.pop(Feature.TRANSPORT, None)
     for row in EXCLUSIONS:
         this, that = (next((causes[each] for each in side if each in causes), None) for side in (row.these, row.those))
         if this is not None and that is not None:

@@ -57,8 +57,12 @@ def _check_keys(fault: Fault, path: KeyPath) -> Iterator[Mistake]:
 def _check_transport(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:
     kind = NETWORK_FAULTS.get(fault.kind)
     if kind is not None and not kind.with_transport and places.draft.network.transport.kind != "none":
-        text = 'acts on whole messages, and a transport sends packets; use network.transport.kind = "none"'
-        yield Mistake((*path, "kind"), text, fault.kind)
+        remedy = 'network.transport.kind = "none"'
+        if places.draft.network.has_own_transport:
+            remedy = 'network.model = "links", without a transport'
+        yield Mistake(
+            (*path, "kind"), f"acts on whole messages, and a transport sends packets; use {remedy}", fault.kind
+        )
 
 
 def _check_draw(fault: Fault, path: KeyPath) -> Iterator[Mistake]:

@@ -18,7 +18,7 @@ def choice(key: str, *values: str) -> Needs:
 
 GEOMETRY: Final = Needs(
     lambda _, used: not used.scenario.network.laboratory,
-    'in a laboratory network, which has no places; use network.model = "latency" or "links"',
+    'in a laboratory network, which has no places; use network.model = "latency", "full" or "links"',
 )
 SHELLS: Final = Needs(lambda _, used: used.has_shells, "without satellites; add a constellation")
 SATELLITES: Final = Needs(

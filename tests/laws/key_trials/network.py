@@ -90,6 +90,7 @@ LINKS = [
     *trials(ORBIT, {"network.ground_relay": True}, given={"ground_station": STATIONS}),
     *trials(GROUND | BIG_BLOCKS, {"network.mtu_bytes": 20_000, "network.gsl_buffer_mb": 0.06}, given=QUEUES),
     *trials(ORBIT | BIG_BLOCKS, {"network.isl_buffer_mb": 0.06}, given=QUEUES),
+    *trials(GROUND | BIG_BLOCKS, {"network.mtu_bytes": 500}, given={"network.model": "full"}),
     *trials(ORBIT, {"network.vanished_links": "reroute"}, given=QUEUES | {"fault": [OUTAGE]}),
     *trials(FIBRE, {"network.terrestrial": "round_trips.csv", "network.terrestrial_rate_gbps": 0.001}),
     *trials(
