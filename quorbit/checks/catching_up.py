@@ -86,8 +86,7 @@ def catching_up_verdict(
         return not_applicable(CATCHING_UP, "advisory", reason)
     retry_ns = retry_ns_of(setup.scenario, setup.protocol) + _gossip_ns(setup)
     # The routes below are those of an idle network, but a burst of other messages can hold up a request or its answer.
-    queued_ns = 0 if network.delays_ms is None else milliseconds(network.delays_ms.longest_queueing)
-    judge = _Judge(setup, watch.ledger, work, retry_ns, queued_ns)
+    judge = _Judge(setup, watch.ledger, work, retry_ns, _longest_queueing_ns(network, metrics.duration_ns))
     caught_up = set[int]()
     for backlog in _backlogs(setup, watch, metrics, retry_ns):
         if _up_since_ns(setup, backlog.host, backlog.until_ns) >= backlog.until_ns:
@@ -104,6 +103,15 @@ def catching_up_verdict(
     if reason or not caught_up:
         return not_applicable(CATCHING_UP, "advisory", reason or "no live replica was far behind for long")
     return Verdict(CATCHING_UP, "advisory", True, f"{len(caught_up):,} of the hosts fell behind and caught up")
+
+
+def _longest_queueing_ns(network: NetworkMetrics, duration_ns: int) -> int:
+    """Return the longest wait for links. Where that is not measured, no wait outlasts all that a link has sent."""
+    if network.delays_ms is not None:
+        return milliseconds(network.delays_ms.longest_queueing)
+    return round(
+        duration_ns * max((load.utilisation.max for load in (network.by_link_class or {}).values()), default=0)
+    )
 
 
 def _cases(setup: Setup, backlog: _Backlog) -> Iterator[_Backlog]:

@@ -26,10 +26,12 @@ RUNNING_FILE: Final = "running.json"
 """The file that lists the members of a running emulation. It also serves as the folder's lock."""
 _TABLES: Final = ("links", "loads", "log_events")
 _FORMAT: Final = StoredFormat(
-    "emulation", 4, {1: unchanged, 2: lambda found: {**found, "log_events": log_events_table(())}, 3: unchanged}
+    "emulation",
+    5,
+    {1: unchanged, 2: lambda found: {**found, "log_events": log_events_table(())}, 3: unchanged, 4: unchanged},
 )
 """The stored format and its migrations. Version 2 added a digest that detects another run's tables; 3 added
-log events, and 4 new keys of the scenario."""
+log events, and 4 and 5 new keys of the scenario."""
 _FILES: Final = RunFiles(EMULATION_FILE, _FORMAT, _TABLES, "quorbit emulate")
 
 

@@ -93,10 +93,10 @@ class BusyLink(ReportPart, frozen=True, kw_only=True):
     """Number of bytes transmitted over the link."""
     utilisation: Annotated[float | None, AtMost(1.0)] = None
     """Share of the run in which the link was transmitting; only for links with queues."""
-    queueing_ms: Annotated[float | None, Unit("ms"), Beside("utilisation")] = None
-    """Mean time that a message waited for the link; only for links with queues."""
+    queueing_ms: Annotated[float | None, Unit("ms"), Beside("longest_queueing_ms")] = None
+    """Mean time that a message waited for the link; only in the `links` model."""
     longest_queueing_ms: Annotated[float | None, Unit("ms")] = None
-    """Longest time that a message waited for the link; only for links with queues."""
+    """Longest time that a message waited for the link; only in the `links` model."""
 
 
 class DelayParts(ReportPart, frozen=True, kw_only=True):
@@ -160,10 +160,10 @@ class LinkClassLoad(ReportPart, frozen=True, kw_only=True):
     """Number of messages that links of this class dropped."""
     utilisation: LinkUtilisation
     """Share of the run in which a link was transmitting."""
-    queueing_ms: Annotated[LinkQueueing, Unit("ms")]
-    """Time that a message waited for a link."""
-    propagation_ms: Annotated[LinkPropagation, Unit("ms")]
-    """Propagation delay of a link, over the messages that crossed it."""
+    queueing_ms: Annotated[LinkQueueing | None, Unit("ms")] = None
+    """Time that a message waited for a link; only in the `links` model."""
+    propagation_ms: Annotated[LinkPropagation | None, Unit("ms")] = None
+    """Propagation delay of a link, over the messages that crossed it; only in the `links` model."""
     busiest: BusyLink
     """The link that was transmitting for the longest time."""
 
@@ -245,11 +245,11 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     by_link_class: Annotated[
         Mapping[str, LinkClassLoad] | None, Source("Little 1961; Kleinrock, Queueing Systems I, 1975, chapter 2")
     ] = None
-    """Load of each class of links that carried anything; only in the `links` model."""
+    """Load of each class of links that carried anything; only in the `full` and `links` models."""
     gossip: Annotated[GossipLoad | None, Source("Vyzovitis et al., arXiv 2007.02754")] = None
     """Gossip messages by purpose; only if broadcasts spread by gossip."""
     transport: TransportCost | None = None
-    """Delay and traffic added by TCP or QUIC connections; only with `[network.transport]`."""
+    """Delay and traffic added by TCP or QUIC connections; only with `[network.transport]` or the `full` model."""
     storage: Annotated[Mapping[str, PlaceStorage] | None, Source("contact graph routing, CCSDS 734.3-B-1")] = None
     """Messages buffered while waiting for a contact, by endpoint; only with `store_and_forward`."""
     handovers: int | None
@@ -304,7 +304,7 @@ def network_metrics(
         ingress_mbps=summary(np.array(carried.received_bytes) * 8e-6 / seconds) if metered else None,
         leader_egress_kb=summary(np.array(carried.egress_bytes) / 1e3) if counted else None,
         delays_ms=_delay_parts(carried),
-        by_link_class=None if carried.delays is None else _by_class(links),
+        by_link_class=None if carried.delays is None and carried.bursts is None else _by_class(links),
         gossip=None if carried.gossip is None else _gossip_metrics(carried.gossip, len(carried.sent_bytes)),
         transport=None if carried.transport is None else transport_cost(carried.transport),
         storage=None if carried.waiting is None else _storage_metrics(carried.waiting),
@@ -388,18 +388,23 @@ def _class_load(links: Mapping[tuple[str, str], LinkUse]) -> LinkClassLoad:
     uses = list(links.values())
     messages = sum(use.messages for use in uses)
     busy = [use.utilisation or 0.0 for use in uses]
+    is_timed = all(use.waited_ns is not None for use in uses)
     return LinkClassLoad(
         links=len(uses),
         messages=messages,
         bytes=sum(use.bytes for use in uses),
         dropped=sum(use.dropped for use in uses),
         utilisation=LinkUtilisation(mean=round(sum_in_order(busy) / len(busy), 6), max=round(max(busy), 6)),
-        queueing_ms=LinkQueueing(
-            mean=_mean_ms(sum(use.waited_ns for use in uses), messages),
-            max=max(use.longest_wait_ns for use in uses) / MS,
-        ),
-        propagation_ms=_propagation_percentiles(uses),
+        queueing_ms=_queueing(uses, messages) if is_timed else None,
+        propagation_ms=_propagation_percentiles(uses) if is_timed else None,
         busiest=_busy_link(*max(links.items(), key=_utilisation_key)),
+    )
+
+
+def _queueing(uses: Sequence[LinkUse], messages: int) -> LinkQueueing:
+    return LinkQueueing(
+        mean=_mean_ms(sum(use.waited_ns or 0 for use in uses), messages),
+        max=max(use.longest_wait_ns or 0 for use in uses) / MS,
     )
 
 
@@ -418,7 +423,7 @@ def _propagation_percentiles(uses: Sequence[LinkUse]) -> LinkPropagation:
     carrying = [use for use in uses if use.messages]
     if not carrying:
         return LinkPropagation()
-    means = np.array([use.propagated_ns / use.messages for use in carrying]) / MS
+    means = np.array([(use.propagated_ns or 0) / use.messages for use in carrying]) / MS
     order = np.argsort(means)
     passed = np.cumsum(np.array([use.messages for use in carrying])[order])
 

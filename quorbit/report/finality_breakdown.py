@@ -53,7 +53,8 @@ class FinalityParts(NamedTuple):
     others: float = 0.0
     """Time whose cause no rerun has shown."""
     transport: float = 0.0
-    """Time added by connections: handshakes, congestion windows, retransmissions, and sharing the sender's link."""
+    """Time added by connections: handshakes, congestion windows, retransmissions, and sharing the sender's link. In
+    the `full` model, it includes the queues."""
     gossip: float = 0.0
     """Time added by the sleeps and flushes of gossip."""
 
@@ -133,6 +134,8 @@ def _without_causes(result: Result) -> Iterator[tuple[str, World]]:
         yield "processors", replace(world, scenario=scenario)
     if Feature.TRANSPORT in setup.features:
         scenario = _without_transport(scenario)
+        if scenario.network.model != world.scenario.network.model:
+            world = build_world(scenario, before=world, to_run=False, warn=False)
         yield "transport", replace(world, scenario=scenario)
     if Feature.GOSSIP_TIMERS in setup.features:
         scenario = _without_gossip_timers(scenario)
@@ -151,9 +154,11 @@ def _without_processors(scenario: Scenario) -> Scenario:
 def _without_transport(scenario: Scenario) -> Scenario:
     """Return a copy of the scenario without TCP or QUIC.
 
-    Random packet loss is turned off too, because lost packets would no longer be retransmitted.
+    Random packet loss is turned off too, because lost packets would no longer be retransmitted. The `full` model
+    loses its queues as well: it has no times at links by which to tell them from transmission.
     """
-    network = scenario.network.model_copy(update={"transport": TransportTable(), "loss": 0.0})
+    model = "latency" if scenario.network.has_own_transport else scenario.network.model
+    network = scenario.network.model_copy(update={"model": model, "transport": TransportTable(), "loss": 0.0})
     return scenario.model_copy(update={"network": network})
 
 

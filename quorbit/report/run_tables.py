@@ -458,11 +458,12 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
         busiest = max(
             (load.busiest for load in network.by_link_class.values()), key=lambda link: link.utilisation or 0.0
         )
-        table.add_row(
-            "Busiest link",
-            f"{busiest.source} to {busiest.target}: {format_percent(busiest.utilisation)} busy; messages wait "
-            f"{format_precise_time(busiest.queueing_ms)}, at most {format_precise_time(busiest.longest_queueing_ms)}",
-        )
+        text = f"{busiest.source} to {busiest.target}: {format_percent(busiest.utilisation)} busy"
+        if (longest_ms := busiest.longest_queueing_ms) is not None:
+            text += (
+                f"; messages wait {format_precise_time(busiest.queueing_ms)}, at most {format_precise_time(longest_ms)}"
+            )
+        table.add_row("Busiest link", text)
     if network.gossip is not None:
         gossip = network.gossip
         table.add_row(

@@ -52,12 +52,12 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
     "links": {
         "from": "Endpoint at which the link begins.",
         "to": "Endpoint at which it ends.",
-        "class": "Kind of link, such as isl_in_plane; only in the `links` model.",
+        "class": "Kind of link, such as isl_in_plane; only in the `full` and `links` models.",
         "messages": "Number of transmissions over the link.",
         "bytes": "Size of these transmissions.",
-        "utilisation": "Share of the run in which it was transmitting; only in the `links` model.",
-        "queued_ns": "Time that all messages together waited for the link.",
-        "longest_queued_ns": "Longest time that a message waited for it.",
+        "utilisation": "Share of the run in which it was transmitting; only in the `full` and `links` models.",
+        "queued_ns": "Time that all messages together waited for the link; null in the `full` model.",
+        "longest_queued_ns": "Longest time that a message waited for it; null in the `full` model.",
         "dropped": "Number of messages that found its buffer full.",
     },
     "loads": {

@@ -70,6 +70,10 @@ _PARTS: Final = {
     "others": ("everything else", "Its causes were not measured."),
 }
 """The label and the explanation of each part of finality on the page."""
+_TRANSPORT_WITH_QUEUES: Final = (
+    "transport and queues",
+    "The time saved when the first blocks are repeated without TCP or QUIC, and without queues at links.",
+)
 _STORE_AND_FORWARD_PARTS: Final = {
     "light": ("contacts", "The lower bound, which the times of the contacts set."),
     "others": ("everything else", "Its causes were not measured; messages may have missed contacts."),
@@ -201,6 +205,8 @@ def _finality_parts(result: Result) -> list[dict[str, Any]]:
     parts, words = finality_parts_ms(result), _PARTS
     if result.network.storage is not None:
         words = words | _STORE_AND_FORWARD_PARTS
+    if result.network.by_link_class is not None and result.network.delays_ms is None:
+        words = words | {"transport": _TRANSPORT_WITH_QUEUES}
     if result.timers is not None and 2 * (bound_ms := parts.get("light", 0.0)) > sum(parts.values()):
         # Timers and the lower bound each make over half of the time, so the bound includes the timers.
         wait_ms = min(result.timers.wait_ms, bound_ms)
