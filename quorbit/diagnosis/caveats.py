@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 import numpy as np
 
 from quorbit.consensus.float_sums import sum_in_order
@@ -24,7 +25,7 @@ from quorbit.network.spreading.gossip import GossipRules
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
-from quorbit.scenario.assumptions.alternatives import has_access_delay, uses_satellites
+from quorbit.scenario.assumptions.alternatives import allows_full_model, has_access_delay, uses_satellites
 from quorbit.scenario.features import Feature
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, shells_of
@@ -69,7 +70,7 @@ class RunCaveat(ReportPart, frozen=True, kw_only=True):
 
     kind: str
     """One of overloaded_link, no_transport, cold_connections, clustered, no_access_delay, unlimited_antennas,
-    unreachable, undelivered, split_gossip, unscaled_peers, full_uplinks and short_timeout."""
+    unreachable, undelivered, split_gossip, unscaled_peers, full_uplinks, full_buffers and short_timeout."""
     summary: str
     """What happened, in a clause that is the same for all runs."""
     detail: str
@@ -95,6 +96,10 @@ NO_TRANSPORT: Final = RunCaveat(
     remedy='a real network may be several times slower, so set network.transport.kind = "tcp", and'
     " network.transport.warm = true for a steady state",
 )
+NO_FULL_MODEL: Final = msgspec.structs.replace(
+    NO_TRANSPORT, remedy='a real network may be several times slower, so set network.model = "full"'
+)
+"""The same caveat for a scenario that can run in that model."""
 
 
 def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> list[RunCaveat]:
@@ -103,6 +108,7 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         *_overloaded_link(setup, metrics, carried),
         *_missing_transport(setup, metrics),
         *_cold_connections(setup, metrics),
+        *_full_buffers(setup, carried),
         *clustered_placement(setup.world),
         *_ideal_ground_links(setup.world),
         *_unreached_replicas(setup, metrics, unrouted="no_route" in carried.drops),
@@ -117,7 +123,7 @@ def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
     found = most_overloaded_link(setup.world.network, carried.loads, metrics.duration_ns, largest_bytes)
     if found is not None:
         rate = Label("", "Mbit/s").value(float(f"{8e3 / found.ns_per_byte:.4g}"))
-        key = keys_for_waiting(setup.scenario) if setup.scenario.network.laboratory else 'network.model = "links"'
+        key = keys_for_waiting(setup.scenario) if setup.scenario.network.laboratory else _key_for_queues(setup)
         period = f" for {_format_time(found.used_ns)}" if found.used_ns < metrics.duration_ns else ""
         yield RunCaveat(
             kind="overloaded_link",
@@ -127,6 +133,10 @@ def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
         )
     else:
         yield from _queued_copies(setup, metrics)
+
+
+def _key_for_queues(setup: Setup) -> str:
+    return 'network.model = "full"' if allows_full_model(setup.scenario) else 'network.model = "links"'
 
 
 def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
@@ -148,7 +158,7 @@ def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
             kind="overloaded_link",
             summary=QUEUED_COPIES,
             detail=f"{copies:,} copies take {_format_time(sending_ns)} on one link, against {_format_time(travel_ns)}",
-            remedy='messages do not queue at links in this model, so set network.model = "links"',
+            remedy=f"messages do not queue at links in this model, so set {_key_for_queues(setup)}",
         )
 
 
@@ -226,7 +236,7 @@ def _missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCavea
     blocks = len(ledger.blocks if setup.facts.forks else metrics.finality_ns[0])
     regular = [kind for kind, count in ledger.messages.items() if 2 * count >= blocks * (ledger.n - 1) > 0]
     if any(ledger.bytes[kind] > window_bytes * ledger.messages[kind] for kind in regular):
-        yield NO_TRANSPORT
+        yield NO_FULL_MODEL if allows_full_model(setup.scenario) else NO_TRANSPORT
 
 
 def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
@@ -269,6 +279,19 @@ def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat
             detail=f"{len(cold):,} of {len(final):,} final blocks were the first on theirs, where a block takes about"
             f" {_format_time(cold_ns)} instead of {_format_time(warm_ns)}",
             remedy="set network.transport.warm = true to start them as after long use, or raise duration_s",
+        )
+
+
+def _full_buffers(setup: Setup, carried: NetworkUsage) -> Iterator[RunCaveat]:
+    """Yield a caveat if a transport's data met a full buffer. `docs/trust.md` has the comparison with ns-3."""
+    dropped = Counter({link: use.dropped for link, use in carried.links.items() if use.dropped})
+    if dropped and Feature.TRANSPORT in setup.features:
+        source, target = dropped.most_common(1)[0][0]
+        yield RunCaveat(
+            kind="full_buffers",
+            summary="buffers overflowed, and real connections recover more slowly than the model's",
+            detail=f"{dropped.total():,} of the transmissions found one full, most often from {source} to {target}",
+            remedy="the slowest messages may take twice as long, so rely on medians only",
         )
 
 

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.validate
 
 SHELLS = [(12, 12, 1200, 55), (18, 18, 1200, 55), (20, 15, 1000, 70), (10, 12, 1400, 52)]
 CITIES = ["London", "Singapore", "New York", "Tokyo", "Sydney", "Frankfurt", "Mumbai"]
-FULL = ["network.model=links", "network.transport.kind=tcp", "network.transport.warm=true"]
+FULL = ["network.model=full"]
 CLOSE = 1.25
 
 

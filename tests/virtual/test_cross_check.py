@@ -240,7 +240,7 @@ def test_nothing_is_said_if_nothing_moves(command):
 def test_an_own_transport_is_kept_and_only_queues_are_added():
     tuned = (*TCP, "network.transport.restart_after_idle=false", "network.isl_rate_gbps=0.002", "committee.0.count=8")
     result = checked(MINERS, *tuned)
-    assert (result.cross_check.full.settings, result.cross_check.tuned) == (["network.model=links"], None)
+    assert (result.cross_check.full.settings, result.cross_check.tuned) == (["network.model=full"], None)
     assert kinds(result) == ["overloaded_link"]
     assert "which is then 0." in answer(result).text  # a satellite has four lasers
 

@@ -12,8 +12,10 @@ from quorbit.network.tables.text_files import describe_files
 from quorbit.scenario.assumptions.alternatives import (
     Alternative,
     Assumption,
+    allows_full_model,
     has_access_delay,
     has_connections,
+    has_queues,
     uses_ground_links,
     uses_satellites,
 )
@@ -34,12 +36,12 @@ _UPLINK: Final = "committee.uplink_mbps"
 _TCP: Final = ("network.transport.kind=tcp", "network.transport.warm=true")
 
 
-_NO_RESTART: Final = "network.transport.restart_after_idle=false"
+NO_RESTART: Final = "network.transport.restart_after_idle=false"
 
-# A run's cross-check tries these too.
 DEFAULT_TCP: Final = Alternative("default TCP", _TCP, "Linux's defaults: CUBIC, and slow start after idle.")
-TUNED_TCP: Final = Alternative("tuned TCP", (_NO_RESTART, *_TCP), "Linux with tcp_slow_start_after_idle = 0.")
+TUNED_TCP: Final = Alternative("tuned TCP", (NO_RESTART, *_TCP), "Linux with tcp_slow_start_after_idle = 0.")
 QUEUES: Final = Alternative("queues at links", ["network.model=links"], "A link sends one packet at a time.")
+TCP_AND_QUEUES: Final = "Linux's TCP and queues"
 ONE_ANTENNA: Final = Alternative(
     "one antenna per station", ["network.gsl_policy=best"], "A dish follows one satellite at a time."
 )
@@ -214,7 +216,7 @@ def _with_retransmission(scenario: Scenario, lossy: Alternative) -> Alternative:
     """Add TCP to an alternative that loses packets, if nothing else would send them again. Its name then says so."""
     if scenario.network.transport.kind != "none" or not has_connections(scenario):
         return lossy
-    return lossy._replace(name=f"{lossy.name} over tuned TCP", settings=[*lossy.settings, _NO_RESTART, *_TCP])
+    return lossy._replace(name=f"{lossy.name} over tuned TCP", settings=[*lossy.settings, NO_RESTART, *_TCP])
 
 
 def passes(scenario: Scenario) -> Assumption | None:
@@ -228,8 +230,22 @@ def queues(scenario: Scenario) -> Assumption | None:
     network = scenario.network
     if network.laboratory:
         return Assumption(_describe_queues(scenario), "network.store_and_forward") if network.contact_file else None
-    queued = network.model == "links" or network.store_and_forward
-    return Assumption(_describe_queues(scenario), "network.model", () if queued else [QUEUES])
+    queued = has_queues(scenario) or network.store_and_forward
+    other = QUEUES
+    if allows_full_model(scenario):
+        name = TCP_AND_QUEUES if network.transport.kind == "none" else QUEUES.name
+        other = QUEUES._replace(name=name, settings=full_model_settings(scenario))
+    return Assumption(_describe_queues(scenario), "network.model", () if queued else [other])
+
+
+def full_model_settings(scenario: Scenario) -> list[str]:
+    """Return the settings that add queues, and warm TCP if there is no transport. A transport stays as it is."""
+    transport, model = scenario.network.transport, "network.model=full"
+    if transport.kind != "none":
+        return [model] if transport.warm else [model, "network.transport.warm=false"]
+    # The model would report a written "none", and obey a written `warm = false`.
+    against = transport.model_fields_set - ({"warm"} if transport.warm else set())
+    return [model, *(setting for key, setting in zip(("kind", "warm"), _TCP, strict=True) if key in against)]
 
 
 def connections(scenario: Scenario) -> Assumption:
@@ -239,7 +255,7 @@ def connections(scenario: Scenario) -> Assumption:
         others = [DEFAULT_TCP, TUNED_TCP]
     elif transport.kind == "tcp" and transport.control != "bbr":
         restart = DEFAULT_TCP._replace(settings=["network.transport.restart_after_idle=true"])
-        others = [TUNED_TCP._replace(settings=[_NO_RESTART]) if transport.restart_after_idle else restart]
+        others = [TUNED_TCP._replace(settings=[NO_RESTART]) if transport.restart_after_idle else restart]
     if transport.kind != "none" and not transport.warm:
         others.append(Alternative("warm connections", _TCP[1:], "A chain that has run for a long time."))
     elif transport.kind != "none" and scenario.real_chain is not None:
@@ -382,7 +398,7 @@ def _describe_queues(scenario: Scenario) -> str:
     network = scenario.network
     if network.store_and_forward:
         return "A message without a route is stored until the next contact."
-    if network.model == "links":
+    if has_queues(scenario):
         return "Messages queue at every link on their route."
     if network.isl_busy:
         return f"Messages wait only for other traffic, which occupies links {100 * network.isl_busy:g} % of the time."

@@ -1,0 +1,160 @@
+"""What surrounds `network.model = "full"`: its results, its refusals, and the advice that names it."""
+
+from collections import Counter
+from functools import cache
+
+import pytest
+
+from quorbit import Result, ScenarioError, load_scenario, simulate
+from quorbit.emulate.requirements import check_for_emulation
+from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
+from quorbit.network.delivery.faults import Slow
+from quorbit.report.finality_breakdown import split_finality
+from quorbit.report.page.run_page import report_page
+from quorbit.scenario.assumptions import list_assumptions
+from quorbit.scenario.assumptions.alternatives import allows_full_model
+from quorbit.scenario.assumptions.network import full_model_settings
+from quorbit.scenario.load import changed_scenario, load_warnings
+from quorbit.scenario.unused.keys import unused_key_warnings
+from quorbit.study.worlds.network_variants import worlds_of
+from quorbit.virtual.cost_profile import PARTS, describe_cause
+from quorbit.world.build import build_world
+
+FULL = "network.model=full"
+BLOCKS = ("workload.block_bytes=100000", "network.isl_rate_gbps=0.05", "consensus.delta_ms=2000", "duration_s=1")
+SMALL_BUFFERS = "network.isl_buffer_mb=0.02"
+
+
+def smoke(*settings):
+    return load_scenario("smoke", settings)
+
+
+@cache
+def run(*settings):
+    return simulate(smoke(*BLOCKS, *settings))
+
+
+def problems_of(call, *arguments):
+    with pytest.raises(ScenarioError) as caught:
+        call(*arguments)
+    return caught.value.problems
+
+
+@pytest.mark.validate
+def test_loads_and_drops_are_reported_and_waits_are_absent(tmp_path):
+    run(FULL, SMALL_BUFFERS).write(tmp_path / "run")
+    result = Result.read(tmp_path / "run")
+    network = result.to_dict()["network"]
+    classes = network["by_link_class"].values()
+    assert sum(each["dropped"] for each in classes) == sum(result.links["dropped"].to_pylist()) > 0
+    assert all(each["utilisation"]["max"] > 0 for each in classes)
+    assert not any(word in str(network) for word in ("queueing", "propagation", "delays_ms"))
+    assert result.links["queued_ns"].null_count == result.links["longest_queued_ns"].null_count == len(result.links)
+
+
+@pytest.mark.validate
+def test_the_page_gives_the_time_of_queues_together_with_the_transport(tmp_path):
+    result = run(FULL, "duration_s=3")
+    parts, page = split_finality(result), report_page(result, tmp_path)
+    assert min(parts.transport, parts.transmission) > 0
+    assert "transport and queues" in page
+    assert "busy; messages wait" not in page
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("settings", "warns"),
+    [
+        ((FULL, SMALL_BUFFERS), True),
+        ((FULL,), False),
+        (("network.model=links", "network.transport.kind=quic", SMALL_BUFFERS), True),
+        (("network.model=links", SMALL_BUFFERS), False),
+    ],
+)
+def test_a_transport_that_meets_full_buffers_gets_a_caveat(settings, warns):
+    result = run(*settings)
+    assert any(result.links["dropped"].to_pylist()) == (SMALL_BUFFERS in settings)
+    assert ("full_buffers" in [each.kind for each in result.caveats]) == warns
+
+
+@pytest.mark.parametrize(
+    ("settings", "words"),
+    [
+        ((FULL, "network.isl_buffer_mb=1", "network.vanished_links=reroute", "network.mtu_bytes=1400"), None),
+        ((FULL, "network.mtu_bytes=1501"), "above the 1,500 bytes"),
+        (("network.model=links", "network.transport.kind=quic", "network.mtu_bytes=1400"), "above the 1,228 bytes"),
+        (("network.model=links", "network.mtu_bytes=20000"), None),
+        ((FULL, "network.mtu_bytes=9000"), None),
+    ],
+)
+def test_a_packet_size_above_that_of_the_transport_is_named(settings, words):
+    assert [words in each for each in unused_key_warnings(smoke(*settings))] == [True] * bool(words)
+
+
+@pytest.mark.parametrize(
+    ("setting", "model"),
+    [
+        ("network.dissemination=flood", "links"),
+        ("network.store_and_forward=true", "latency"),
+        ('fault=[{kind="slow",target="all",delay_ms=5}]', "links"),
+    ],
+)
+def test_what_excludes_a_transport_is_refused_with_a_model_that_takes_it(setting, model, monkeypatch):
+    monkeypatch.setattr(Slow, "with_transport", False)
+    (problem,) = problems_of(smoke, FULL, setting)
+    assert f'model = "{model}"' in problem
+    assert "transport.kind" not in problem
+    assert not allows_full_model(smoke(FULL, setting, f"network.model={model}"))
+
+
+def test_nodes_in_real_time_and_real_programs_get_remedies_that_work():
+    full = smoke(FULL, 'program=[{command=["true"]}]')
+    assert needs_stepping(full)
+    (problem,) = problems_of(check_for_nodes, full)
+    assert problem.endswith('use --clock stepped, or use "latency" with network.transport.kind = "tcp"')
+    check_for_nodes(changed_scenario(full, ["network.model=latency", "network.transport.kind=tcp"]))
+    (problem,) = problems_of(check_for_emulation, full)
+    assert problem.endswith('use "links"')
+    check_for_emulation(changed_scenario(full, ["network.model=links"]))
+
+
+def test_a_copy_that_lacks_the_transport_does_not_run_without_it():
+    plain = smoke()
+    copy = plain.model_copy(update={"network": plain.network.model_copy(update={"model": "full"})})
+    assert "load_scenario" in problems_of(build_world, copy)[0]
+    assert changed_scenario(copy, ["seed=1"]) == smoke(FULL)
+
+
+def test_the_cost_of_the_transport_is_put_down_to_the_model():
+    (part,) = (each for each in PARTS if each.key == "network.transport.kind")
+    assert describe_cause(part, 0.5, Counter(), smoke(FULL)).endswith("(network.model)")
+
+
+@pytest.mark.parametrize(
+    ("own", "added", "expected"),
+    [
+        ("{}", 0, ("tcp", True)),
+        ('{kind="none",warm=false}', 2, ("tcp", True)),
+        ('{kind="quic"}', 1, ("quic", False)),
+        ('{kind="tcp",warm=true}', 0, ("tcp", True)),
+    ],
+)
+def test_the_advised_settings_keep_a_transport_as_it_is_or_add_warm_tcp(own, added, expected):
+    scenario = smoke(f"network.transport={own}")
+    settings = full_model_settings(scenario)
+    advised = changed_scenario(scenario, settings)
+    assert (settings[0], len(settings) - 1, load_warnings(advised)) == (FULL, added, ())
+    assert (advised.network.transport.kind, advised.network.transport.warm) == expected
+    varied, done = ({each.topic: each.alternatives for each in list_assumptions(one)} for one in (scenario, advised))
+    assert ([each.settings for each in varied["Queues"]], done["Queues"]) == ([settings], ())
+
+
+@pytest.mark.validate
+def test_all_worlds_keep_the_model():
+    cities = 'ground_stations=["London","Tokyo","Chicago","Sydney"]'
+    scenario = smoke(FULL, cities, 'committee=[{on="ground"}]', "network.gsl_max_range_km=4000", "duration_s=1")
+    for move in worlds_of(scenario).values():
+        result = simulate(move(scenario))
+        assert result.ok
+        assert result.network.by_link_class
+        assert result.network.transport
