@@ -175,11 +175,7 @@ def _make_trial(tables: Tables, result: Result, observed: RunFeatures) -> Trial:
     if result.partial and isinstance(observed, EpochFeatures):
         ignored.add("recovery")  # the run ended early because it had recovered, perhaps before every seat had
     failed = {name: sentence for name, sentence in result.safety.failures().items() if name not in ignored}
-    behaviours = frozenset(
-        table["behaviour"]
-        for table, fault in zip(tables["fault"], result.faults, strict=True)
-        if table["kind"] == "byzantine" and fault.effect.count
-    )
+    behaviours = frozenset(fault.behaviour for fault in result.faults if fault.behaviour and fault.effect.count)
     if isinstance(observed, EpochFeatures) and observed.is_stuck and failed.keys() <= {CATCHING_UP}:
         sentence = "recovery: no epoch that began after the faults had ended was committed by its honest voters"
         return Trial(("recovery",), (sentence,), deliveries=result.engine.deliveries, digest=result.digest)

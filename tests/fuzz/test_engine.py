@@ -157,3 +157,12 @@ def test_a_protocol_is_needed_only_without_engine(capsys: pytest.CaptureFixture[
 def test_an_access_preset_keeps_its_jitter_under_store_and_forward() -> None:
     network = make_scenario(combine(["longest_chain"], 77, 53)).network
     assert (network.access_preset, network.store_and_forward, network.access_jitter_ms) == ("starlink_2025", True, 2.5)
+
+
+@pytest.mark.validate
+def test_a_trial_bears_the_faults_that_a_dish_adds() -> None:
+    stations = [{"name": name, "dish": "starlink"} for name in ("London", "Paris", "Tokyo", "Sydney")]
+    tables = {"constellation": "iridium", "ground_station": stations, "committee": [{"on": "ground"}]}
+    tables |= {"duration_s": 0.3, "consensus": {"protocol": "pbft"}, "fault": [], "expect": {}}
+    assert make_scenario(tables).fault
+    assert attempt(tables).digest
