@@ -566,6 +566,11 @@ class Blackhole(RandomFault):
         layers = (_Crossed((crossed.count > below).astype(np.uint8)) for below in range(most))
         return [Impairment(self, layer, self._probability, 0, counts=not below) for below, layer in enumerate(layers)]
 
+    def places(self, now_ns: int) -> Sequence[str | tuple[str, str]]:
+        """Return the relays and directed links for which `drops` may be true at `now_ns`."""
+        crossed = self._crossed(now_ns)
+        return () if crossed is None else (*crossed.relays, *crossed.links)
+
     def drops(self, place: str | tuple[str, str], now_ns: int) -> bool:
         """Decide the fate of one message that passes the relay or link `place`, where links are crossed one by one."""
         crossed = self._crossed(now_ns)

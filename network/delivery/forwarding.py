@@ -125,6 +125,9 @@ class Direct(Forwarding):
         self._bring(targets, due_ns, parcel, actions)
         return due_ns
 
+    def note_unforeseen(self, parcel: object, copies: int) -> None:
+        """Do nothing. A subclass learns here that further `copies` of a broadcast were sent in another way."""
+
     def _bring(self, targets: IntArray, due_ns: IntArray, parcel: Cargo, actions: Actions[Cargo]) -> None:
         """Schedule the delivery of every copy that was not dropped."""
         order = due_ns.argsort(kind="stable")

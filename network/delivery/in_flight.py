@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from array import array
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,18 +20,21 @@ class Link:
     """A directed link, with its queue state and traffic counters."""
 
     __slots__ = (
+        "_free_ns",
         "buffer_ns",
         "bytes",
+        "claims",
         "clear_ns",
         "delay_ns",
         "dropped",
-        "free_ns",
+        "fed_by",
         "head",
         "jitter_ns",
         "kind",
         "longest_wait_ns",
         "messages",
         "ns_per_byte",
+        "number",
         "open_ns",
         "others_ns",
         "present",
@@ -41,8 +45,19 @@ class Link:
     )
 
     def __init__(
-        self, tail: int, head: int, kind: LinkClass, ns_per_byte: float, buffer_bytes: float, others_ns: int = 0
+        self,
+        tail: int,
+        head: int,
+        kind: LinkClass,
+        ns_per_byte: float,
+        buffer_bytes: float,
+        others_ns: int,
+        free_ns: array[float],
     ) -> None:
+        """Create a link, and append its queue to `free_ns`, which all links share so that numpy can read it."""
+        self.number = len(free_ns)
+        self._free_ns = free_ns
+        free_ns.append(0.0)
         self.tail = tail
         self.head = head
         self.kind = kind
@@ -56,10 +71,6 @@ class Link:
         self.open_ns = 0
         """Time at which the link next opens for the messages that wait for random access."""
         self.present = False
-        self.free_ns = 0.0
-        """Time at which the link will have transmitted everything in its queue. It is kept to a fraction of a
-        nanosecond: at 100 Gbps a byte takes 0.08 ns, and a link that rounded for every message would exceed its
-        rate."""
         self.clear_ns = 0
         """Time at which the last accepted byte reaches the far end. A later message that would arrive sooner is delayed
         until 1 ns after this time."""
@@ -71,6 +82,24 @@ class Link:
         self.longest_wait_ns = 0
         self.propagated_ns = 0
         self.dropped = 0
+        # Only `link_skipping` uses the rest.
+        self.claims: dict[Link | None, int] = {}
+        """The number of connections with data under way over this link, by the link before it on their routes."""
+        self.fed_by: Link | None = None
+        """The link over which all of them come, if this link cannot make them wait; otherwise None."""
+
+    @property
+    def free_ns(self) -> float:
+        """Time at which the link will have transmitted everything in its queue.
+
+        It is kept to a fraction of a nanosecond: at 100 Gbps a byte takes 0.08 ns, and a link that rounded for every
+        message would exceed its rate.
+        """
+        return self._free_ns[self.number]
+
+    @free_ns.setter
+    def free_ns(self, at_ns: float) -> None:
+        self._free_ns[self.number] = at_ns
 
     def busy_ns(self, now_ns: int) -> int:
         """Return the time that the link has spent transmitting until `now_ns`."""
@@ -81,6 +110,30 @@ class Link:
         self.unsent_ns += max(0.0, self.free_ns - now_ns)
         self.free_ns = 0.0
         self.clear_ns = 0
+
+
+class Route:
+    """The links from one endpoint to another, with their totals."""
+
+    __slots__ = ("buffer_ns", "jitter_ns", "links", "relay_ns_per_byte", "slowest_ns_per_byte")
+
+    def __init__(self, links: Sequence[Link]) -> None:
+        slowest = total = 0.0
+        jitter_ns, buffer_ns = 0, ENDLESS_NS
+        for link in links:
+            total += link.ns_per_byte
+            jitter_ns += link.jitter_ns
+            if link.ns_per_byte > slowest:
+                slowest = link.ns_per_byte
+            if link.buffer_ns < buffer_ns:
+                buffer_ns = link.buffer_ns
+        self.links = links
+        self.slowest_ns_per_byte = slowest
+        self.relay_ns_per_byte = total - slowest
+        """The time per byte for which all links but the slowest transmit a packet."""
+        self.jitter_ns = jitter_ns
+        self.buffer_ns = buffer_ns
+        """The capacity of the smallest buffer."""
 
 
 class MulticastTree:

@@ -39,6 +39,10 @@ class LinkLoads:
             self._window_ns,
         )
 
+    def window_end_ns(self, now_ns: int) -> int:
+        """Return the end of the time window that contains `now_ns`, or that of the run if it is earlier."""
+        return min(self._until_ns, (now_ns // self._window_ns + 1) * self._window_ns)
+
     def add(self, link: IntArray, size_bytes: IntArray, now_ns: IntArray) -> None:
         """Add a batch of messages to the record of link traffic over time.
 
@@ -56,7 +60,9 @@ class LinkLoads:
 
     def _read_counters(self) -> IntArray:
         """Return an array with a row (messages, bytes) per link, with the link's totals so far."""
-        return np.array([(link.messages, link.bytes) for link in self._wiring.links], dtype=np.int64).reshape(-1, 2)
+        self._wiring.settle()
+        links = self._wiring.links
+        return np.array([[link.messages for link in links], [link.bytes for link in links]], dtype=np.int64).T
 
     def _await_end(self, end_ns: int) -> None:
         if end_ns <= self._until_ns:  # else a clock that runs until nothing is left would never stop

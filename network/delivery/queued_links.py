@@ -1,4 +1,4 @@
-"""The `links` network model: every message crosses its links one by one, and queues at each.
+"""The links of the `links` and `full` models: every message crosses its links one by one, and queues at each.
 
 Rules of this file:
 
@@ -7,8 +7,8 @@ Rules of this file:
 - A link never reorders messages. Delays change in steps that approximate a smoothly changing distance. After a step
   down, a message that would overtake the one ahead is held back, to hardly more than the previous delay. The extra time
   counts as propagation, because it uses no transmitter and no buffer.
-- Each copy in flight has exactly one pending event in the clock: `_arrive` at the end of a link, `_join` for a packet
-  that a node still waits for, or `_complete` at its receiver. The clock thus shows which copies are in flight, and
+- Each copy in flight has exactly one pending event in the clock: `_arrive` at the end of a link, `_join` at the start
+  of the next one, or `_complete` at its receiver. The clock thus shows which copies are in flight, and
   which are on a link that disappears. Such a copy is lost, or rerouted from the node before the link.
 - Each copy that enters is counted exactly once: as delivered, or as dropped with a reason.
 
@@ -16,6 +16,8 @@ Routed messages are switched in packets of one MTU: a node forwards a message on
 that follow each other without gaps share one event per link. On a link that is faster than the one before it, they
 travel separately and interleave with other traffic. A relay that needs the entire message before forwarding it sends it
 over one link at a time (`hop`).
+
+The `full` model leaves out the events at links that cannot queue (`link_skipping`), and does not time the messages.
 
 Access to a ground link can add a random wait. The link opens at random instants, and all waiting messages leave then.
 Messages thus stay in order, and those sent together wait together. Each wait is still exponentially distributed, as in
@@ -30,9 +32,10 @@ from typing import Literal
 
 import numpy as np
 
-from quorbit.network.arrays import NOWHERE, UNREACHABLE, IntArray
+from quorbit.network.arrays import NEVER_NS, NOWHERE, UNREACHABLE, IntArray
 from quorbit.network.clock import Action, Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Drop
+from quorbit.network.delivery.hazards import Hazards
 from quorbit.network.delivery.in_flight import (
     FabricCounters,
     Link,
@@ -42,6 +45,7 @@ from quorbit.network.delivery.in_flight import (
     unlimited_buffer,
 )
 from quorbit.network.delivery.link_loads import LinkLoads
+from quorbit.network.delivery.link_skipping import LinkSkipping
 from quorbit.network.delivery.link_table import LinkTable
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.delivery.traffic import Loads
@@ -65,20 +69,24 @@ class Fabric:
         meter: Meter | None = None,
         lost: Callable[[object, str, int], None] = ignore_drop,
         blackholes: Sequence[Callable[[str | tuple[str, str], int], bool]] = (),
+        hazards: Hazards | None = None,
     ) -> None:
         """Set up the simulated links. `delays` says which links exist at each time until `until_ns`.
 
         `vanished` says what happens to messages on a link that disappears. The callback `lost(message, reason, time)`
-        is told of every message that is dropped in flight. Each of `blackholes` is a `Blackhole.drops`.
+        is told of every message that is dropped in flight. Each of `blackholes` is a `Blackhole.drops`. With
+        `hazards`, routed messages skip the links that cannot queue them, and the times in the counters are incomplete.
         """
         # After `until_ns`, the links stop changing.
         self._lost = lost
         self.blackholes = blackholes
         self.counters = FabricCounters()
         self.wiring = LinkTable(delays, buffer_bytes)
+        self.skipping = None if hazards is None else LinkSkipping(self.wiring, mtu_bytes, hazards, self._horizon_ns)
+        self._free_ns = self.wiring.free_ns
         self._meter = meter
         self._clock = clock
-        self._mtu = mtu_bytes
+        self.mtu_bytes = mtu_bytes
         # This part of each link's delay is reported as processing.
         self.processing_ns_per_hop = processing_ns_per_hop
         self._reroutes = vanished == "rerouted"
@@ -145,8 +153,10 @@ class Fabric:
         )
         if node == self.wiring.senders[target]:
             self._deliver_locally(flight, source, now_ns)
-        else:
-            self._route(flight, node, now_ns)
+            return
+        if self.skipping is not None:
+            self.skipping.claim(source, target)
+        self._route(flight, node, now_ns)
 
     def spread(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
@@ -200,44 +210,30 @@ class Fabric:
             flight.link = link
             self._reroute_or_drop(flight, link.tail, now_ns)
             return
-        size, ns_per_byte, free_ns = flight.size, link.ns_per_byte, link.free_ns
-        if ns_per_byte < flight.feed and size > self._mtu:
-            # The link is faster than what feeds it: packets leave gaps, into which others fit.
-            self._split_into_packets(flight, link, now_ns)
-            return
+        size, mtu, ns_per_byte, free_ns = flight.size, self.mtu_bytes, link.ns_per_byte, self._free_ns[link.number]
         start_ns = free_ns if free_ns > now_ns else now_ns
+        # `complete_ns` is when the last byte has come in. What the link has not sent by then has to fit its buffer.
         # `due_ns` is when the packet that the next event waits for has left; `rest_ns` is how long the others take.
-        due_ns, rest_ns = now_ns, 0
+        complete_ns, due_ns, rest_ns = now_ns, now_ns, 0
+        if flight.feed and size > mtu:
+            if ns_per_byte < flight.feed and self._splits(link, start_ns + size * ns_per_byte - now_ns):
+                self._split_into_packets(flight, link, now_ns)
+                return
+            complete_ns += round((size - mtu) * flight.feed)
+            if complete_ns > self._change_ns:  # if one of the links behind breaks before then, the rest never comes
+                flight.trail = flight.still_coming(now_ns, complete_ns)
         if ns_per_byte:
-            # `complete_ns` is when the last byte has come in. What the link has not sent by then has to fit its buffer.
-            complete_ns = now_ns
             free_ns = start_ns + size * ns_per_byte
             due_ns = end_ns = round(free_ns)
-            if size > self._mtu:
-                complete_ns += round((size - self._mtu) * flight.feed)
-                # If one of the links behind breaks before then, the rest never comes.
-                flight.trail = flight.still_coming(now_ns, complete_ns)
-                if link.head != flight.target:
-                    # A node on the way passes the message on with the first packet.
-                    due_ns = round(start_ns + self._mtu * ns_per_byte)
-                    rest_ns = round((size - self._mtu) * ns_per_byte)
+            if size > mtu and link.head != flight.target:  # a node on the way passes it on with the first packet
+                due_ns, rest_ns = round(start_ns + mtu * ns_per_byte), round((size - mtu) * ns_per_byte)
             if end_ns - complete_ns > link.buffer_ns:
                 link.dropped += 1
                 flight.link = link
                 self._drop(flight, Drop.BUFFER_FULL, flight.bound_for())
                 return
-            link.free_ns = free_ns
-            # At the next node the message comes in as fast as this link sends it.
-            flight.feed = ns_per_byte
-        begin_ns, wait_ns = now_ns, link.others_ns
-        if start_ns > now_ns:
-            begin_ns = round(start_ns)
-            flight.queueing_ns += begin_ns - now_ns
-            wait_ns += begin_ns - now_ns
-        if wait_ns:
-            link.waited_ns += wait_ns
-            if wait_ns > link.longest_wait_ns:
-                link.longest_wait_ns = wait_ns
+            self._free_ns[link.number] = free_ns
+            flight.feed = ns_per_byte  # at the next node the message comes in as fast as this link sends it
         if self.wiring.behind:  # thousands of steps can pass without a message: delays are read when one comes
             self.wiring.catch_up()
         delay_ns = link.delay_ns
@@ -251,14 +247,32 @@ class Fabric:
         link.clear_ns = due_ns + delay_ns + rest_ns
         link.messages += 1
         link.bytes += size
-        propagation_ns = delay_ns - self.processing_ns_per_hop - link.others_ns
+        begin_ns = round(start_ns) if start_ns > now_ns else now_ns
+        flight.link, flight.begin_ns = link, begin_ns
+        if self.skipping is not None:
+            due_ns, joins = self.skipping.advance(flight, link, due_ns + delay_ns, complete_ns, now_ns)
+            self._clock.at(due_ns, self._join if joins else self._arrive, flight)
+            return
+        if wait_ns := begin_ns - now_ns + link.others_ns:
+            flight.queueing_ns += begin_ns - now_ns
+            link.waited_ns += wait_ns
+            if wait_ns > link.longest_wait_ns:
+                link.longest_wait_ns = wait_ns
+        flight.delay_ns = propagation_ns = delay_ns - self.processing_ns_per_hop - link.others_ns
         link.propagated_ns += propagation_ns
-        flight.link, flight.begin_ns, flight.delay_ns = link, begin_ns, propagation_ns
         self._clock.at(due_ns + delay_ns, self._arrive, flight)
+
+    def _splits(self, link: Link, queued_ns: float) -> bool:
+        """Decide whether a message goes on in packets, because `link` is faster than the link that feeds it.
+
+        Its packets leave gaps, into which others fit. The `full` model ignores the gaps, unless the buffer would then
+        overflow: in one piece, the message would lengthen the queue to `queued_ns`.
+        """
+        return self.skipping is None or queued_ns > link.buffer_ns
 
     def _split_into_packets(self, flight: MessageInFlight, link: Link, now_ns: int) -> None:
         """Split `flight` into packets, each of which joins the queue of `link` when it reaches the link's start."""
-        size, mtu = flight.size, self._mtu
+        size, mtu = flight.size, self.mtu_bytes
         count = -(-size // mtu)
         message = Packets(count)
         for number in range(count):
@@ -273,7 +287,7 @@ class Fabric:
             self._clock.at(came_ns, self._join, packet)
 
     def _join(self, packet: MessageInFlight, now_ns: int) -> None:
-        """Put a packet into the queue of its next link, now that the packet has reached the link's start node."""
+        """Put a packet or burst into the queue of its next link, now that it has reached the link's start node."""
         if packet.link is not None and not packet.gone:
             self._cross(packet, packet.link, now_ns)
 
@@ -302,7 +316,7 @@ class Fabric:
             copy = flight.copy()
             copy.branches, copy.member = None, member
             # This is the first packet; the member waits for the last one.
-            rest_ns = round((flight.size - self._mtu) * flight.feed) if flight.size > self._mtu else 0
+            rest_ns = round((flight.size - self.mtu_bytes) * flight.feed) if flight.size > self.mtu_bytes else 0
             copy.trail, copy.begin_ns = flight.still_coming(now_ns, now_ns + rest_ns), now_ns
             self._clock.at(now_ns + rest_ns, self._complete, copy)
         if self.blackholes and node in branches.links and self.swallows(node, now_ns, flight.message):
@@ -346,13 +360,20 @@ class Fabric:
     # Link changes
 
     def _schedule_link_change(self) -> None:
-        change_ns = next(self._changes_ns, None)
-        if change_ns is not None:
-            self._clock.before(change_ns, self._change)
+        self._change_ns = next(self._changes_ns, NEVER_NS)
+        if self._change_ns != NEVER_NS:
+            self._clock.before(self._change_ns, self._change)
+
+    def _horizon_ns(self, now_ns: int) -> int:
+        return min(self._change_ns, self.link_loads.window_end_ns(now_ns))
 
     def _change(self, _: object, now_ns: int) -> None:
         """Switch to the links and delays of `now_ns`, and reroute or drop the copies on vanished links."""
+        ways = self.wiring.mesh.ways
         vanished = self.wiring.change(now_ns)
+        self._schedule_link_change()
+        if self.skipping is not None and self.wiring.mesh.ways is not ways:
+            self.skipping.reroute()
         if vanished:
             for flight in self._copies_awaiting(self._arrive):
                 # The first packet is on this link, and the others may still be on the links before it.
@@ -360,7 +381,6 @@ class Fabric:
                 self._evict_from_link(flight, flight.broken_by(vanished, now_ns) or on, now_ns)
             for flight in (*self._copies_awaiting(self._join), *self._copies_awaiting(self._complete)):
                 self._evict_from_link(flight, flight.broken_by(vanished, now_ns), now_ns)
-        self._schedule_link_change()
 
     def _evict_from_link(self, flight: MessageInFlight, link: Link | None, now_ns: int) -> None:
         """Reroute or drop `flight`, whose `link` disappeared while it was crossing. Does nothing for None."""

@@ -95,11 +95,15 @@ class SourceTree:
 
     def combine(self, per_edge: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
         """Add up `per_edge` along the route to each target, or combine it with `operation`, such as `np.maximum`."""
-        total = np.zeros(len(self.edges) + 1, dtype=per_edge.dtype)
-        total[1:] = per_edge[self.edges]
+        return self.along(per_edge[self.edges], operation)
+
+    def along(self, values: npt.NDArray[Any], operation: np.ufunc = np.add) -> npt.NDArray[Any]:
+        """Do what `combine` does, given only the `values` of this tree's `edges`."""
+        total = np.zeros(len(self.edges) + 1, dtype=values.dtype)
+        total[1:] = values
         for ancestor in self._ancestors:
-            operation(total, total[ancestor], out=total)
-        return total[self._targets]
+            operation(total, total.take(ancestor), out=total)
+        return total.take(self._targets)
 
     def edge_loads(self, amount: FloatArray) -> FloatArray:
         """Return the traffic on each edge of this tree. `amount` has the traffic sent to each target."""

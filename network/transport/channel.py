@@ -15,7 +15,7 @@ import numpy as np
 
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.network.delivery.channel import Channel, Drop
-from quorbit.network.transport.connection import Path
+from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.connections import Connections
 from quorbit.network.transport.uplinks import Rates, Uplinks
 from quorbit.network.transport.vectorised_votes import SparseRow
@@ -28,10 +28,18 @@ ARRAYS_FROM: Final = 16
 class TransportChannel(Channel):
     """Computes the time at which each message is delivered over its TCP or QUIC connection."""
 
-    def __init__(self, latency: Channel, rates: Rates, connections: Connections, rng: np.random.Generator) -> None:
+    def __init__(
+        self,
+        latency: Channel,
+        rates: Rates,
+        connections: Connections,
+        rng: np.random.Generator,
+        uplinks: Uplinks | None = None,
+    ) -> None:
         """Create a channel that sends messages over TCP or QUIC `connections`.
 
         `latency` computes each message's one-way delay, ignoring its size. `rates` gives the speeds of the links.
+        Pass `uplinks` if other messages queue there too.
         """
         self._latency = latency
         self._paths = paths = connections.paths
@@ -40,7 +48,7 @@ class TransportChannel(Channel):
         self._segment_bytes = connections.rules.segment_bytes
         self._rng = rng
         self._members = len(paths.delays.endpoints)
-        self._uplinks = Uplinks(self._members)
+        self._uplinks = uplinks or Uplinks(self._members)
         self._rows: dict[tuple[int, int], SparseRow] = {}
         self._never_crashes = ~np.isin(np.arange(self._members), list(connections.crashes_ns))
         self._warm = WarmBroadcasts(connections)
@@ -61,6 +69,17 @@ class TransportChannel(Channel):
     def carry_one(self, source: int, target: int, size_bytes: int, now_ns: int) -> int:
         due_ns = self._latency.carry_one(source, target, size_bytes, now_ns)
         return self._send_each(source, (target,), (due_ns,), size_bytes, now_ns)[0]
+
+    def lend(self, source: int, target: int, now_ns: int) -> None:
+        """Bring the object of a connection up to date, so that other code can send over it until `take_back`."""
+        self._warm.open(source)
+        row = self._rows.get((source, self._connections.lane))
+        if row is not None and self._never_crashes[target]:
+            row.load(target, self._connections.between(source, target, now_ns))
+
+    def take_back(self, source: int, target: int, lane: int, connection: Connection) -> None:
+        if (row := self._rows.get((source, lane))) is not None:
+            row.store(target, connection)
 
     def _send_each(
         self, source: int, targets: Sequence[int], ideal_ns: Sequence[int], size_bytes: int, now_ns: int

@@ -48,7 +48,7 @@ def packet_network_of(world: World, clock: VirtualClock) -> PacketNetwork:
     network, conditions, seed = world.network, conditions_of(world), world.scenario.seed
     # Finding routes takes long enough to make packets late, so all are found before the start.
     channel, faults, _ = channels(conditions, network.timetable(EVERYBODY), partial(numpy_random, seed))
-    parts = DeliveryParts(clock, channel, lambda count: Direct(clock, InOrder(channel)), python_random(seed, "jitter"))
+    parts = DeliveryParts(clock, channel, lambda each, _: Direct(clock, InOrder(each)), python_random(seed, "jitter"))
     forwarding, _, fabric = network.delivery(parts)
     struck = any(isinstance(fault, RandomFault) for fault in faults.values())
     return PacketNetwork(

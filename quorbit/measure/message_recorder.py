@@ -323,4 +323,6 @@ class ListeningRecorder(Recorder):
         if noted_ns is not None:
             return noted_ns[sent.targets]
         came_ns = self._came_ns[id(sent.envelope)]
-        return np.array([came_ns.get(target, -1) for target in sent.targets.tolist()], dtype=np.int64)
+        # A batched vote has no event, but its sender knew when it would arrive.
+        foreseen = zip(sent.targets.tolist(), sent.due_ns.tolist(), strict=True)
+        return np.array([came_ns.get(target, due_ns) for target, due_ns in foreseen], dtype=np.int64)

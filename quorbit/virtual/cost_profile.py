@@ -32,7 +32,7 @@ ROUTES: Final = Part("links and routes", "network.reconfiguration_interval_s", (
 _TRANSPORT: Final = Part("the transport", "network.transport.kind", ("network.transport",))
 PARTS: Final = (
     Part("store and forward", "network.store_and_forward", ("network.routes.contact", "network.delivery.store_and")),
-    Part("the links' queues", "network.model", ("network.delivery.queued_links", "network.delivery.link_table")),
+    Part("the links' queues", "network.model", ("network.delivery.queued_links", "network.delivery.link_")),
     ROUTES,
     _TRANSPORT,
     Part("gossip or shreds", "network.dissemination", ("network.spreading.gossip", "network.spreading.shreds")),

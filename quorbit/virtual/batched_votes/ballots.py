@@ -14,7 +14,7 @@ The trace hash and the result are identical to those of an event-by-event simula
 signatures are actually verified. An honest replica's signature is verified only if a certificate carries it.
 
 A vote is still delivered as an event if it is a repeat, if its sender is Byzantine, or if its receiver crashes or is
-Byzantine.
+Byzantine. So is a copy that crosses the links of the `full` model one by one, since its arrival time is not known.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from quorbit.consensus.messages import QuorumCertificate, Vote
 from quorbit.consensus.tally import Ballot, MakeBallots, MakeTally, Tally, brought_one_by_one
 from quorbit.consensus.types import BlockId, ReplicaId
 from quorbit.network.arrays import BoolArray, IntArray
+from quorbit.network.cache import Cache
 from quorbit.network.clock import Actions, Cargo, KeptAction, VirtualClock
 from quorbit.network.delivery.channel import Channel
 from quorbit.network.delivery.forwarding import Count, Direct
@@ -48,13 +49,16 @@ _ANY: Final = BlockId(b"any")
 """Wildcard block id, used when a poll counts the votes for all blocks together."""
 _NO_MORE: Final = 2**63 - 1
 """Sentinel quorum size for a replica that waits for no further quorum."""
+_MOST_UNFORESEEN: Final = 0.1
+"""Batching pauses while recent copies without a known arrival time exceed this share of a phase. The event of each such
+copy must read the table, which costs about ten times what batching saves on another."""
 
 SUPPORTS: Final = frozenset(
     {
         *(Feature.ROUTED_DELAYS, Feature.RANDOM_DELAYS, Feature.INTERNET, Feature.ACCESS_JITTER, Feature.MESSAGE_LOSS),
         *(Feature.CLIENTS, Feature.SIGNATURE_TIME, Feature.PAYLOAD_TIME, Feature.RECENT_VOTERS),
         *(Feature.CRASHES, Feature.NETWORK_FAULTS, Feature.BLACKHOLES, Feature.BYZANTINE),
-        *(Feature.TRANSPORT, Feature.LANES),
+        *(Feature.TRANSPORT, Feature.LANES, Feature.FULL_NETWORK),
     }
 )
 
@@ -92,6 +96,10 @@ class Ballots:
         """Ballots that were started by an unbatched vote before their poll existed, by slot."""
         self._processors: list[BatchedCpu] = []
         self._polls: dict[Slot, Poll] = {}
+        self._unpolled: Cache[Slot, None] = Cache(limit=_POLLS_KEPT)
+        """The slots whose votes are all delivered as events."""
+        self._unforeseen = 0.0
+        """The number of copies of recent votes without a known arrival time. Each new slot halves it."""
         self._signed: dict[bytes, tuple[Poll, int]] = {}
         """Maps the signature of each batched vote to its poll and its number in that poll."""
         self._counted_in: dict[Envelope, list[tuple[Poll, IntArray]]] = {}
@@ -134,7 +142,7 @@ class Ballots:
             if not counted(vote):
                 return Ballot(stakes=stakes)
             ballot = CountedBallot(self, me, quorum, self._slot(vote), stakes)
-            if self.poll(ballot.slot) is None:
+            if self.poll(ballot.slot) is None and ballot.slot not in self._unpolled:
                 self._waiting.setdefault(ballot.slot, []).append(ballot)
             return ballot
 
@@ -170,21 +178,15 @@ class Ballots:
         `due_ns` has the arrival time at each of `targets`. Returns False if the message `envelope` is not a vote that
         can be handled this way. The caller must then deliver it normally.
         """
-        if type(envelope) is not Envelope or envelope.to is not None:
+        if type(envelope) is not Envelope or (slot := self._batched_slot(envelope)) is None:
             return False
-        vote = envelope.message
-        if type(vote) is not Vote or not self._quorums or not self._same_stakes or envelope.sender in self._faulty:
-            return False
-        if self._counted is not None and not self._counted(vote):
-            return False
-        slot = self._slot(vote)
-        poll = self._polls.get(slot) or self._open(slot)
-        if poll.over or envelope.sender in poll.number or envelope.sender in poll.alone:
+        poll = self._poll_for(slot)
+        if poll is None or poll.over or envelope.sender in poll.number or envelope.sender in poll.alone:
             return False
         arrives = due_ns >= 0
         if not arrives.all():
             targets, due_ns = targets[arrives], due_ns[arrives]
-        if not len(targets) or due_ns.max() - poll.begin_ns >= LOST:
+        if not len(targets) or due_ns.max() - poll.begin_ns >= LOST or not self._pays:
             poll.alone.add(envelope.sender)
             return False
         place = self.clock.reserve(len(self.members))
@@ -196,7 +198,7 @@ class Ballots:
             if not len(targets):
                 return True
         self._actions = actions
-        self._signed[vote.signature] = poll, len(poll.places)
+        self._signed[envelope.message.signature] = poll, len(poll.places)
         self._serial += 1
         self.clock.aside += len(targets)
         self._wake(poll, poll.go_on(self.clock.now_ns))
@@ -205,6 +207,40 @@ class Ballots:
             self._ticking = True
             self.clock.before((self.clock.now_ns // STEP_NS + 1) * STEP_NS, self._tick)
         return True
+
+    def note_unforeseen(self, envelope: object, copies: int) -> None:
+        """Note that some `copies` of a broadcast have no known arrival time. Call `take` for the others first."""
+        if type(envelope) is not Envelope or (slot := self._batched_slot(envelope)) is None:
+            return
+        poll = self._poll_for(slot)
+        self._unforeseen += copies
+        if poll is not None and envelope.sender not in poll.number:
+            poll.alone.add(envelope.sender)
+
+    def _batched_slot(self, envelope: Envelope) -> Slot | None:
+        """Return the slot of a broadcast vote that may be batched; None for any other message."""
+        vote = envelope.message
+        if type(vote) is not Vote or envelope.to is not None or envelope.sender in self._faulty:
+            return None
+        if not self._quorums or not self._same_stakes or (self._counted is not None and not self._counted(vote)):
+            return None
+        return self._slot(vote)
+
+    @property
+    def _pays(self) -> bool:
+        return self._unforeseen <= _MOST_UNFORESEEN * len(self.members) ** 2
+
+    def _poll_for(self, slot: Slot) -> Poll | None:
+        """Return the poll for `slot`, and open one if the slot is new, unless batching would not pay."""
+        if slot in self._polls or slot in self._unpolled:
+            return self._polls.get(slot)
+        self._unforeseen /= 2
+        if self._pays:
+            return self._open(slot)
+        self._close()
+        self._waiting.pop(slot, None)
+        self._unpolled.put(slot, None)
+        return None
 
     def poll(self, slot: Slot) -> Poll | None:
         """Return the table of batched votes for `slot`, a (phase, view, height, block) tuple; None if there is none."""
@@ -461,6 +497,9 @@ class CountingDirect(Direct):
     ) -> None:
         super().__init__(clock, channel, count, meter)
         self._ballots = ballots
+
+    def note_unforeseen(self, parcel: object, copies: int) -> None:
+        self._ballots.note_unforeseen(parcel, copies)
 
     def _bring(self, targets: IntArray, due_ns: IntArray, parcel: Cargo, actions: Actions[Cargo]) -> None:
         if not self._ballots.take(parcel, targets, due_ns, actions):

@@ -52,7 +52,7 @@ class Poll:
         self.signatures = [b""] * n
         """The signature of each sender's vote."""
         self.alone: set[ReplicaId] = set()
-        """Senders whose first vote is not in the table, because some copy's arrival time does not fit into 32 bits."""
+        """Senders whose first vote is not in the table, because its arrival times are unknown or do not fit 32 bits."""
         self.places: list[int] = []
         """Clock position reserved for each vote's copy to replica 0. The copy to replica i has position + i."""
         self.serials = np.empty(n, np.int64)

@@ -1,0 +1,76 @@
+"""Foresees on which links a message may be lost, so that the `full` model takes no shortcut over them."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from typing import Final
+
+import numpy as np
+
+from quorbit.network.cache import Cache
+from quorbit.network.delivery.faults import Blackhole
+from quorbit.network.routes.mesh import MeshSource
+
+Ends = frozenset[tuple[int, int]]
+"""Directed links, each as the graph nodes (tail, head)."""
+_CACHED: Final = 256
+
+
+class Hazards:
+    """Finds the links that vanish within a time, or that have a blackhole on them or at their far end."""
+
+    def __init__(self, delays: MeshSource, link_changes_ns: Iterable[int], blackholes: Sequence[Blackhole]) -> None:
+        self._delays = delays
+        self._blackholes = blackholes
+        self._link_changes_ns = set(link_changes_ns)
+        edges_ns = (edge_ns for fault in blackholes for edge_ns in fault.edges_ns)
+        self._begins_ns = sorted({0, *self._link_changes_ns, *edges_ns})
+        """The beginnings of the periods in which neither links nor blackholes change."""
+        self._found: Cache[tuple[int, int], Ends] = Cache(limit=_CACHED)
+        """The results of `between`, by its first and last period."""
+        self._new: Cache[int, Ends] = Cache(limit=_CACHED)
+
+    def between(self, begin_ns: float, end_ns: float) -> Ends:
+        """Return the links that may lose a message which is under way from `begin_ns` to `end_ns`."""
+        first, last = (bisect_right(self._begins_ns, each) - 1 for each in (begin_ns, end_ns))
+        found = self._found.get((first, last))
+        if found is None:
+            found = self._in_blackholes(self._begins_ns[first])
+            for period in range(first + 1, last + 1):
+                found |= self._new_in(self._begins_ns[period])
+            self._found.put((first, last), found)
+        return found
+
+    def _new_in(self, at_ns: int) -> Ends:
+        """Return the links that vanish when a period begins at `at_ns`, and those in its blackholes."""
+        if at_ns not in self._new:
+            self._new.put(at_ns, self._vanishing(at_ns) | self._in_blackholes(at_ns))
+        return self._new[at_ns]
+
+    def _vanishing(self, at_ns: int) -> Ends:
+        if at_ns not in self._link_changes_ns:
+            return frozenset()
+        before, after = self._delays.mesh(at_ns - 1).graph, self._delays.mesh(at_ns).graph
+        gone = ~np.isin(before.tail * before.nodes + before.head, after.tail * after.nodes + after.head)
+        return frozenset(zip(before.tail[gone].tolist(), before.head[gone].tolist(), strict=True))
+
+    def _in_blackholes(self, at_ns: int) -> Ends:
+        nodes, found = self._nodes, set[tuple[int, int]]()
+        for place in (place for fault in self._blackholes for place in fault.places(at_ns)):
+            if isinstance(place, str):
+                graph = self._delays.mesh(at_ns).graph
+                for head in nodes.get(place, ()):
+                    found.update((tail, head) for tail in graph.tail[graph.head == head].tolist())
+            else:
+                found.update((tail, head) for tail in nodes.get(place[0], ()) for head in nodes.get(place[1], ()))
+        return frozenset(found)
+
+    @cached_property
+    def _nodes(self) -> dict[str, list[int]]:
+        """The graph nodes by name. A site that does not relay has two."""
+        nodes: dict[str, list[int]] = {}
+        for node, name in enumerate(self._delays.node_names if self._blackholes else ()):
+            nodes.setdefault(name, []).append(node)
+        return nodes

@@ -1,0 +1,175 @@
+"""The transport of the `full` model, which chooses for each copy of a message between two ways of sending it.
+
+A light copy (`light_messages`) takes one step through `TransportChannel`. Its arrival time is known at once, so votes
+can be batched. Any other copy travels in the bursts of `LinkTransport`, as does everything behind it on its connection.
+Those skip the links that cannot queue (`delivery.link_skipping`).
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Callable, Sequence
+
+import numpy as np
+
+from quorbit.network.arrays import IntArray
+from quorbit.network.clock import Actions, Cargo, VirtualClock
+from quorbit.network.delivery.channel import Channel, Drop
+from quorbit.network.delivery.forwarding import UNDER_WAY, Count, Direct
+from quorbit.network.delivery.meter import Meter
+from quorbit.network.delivery.queued_links import Fabric
+from quorbit.network.delivery.traffic import Traffic
+from quorbit.network.transport.channel import ARRAYS_FROM, TransportChannel
+from quorbit.network.transport.connections import Connections
+from quorbit.network.transport.light_messages import LightMessages
+from quorbit.network.transport.over_links import LinkTransport, Lost, Stream
+from quorbit.network.transport.uplinks import HostLimits, RouteRates
+
+
+class ShortcutTransport(LinkTransport):
+    """Sends light copies in one step, and the others in bursts, over the same connections and queues."""
+
+    def __init__(
+        self,
+        clock: VirtualClock,
+        make_fabric: Callable[[Lost], Fabric],
+        connections: Connections,
+        buffer_bytes: float,
+        meter: Meter | None,
+        lost: Lost,
+        limits: HostLimits | None,
+        direct: Callable[[Channel, Count], Direct],
+        rng: random.Random,
+        *,
+        relayed: bool,
+    ) -> None:
+        """The fabric must skip links. `direct`, `rng` and `relayed` are as in `DeliveryParts`."""
+        super().__init__(clock, make_fabric, connections, buffer_bytes, meter, lost, limits)
+        self._relayed = relayed
+        self._deferred = 0
+        """The number of copies that wait for the time at which they were handed over."""
+        fabric, delays = self.fabric, self._paths.delays
+        assert fabric.skipping is not None, "both shortcuts go together"
+        self._skipping = fabric.skipping
+        self._light = LightMessages(clock, fabric.wiring, fabric.skipping.hazards, connections, fabric.mtu_bytes, rng)
+        rates = self._rates or RouteRates(delays, links_queue=True)
+        losses = np.random.default_rng(rng.getrandbits(64))
+        self._channel = TransportChannel(self._light, rates, connections, losses, self._uplinks)
+        light_drops = Traffic(delays)
+        self.drops = light_drops.drops
+        self._direct = direct(self._channel, light_drops.count_drops)
+        self._bursting: dict[tuple[int, int], dict[int, Stream]] = {}
+        """By sender and lane, and then by receiver, the connections that have messages under way in bursts."""
+
+    def copies(self) -> tuple[int, int, int]:
+        sent, delivered, under_way = super().copies()
+        # The clock counts the fabric's bursts as deliveries too.
+        light_delivered = self._clock.delivered - self.fabric.counters.delivered
+        sent += self._direct.copies + self._deferred
+        return sent, delivered + light_delivered, under_way + self._clock.flying + self._deferred
+
+    def carry(
+        self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> IntArray:
+        if len(targets) < ARRAYS_FROM or self._relayed:
+            return np.array(self.carry_few(source, targets.tolist(), size_bytes, parcel, actions, now_ns), np.int64)
+        return self._send_many(source, targets, size_bytes, parcel, actions, now_ns)
+
+    def carry_few(
+        self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> list[int]:
+        if not self._relayed:
+            return self._send_few(source, targets, size_bytes, parcel, actions, now_ns)
+        # A busy replica sends ahead of the clock. It may vote for a block first, and then relay it at an earlier time.
+        self._deferred += len(targets)
+        handed = source, self._connections.lane, list(targets), size_bytes, parcel, actions
+        self._clock.at(max(now_ns, self._clock.now_ns), self._send_deferred, handed)
+        return [UNDER_WAY] * len(targets)
+
+    def _send_deferred(self, handed: tuple[int, int, list[int], int, Cargo, Actions[Cargo]], now_ns: int) -> None:
+        source, self._connections.lane, targets, size_bytes, parcel, actions = handed
+        self._deferred -= len(targets)
+        if len(targets) < ARRAYS_FROM:
+            due_ns = self._send_few(source, targets, size_bytes, parcel, actions, now_ns)
+        else:
+            due_ns = self._send_many(source, np.array(targets), size_bytes, parcel, actions, now_ns).tolist()
+        for code in due_ns:
+            if UNDER_WAY < code < 0:
+                self._lost(parcel, Drop(code).name.lower(), now_ns)
+
+    def _send_many(
+        self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> IntArray:
+        heavy, leaves_ns = np.ones(len(targets), np.bool_), self._leaves_ns(source, len(targets), size_bytes, now_ns)
+        if leaves_ns is not None:
+            heavy = self._light.refuse(source, targets, size_bytes, leaves_ns)
+            heavy[self._held_up(source, targets, now_ns)] = True
+        if not heavy.any():
+            return self._direct.carry(source, targets, size_bytes, parcel, actions, now_ns)
+        due_ns = np.full(len(targets), UNDER_WAY, np.int64)
+        if not heavy.all():
+            due_ns[~heavy] = self._direct.carry(source, targets[~heavy], size_bytes, parcel, actions, now_ns)
+        self._direct.note_unforeseen(parcel, int(heavy.sum()))
+        super().carry(source, targets[heavy], size_bytes, parcel, actions, now_ns)
+        return due_ns
+
+    def _send_few(
+        self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
+    ) -> list[int]:
+        heavy, leaves_ns = set(targets), self._leaves_ns(source, len(targets), size_bytes, now_ns)
+        if leaves_ns is not None:
+            heavy = {targets[index] for index in self._held_up(source, targets, now_ns)}
+            if len(heavy) < len(targets):
+                heavy.update(self._light.refuse_few(source, targets, size_bytes, leaves_ns))
+        if not heavy:
+            return self._direct.carry_few(source, targets, size_bytes, parcel, actions, now_ns)
+        light = [target for target in targets if target not in heavy]
+        due_ns = iter(self._direct.carry_few(source, light, size_bytes, parcel, actions, now_ns) if light else ())
+        in_bursts = np.array([target for target in targets if target in heavy], np.int64)
+        super().carry(source, in_bursts, size_bytes, parcel, actions, now_ns)
+        return [UNDER_WAY if target in heavy else next(due_ns) for target in targets]
+
+    def _leaves_ns(self, source: int, copies: int, size_bytes: int, now_ns: int) -> float | None:
+        """Return by when a message has left its sender's uplink; None if that makes it heavy."""
+        if self._rates is None:
+            return now_ns
+        takes_ns = self._uplinks.wait_ns(source, now_ns) + copies * size_bytes * self._rates.of(source, now_ns)[0]
+        # Single packets queue at an uplink as their bursts would, but larger messages share it in another way.
+        if size_bytes > self._connections.rules.segment_bytes and takes_ns > self._light.limit_ns(source, size_bytes):
+            return None
+        return now_ns + takes_ns
+
+    def _held_up(self, source: int, targets: Sequence[int] | IntArray, now_ns: int) -> list[int]:
+        """List the positions of the `targets` that have bursts ahead, are down, or are cut off.
+
+        A connection that is cut off later sends all that has piled up, which is no light load.
+        """
+        connections = self._connections
+        bursting, crashing = self._bursting.get((source, connections.lane), ()), connections.crashes_ns
+        cuts = [each.touched for each in self._paths.phase(now_ns).impairments if each.loss >= 1]
+        if not (bursting or crashing or cuts):
+            return []
+        cut_off = {member for each in cuts for member in np.flatnonzero(each[source] | each.to(source)).tolist()}
+        return [
+            index
+            for index, target in enumerate(targets.tolist() if isinstance(targets, np.ndarray) else targets)
+            if target in bursting or target in cut_off or (target in crashing and connections.is_down(target, now_ns))
+        ]
+
+    def _stream(self, source: int, target: int, now_ns: int) -> Stream:
+        """Also take the connection over from the channel, until its messages have arrived."""
+        bursting = self._bursting.setdefault((source, self._connections.lane), {})
+        if target not in bursting:
+            self._channel.lend(source, target, now_ns)
+        stream = bursting[target] = super()._stream(source, target, now_ns)
+        stream.delivered_ns = max(stream.delivered_ns, stream.connection.delivered_ns)
+        return stream
+
+    def _on_idle(self, stream: Stream) -> None:
+        bursting = self._bursting[stream.source, stream.lane]
+        if bursting.get(stream.target) is stream:  # or else a new connection has replaced it
+            del bursting[stream.target]
+            stream.connection.delivered_ns = math.ceil(stream.delivered_ns)
+            self._channel.take_back(stream.source, stream.target, stream.lane, stream.connection)
+            self._skipping.release(stream.source, stream.target)
