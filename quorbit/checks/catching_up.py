@@ -109,9 +109,8 @@ def _longest_queueing_ns(network: NetworkMetrics, duration_ns: int) -> int:
     """Return the longest wait for links. Where that is not measured, no wait outlasts all that a link has sent."""
     if network.delays_ms is not None:
         return milliseconds(network.delays_ms.longest_queueing)
-    return round(
-        duration_ns * max((load.utilisation.max for load in (network.by_link_class or {}).values()), default=0)
-    )
+    busiest = network.most_utilised_link
+    return 0 if busiest is None else round(duration_ns * (busiest.utilisation or 0.0))
 
 
 def _cases(setup: Setup, backlog: _Backlog) -> Iterator[_Backlog]:

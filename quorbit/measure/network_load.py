@@ -160,10 +160,10 @@ class LinkClassLoad(ReportPart, frozen=True, kw_only=True):
     """Number of messages that links of this class dropped."""
     utilisation: LinkUtilisation
     """Share of the run in which a link was transmitting."""
-    queueing_ms: Annotated[LinkQueueing | None, Unit("ms")] = None
-    """Time that a message waited for a link; only in the `links` model."""
-    propagation_ms: Annotated[LinkPropagation | None, Unit("ms")] = None
-    """Propagation delay of a link, over the messages that crossed it; only in the `links` model."""
+    queueing_ms: Annotated[LinkQueueing, Unit("ms")]
+    """Time that a message waited for a link."""
+    propagation_ms: Annotated[LinkPropagation, Unit("ms")]
+    """Propagation delay of a link, over the messages that crossed it."""
     busiest: BusyLink
     """The link that was transmitting for the longest time."""
 
@@ -218,6 +218,10 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     """Number of bytes transmitted over links, counted once for each link that they crossed."""
     busiest_links: Sequence[BusyLink]
     """The ten directed links that carried the most bytes."""
+    most_utilised_link: BusyLink | None = None
+    """The link that was transmitting for the longest time; only in the `full` and `links` models."""
+    link_drops: int | None = None
+    """Number of transmissions that found a link's buffer full; only in the `full` and `links` models."""
     busiest_lasers_share: Annotated[float | None, AtMost(1.0)] = None
     """Share of all bytes on inter-satellite links that the busiest 10 % of these links carried; 0.1 for an even load.
     Each direction counts as a link, and idle links are included. Only with satellites."""
@@ -245,7 +249,7 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
     by_link_class: Annotated[
         Mapping[str, LinkClassLoad] | None, Source("Little 1961; Kleinrock, Queueing Systems I, 1975, chapter 2")
     ] = None
-    """Load of each class of links that carried anything; only in the `full` and `links` models."""
+    """Load of each class of links that carried anything; only in the `links` model."""
     gossip: Annotated[GossipLoad | None, Source("Vyzovitis et al., arXiv 2007.02754")] = None
     """Gossip messages by purpose; only if broadcasts spread by gossip."""
     transport: TransportCost | None = None
@@ -281,6 +285,7 @@ def network_metrics(
     """
     links = carried.links
     busiest = sorted(links.items(), key=lambda entry: (-entry[1].bytes, entry[0]))[:_BUSIEST]
+    queued = [(link, use) for link, use in links.items() if use.utilisation is not None]
     drops = dict(sorted(carried.drops.items()))
     if receiver_down:
         drops["receiver_down"] = receiver_down
@@ -296,6 +301,8 @@ def network_metrics(
         link_transmissions=sum(use.messages for use in links.values()),
         link_bytes=sum(use.bytes for use in links.values()),
         busiest_links=[_busy_link(link, use) for link, use in busiest],
+        most_utilised_link=_busy_link(*max(queued, key=_utilisation_key)) if queued else None,
+        link_drops=sum(use.dropped for _, use in queued) if queued else None,
         busiest_lasers_share=_busiest_lasers_share(links, lasers),
         drops=drops,
         copies=None if carried.copies is None else Copies(*carried.copies),
@@ -304,7 +311,7 @@ def network_metrics(
         ingress_mbps=summary(np.array(carried.received_bytes) * 8e-6 / seconds) if metered else None,
         leader_egress_kb=summary(np.array(carried.egress_bytes) / 1e3) if counted else None,
         delays_ms=_delay_parts(carried),
-        by_link_class=None if carried.delays is None and carried.bursts is None else _by_class(links),
+        by_link_class=None if carried.delays is None else _by_class(links),
         gossip=None if carried.gossip is None else _gossip_metrics(carried.gossip, len(carried.sent_bytes)),
         transport=None if carried.transport is None else transport_cost(carried.transport),
         storage=None if carried.waiting is None else _storage_metrics(carried.waiting),
@@ -388,23 +395,18 @@ def _class_load(links: Mapping[tuple[str, str], LinkUse]) -> LinkClassLoad:
     uses = list(links.values())
     messages = sum(use.messages for use in uses)
     busy = [use.utilisation or 0.0 for use in uses]
-    is_timed = all(use.waited_ns is not None for use in uses)
     return LinkClassLoad(
         links=len(uses),
         messages=messages,
         bytes=sum(use.bytes for use in uses),
         dropped=sum(use.dropped for use in uses),
         utilisation=LinkUtilisation(mean=round(sum_in_order(busy) / len(busy), 6), max=round(max(busy), 6)),
-        queueing_ms=_queueing(uses, messages) if is_timed else None,
-        propagation_ms=_propagation_percentiles(uses) if is_timed else None,
+        queueing_ms=LinkQueueing(
+            mean=_mean_ms(sum(use.waited_ns or 0 for use in uses), messages),
+            max=max(use.longest_wait_ns or 0 for use in uses) / MS,
+        ),
+        propagation_ms=_propagation_percentiles(uses),
         busiest=_busy_link(*max(links.items(), key=_utilisation_key)),
-    )
-
-
-def _queueing(uses: Sequence[LinkUse], messages: int) -> LinkQueueing:
-    return LinkQueueing(
-        mean=_mean_ms(sum(use.waited_ns or 0 for use in uses), messages),
-        max=max(use.longest_wait_ns or 0 for use in uses) / MS,
     )
 
 

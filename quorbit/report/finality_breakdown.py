@@ -134,7 +134,7 @@ def _without_causes(result: Result) -> Iterator[tuple[str, World]]:
         yield "processors", replace(world, scenario=scenario)
     if Feature.TRANSPORT in setup.features:
         scenario = _without_transport(scenario)
-        if scenario.network.model != world.scenario.network.model:
+        if Feature.FULL_NETWORK in setup.features:
             world = build_world(scenario, before=world, to_run=False, warn=False)
         yield "transport", replace(world, scenario=scenario)
     if Feature.GOSSIP_TIMERS in setup.features:
@@ -157,8 +157,8 @@ def _without_transport(scenario: Scenario) -> Scenario:
     Random packet loss is turned off too, because lost packets would no longer be retransmitted. The `full` model
     loses its queues as well: it has no times at links by which to tell them from transmission.
     """
-    model = "latency" if scenario.network.has_own_transport else scenario.network.model
-    network = scenario.network.model_copy(update={"model": model, "transport": TransportTable(), "loss": 0.0})
+    model = {"model": "latency"} if scenario.network.has_own_transport else {}
+    network = scenario.network.model_copy(update={**model, "transport": TransportTable(), "loss": 0.0})
     return scenario.model_copy(update={"network": network})
 
 

@@ -454,10 +454,7 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
             f"{in_unit(delays.transmission, unit)} transmission + {in_unit(delays.queueing, unit)} queueing + "
             f"{in_unit(delays.processing, unit)} processing",
         )
-    if network.by_link_class:
-        busiest = max(
-            (load.busiest for load in network.by_link_class.values()), key=lambda link: link.utilisation or 0.0
-        )
+    if (busiest := network.most_utilised_link) is not None:
         text = f"{busiest.source} to {busiest.target}: {format_percent(busiest.utilisation)} busy"
         if (longest_ms := busiest.longest_queueing_ms) is not None:
             text += (

@@ -18,7 +18,7 @@ from quorbit.measure.statistics import wilson
 from quorbit.result.columns import messages_table
 from quorbit.result.outcome import beside_main_chain, decide_outcome
 from quorbit.result.stored_run import LazyTable
-from quorbit.stored_format import Migration, unchanged
+from quorbit.stored_format import Migration
 
 if TYPE_CHECKING:
     from pyarrow import Table
@@ -206,6 +206,16 @@ def _with_stale_blocks(found: dict[str, Any]) -> dict[str, Any]:
     return {**found, "blocks": blocks}
 
 
+def _with_most_utilised_link(found: dict[str, Any]) -> dict[str, Any]:
+    """Sum up the classes of links of a result in format 9 or earlier, if it has queues."""
+    classes = (found["network"].get("by_link_class") or {}).values()
+    if not classes:
+        return found
+    busiest = max((each["busiest"] for each in classes), key=lambda link: (link["utilisation"], link["bytes"]))
+    added = {"most_utilised_link": busiest, "link_drops": sum(each["dropped"] for each in classes)}
+    return {**found, "network": found["network"] | added}
+
+
 MIGRATIONS: Final[Mapping[int, Migration]] = {
     1: _from_first_format,
     2: _with_protocol,
@@ -215,6 +225,6 @@ MIGRATIONS: Final[Mapping[int, Migration]] = {
     6: _with_outcome,
     7: lambda found: _with_running_chain(_with_sent_bytes(_with_check_kinds(found))),
     8: _with_stale_blocks,
-    9: unchanged,
+    9: _with_most_utilised_link,
 }
 """Maps each earlier version of the result format to the function that upgrades it by one version."""

@@ -25,7 +25,6 @@ MAY_TEST = {
     "quorbit/virtual/sensitivity_cost.py": "plans a study from scenarios, before anything is built",
     "quorbit/study/metrics/defaults.py": "likewise",
     "quorbit/study/paces.py": "likewise",
-    "quorbit/world/missing_routes.py": "advises which of the scenario's keys to change",
 }
 
 

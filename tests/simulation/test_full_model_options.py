@@ -45,9 +45,10 @@ def test_loads_and_drops_are_reported_and_waits_are_absent(tmp_path):
     run(FULL, SMALL_BUFFERS).write(tmp_path / "run")
     result = Result.read(tmp_path / "run")
     network = result.to_dict()["network"]
-    classes = network["by_link_class"].values()
-    assert sum(each["dropped"] for each in classes) == sum(result.links["dropped"].to_pylist()) > 0
-    assert all(each["utilisation"]["max"] > 0 for each in classes)
+    assert network["link_drops"] == sum(result.links["dropped"].to_pylist()) > 0
+    assert network["most_utilised_link"]["utilisation"] == pytest.approx(
+        max(result.links["utilisation"].to_pylist()), abs=1e-6
+    )
     assert not any(word in str(network) for word in ("queueing", "propagation", "delays_ms"))
     assert result.links["queued_ns"].null_count == result.links["longest_queued_ns"].null_count == len(result.links)
 
@@ -156,5 +157,5 @@ def test_all_worlds_keep_the_model():
     for move in worlds_of(scenario).values():
         result = simulate(move(scenario))
         assert result.ok
-        assert result.network.by_link_class
+        assert result.network.most_utilised_link
         assert result.network.transport

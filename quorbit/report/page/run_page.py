@@ -205,7 +205,7 @@ def _finality_parts(result: Result) -> list[dict[str, Any]]:
     parts, words = finality_parts_ms(result), _PARTS
     if result.network.storage is not None:
         words = words | _STORE_AND_FORWARD_PARTS
-    if result.network.by_link_class is not None and result.network.delays_ms is None:
+    if result.network.most_utilised_link is not None and result.network.delays_ms is None:
         words = words | {"transport": _TRANSPORT_WITH_QUEUES}
     if result.timers is not None and 2 * (bound_ms := parts.get("light", 0.0)) > sum(parts.values()):
         # Timers and the lower bound each make over half of the time, so the bound includes the timers.
