@@ -1,7 +1,8 @@
 """Takes a burst over the links that cannot queue it without an event at each, for the `full` model.
 
 A link cannot queue if all its traffic comes over one link before it that is no faster. To know that, each connection
-claims the links of its route while it has data under way.
+claims the links of its route while it has data under way. A new claim does not call back the bursts that have
+already skipped its links, and a short burst may overtake a longer one there by a packet's time per link.
 
 No burst is taken past the *horizon*, at which the links are next updated or their loads are next read. It thus meets a
 vanishing link at an event of its own, and the delays and loads of skipped links are exact.

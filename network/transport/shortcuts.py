@@ -162,6 +162,7 @@ class ShortcutTransport(LinkTransport):
         bursting = self._bursting.setdefault((source, self._connections.lane), {})
         if target not in bursting:
             self._channel.lend(source, target, now_ns)
+            self._skipping.claim(source, target)  # before any burst leaves, so that simultaneous senders meet
         stream = bursting[target] = super()._stream(source, target, now_ns)
         stream.delivered_ns = max(stream.delivered_ns, stream.connection.delivered_ns)
         return stream

@@ -302,3 +302,51 @@ def test_only_a_protocol_that_batches_votes_gets_the_slower_cpu_model(protocol, 
     machine = assemble.assemble(build_world(make_scenario(tables)))
     machine.clock.run(1, 100)
     assert {type(host.processor).__name__ for host in machine.hosts} == {"BatchedCpu" if batches else "Processor"}
+
+
+@pytest.mark.parametrize(
+    ("protocol", "rate_mbps", "fault"),
+    quickly(
+        [
+            (protocol, rate_mbps, fault)
+            for protocol in ("pbft", "tendermint")
+            for rate_mbps in (30, 1000, 8)
+            for fault in ("blocks", "crash", "partition", "outage")
+        ],
+        lambda case: case == ("pbft", 30, "blocks"),
+    ),
+)
+@pytest.mark.ci_covers("protocol", "rate_mbps", "fault")
+def test_the_full_model_batches_its_light_votes(protocol, rate_mbps, fault, monkeypatch, polls):
+    """Some copies of a vote cross the links one by one: behind a block, at a fault, or because votes fill the links."""
+    tables = {
+        "duration_s": 0.6 if fault == "blocks" else 2,
+        "constellation": "iridium",
+        "consensus": {"protocol": protocol, "delta_ms": 100 if fault == "partition" else 1000},
+        "committee": [{"on": "s1", "select": "random", "count": 19}],
+        "network": {"model": "full", "isl_rate_gbps": rate_mbps / 1e3},
+        "workload": {"block_bytes": 10_000},
+        "compute": {"signatures": "modelled"},
+    }
+    if fault != "blocks":
+        tables["fault"] = [{"kind": fault, "target": ["replica/3", "replica/7"], "window_s": [0.3, 0.8]}]
+    brought, counted = both(tables, monkeypatch)
+    assert polls.called
+    assert counted.consensus.committed_blocks
+    assert_same(brought, counted)
+    assert counted.messages == brought.messages
+
+
+@pytest.mark.validate
+def test_no_poll_is_opened_while_most_votes_cross_links_one_by_one(monkeypatch, polls):
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
+    tables = {
+        "duration_s": 1.5,
+        "constellation": "iridium",
+        "consensus": {"protocol": "pbft", "delta_ms": 5000},
+        "committee": [{"on": "s1", "select": "random", "count": 17}],
+        "network": {"model": "full", "isl_rate_gbps": 0.001},
+        "workload": {"transactions_per_s": 0},
+    }
+    result = simulate(make_scenario(tables))
+    assert 0 < polls.call_count < result.consensus.committed_blocks
