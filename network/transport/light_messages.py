@@ -3,7 +3,7 @@
 A light message waits for the longest queue that its route has when it is sent, and adds its bytes to every queue of the
 route at once. It thus misses a queue that forms later, and others meet it too early. Two limits keep both errors small:
 
-- No link of the route may have more queued than a small share of the sender's typical delay.
+- No link of the route may have more queued than a small share of the message's typical delay.
 - Light messages may use only that share of a link's time, which a token bucket measures. So one vote is light where a
   hundred replicas' votes would not be, and the rest of them then cross the links one by one.
 
@@ -29,7 +29,7 @@ from quorbit.network.routes.source_routes import SourceTree
 from quorbit.network.transport.connections import Connections
 
 LIGHT_SHARE: Final = 0.1
-"""The share of a link's time that light messages may use, and of the sender's median delay that they may queue."""
+"""The share of a link's time that light messages may use, and of its typical delay that one may queue."""
 ROUND_TRIP_SHARE: Final = 0.03
 """The share of that delay which links may add to a message of several flights. They would add it to each round trip,
 and one step adds it once."""
@@ -40,14 +40,21 @@ class _Sender:
 
     def __init__(self, source: int, wiring: LinkTable, delay_ns: IntArray) -> None:
         routed_ns = np.sort(delay_ns[delay_ns > 0])
-        self.median_ns: int = routed_ns.item(len(routed_ns) // 2) if len(routed_ns) else 0
+        self._median_ns: int = routed_ns.item(len(routed_ns) // 2) if len(routed_ns) else 0
         self.longest_ns: int = routed_ns.item(-1) if len(routed_ns) else 0
-        self._source, self._wiring, self._receivers = source, wiring, len(delay_ns)
+        self._source, self._wiring, self._delay_ns = source, wiring, delay_ns
+
+    def typical_ns(self, targets: Sequence[int] | IntArray) -> int:
+        """Return the median delay to `targets`, or that to all receivers if it is less."""
+        if len(targets) >= len(self._delay_ns) - 1:
+            return self._median_ns
+        routed_ns = sorted(delay_ns for delay_ns in self._delay_ns.take(targets).tolist() if delay_ns > 0)
+        return min(self._median_ns, routed_ns[len(routed_ns) // 2]) if routed_ns else 0
 
     @cached_property
     def fan(self) -> _Fan:
         """It takes a search, which a sender to a few receivers does not need."""
-        return _Fan(self._source, self._wiring, self._receivers)
+        return _Fan(self._source, self._wiring, len(self._delay_ns))
 
 
 class _Fan:
@@ -132,10 +139,10 @@ class LightMessages(Channel):
 
     # Deciding
 
-    def limit_ns(self, source: int, size_bytes: int) -> float:
+    def limit_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int) -> float:
         """Return the longest time for which a light message of this size may queue."""
         share = LIGHT_SHARE if size_bytes <= self._rules.initial_window_bytes else ROUND_TRIP_SHARE
-        return share * self._sender(source).median_ns
+        return share * self._sender(source).typical_ns(targets)
 
     def _hazards_for(self, sender: _Sender, size_bytes: int, leaves_ns: float) -> Ends:
         """Return the links that may lose a message. It is taken to need slow start from a window of one segment."""
@@ -144,7 +151,7 @@ class LightMessages(Channel):
 
     def refuse(self, source: int, targets: IntArray, size_bytes: int, leaves_ns: float) -> BoolArray:
         """Return a mask of the `targets` for which a message that leaves its sender at `leaves_ns` is not light."""
-        sender, now_ns, limit_ns = self._sender(source), self._clock.now_ns, self.limit_ns(source, size_bytes)
+        sender, now_ns, limit_ns = self._sender(source), self._clock.now_ns, self.limit_ns(source, targets, size_bytes)
         fan = sender.fan
         takes_ns = fan.load(targets)[0] * fan.ns_per_byte * self._rules.wire_bytes(size_bytes)
         queued_ns = np.frombuffer(self._wiring.free_ns).take(fan.numbers) - now_ns
@@ -160,7 +167,7 @@ class LightMessages(Channel):
 
     def refuse_few(self, source: int, targets: Sequence[int], size_bytes: int, leaves_ns: float) -> list[int]:
         """List the `targets` for which a message is not light. All its copies are assumed to share each link."""
-        sender, now_ns, limit_ns = self._sender(source), self._clock.now_ns, self.limit_ns(source, size_bytes)
+        sender, now_ns, limit_ns = self._sender(source), self._clock.now_ns, self.limit_ns(source, targets, size_bytes)
         hazards = self._hazards_for(sender, size_bytes, leaves_ns)
         free_ns, repaid_ns, senders = self._wiring.free_ns, self._repaid_ns, self._wiring.senders
         all_bytes, refused = len(targets) * self._rules.wire_bytes(size_bytes), []

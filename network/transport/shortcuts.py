@@ -42,11 +42,11 @@ class ShortcutTransport(LinkTransport):
         direct: Callable[[Channel, Count], Direct],
         rng: random.Random,
         *,
-        relayed: bool,
+        out_of_order: bool,
     ) -> None:
-        """The fabric must skip links. `direct`, `rng` and `relayed` are as in `DeliveryParts`."""
+        """The fabric must skip links. `direct`, `rng` and `out_of_order` are as in `DeliveryParts`."""
         super().__init__(clock, make_fabric, connections, buffer_bytes, meter, lost, limits)
-        self._relayed = relayed
+        self._out_of_order = out_of_order
         self._deferred = 0
         """The number of copies that wait for the time at which they were handed over."""
         fabric, delays = self.fabric, self._paths.delays
@@ -72,14 +72,14 @@ class ShortcutTransport(LinkTransport):
     def carry(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        if len(targets) < ARRAYS_FROM or self._relayed:
+        if len(targets) < ARRAYS_FROM or self._out_of_order:
             return np.array(self.carry_few(source, targets.tolist(), size_bytes, parcel, actions, now_ns), np.int64)
         return self._send_many(source, targets, size_bytes, parcel, actions, now_ns)
 
     def carry_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        if not self._relayed:
+        if not self._out_of_order:
             return self._send_few(source, targets, size_bytes, parcel, actions, now_ns)
         # A busy replica sends ahead of the clock. It may vote for a block first, and then relay it at an earlier time.
         self._deferred += len(targets)
@@ -101,7 +101,7 @@ class ShortcutTransport(LinkTransport):
     def _send_many(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        heavy, leaves_ns = np.ones(len(targets), np.bool_), self._leaves_ns(source, len(targets), size_bytes, now_ns)
+        heavy, leaves_ns = np.ones(len(targets), np.bool_), self._leaves_ns(source, targets, size_bytes, now_ns)
         if leaves_ns is not None:
             heavy = self._light.refuse(source, targets, size_bytes, leaves_ns)
             heavy[self._held_up(source, targets, now_ns)] = True
@@ -117,7 +117,7 @@ class ShortcutTransport(LinkTransport):
     def _send_few(
         self, source: int, targets: Sequence[int], size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> list[int]:
-        heavy, leaves_ns = set(targets), self._leaves_ns(source, len(targets), size_bytes, now_ns)
+        heavy, leaves_ns = set(targets), self._leaves_ns(source, targets, size_bytes, now_ns)
         if leaves_ns is not None:
             heavy = {targets[index] for index in self._held_up(source, targets, now_ns)}
             if len(heavy) < len(targets):
@@ -130,15 +130,15 @@ class ShortcutTransport(LinkTransport):
         super().carry(source, in_bursts, size_bytes, parcel, actions, now_ns)
         return [UNDER_WAY if target in heavy else next(due_ns) for target in targets]
 
-    def _leaves_ns(self, source: int, copies: int, size_bytes: int, now_ns: int) -> float | None:
+    def _leaves_ns(self, source: int, targets: Sequence[int] | IntArray, size_bytes: int, now_ns: int) -> float | None:
         """Return by when a message has left its sender's uplink; None if that makes it heavy."""
         if self._rates is None:
             return now_ns
-        takes_ns = self._uplinks.wait_ns(source, now_ns) + copies * size_bytes * self._rates.of(source, now_ns)[0]
+        sending_ns = len(targets) * size_bytes * self._rates.of(source, now_ns)[0]
+        takes_ns = self._uplinks.wait_ns(source, now_ns) + sending_ns
         # Single packets queue at an uplink as their bursts would, but larger messages share it in another way.
-        if size_bytes > self._connections.rules.segment_bytes and takes_ns > self._light.limit_ns(source, size_bytes):
-            return None
-        return now_ns + takes_ns
+        is_large = size_bytes > self._connections.rules.segment_bytes
+        return None if is_large and takes_ns > self._light.limit_ns(source, targets, size_bytes) else now_ns + takes_ns
 
     def _held_up(self, source: int, targets: Sequence[int] | IntArray, now_ns: int) -> list[int]:
         """List the positions of the `targets` that have bursts ahead, are down, or are cut off.

@@ -65,12 +65,15 @@ class MessagingRules:
     """False if per-route traffic need not be counted, because the run has no links, no losses and no missing routes."""
     arrivals_known: bool
     """True if the arrival time of each copy of a message is known when it is sent."""
+    out_of_order: bool
+    """True if hosts relay blocks or transactions beside their replicas' own messages; see `DeliveryParts`."""
 
 
 def messaging_rules_of(world: World, features: Features) -> MessagingRules:
     """Build the settings for how replicas send and broadcast messages, from the scenario's `[network]` table."""
     network = world.scenario.network
     method = DISSEMINATIONS[network.dissemination]
+    shares = Feature.CLIENTS in features and world.scenario.workload.share == "all"
     return MessagingRules(
         dissemination=method,
         spreading=None if method.rules is None else network.rules(method.rules),
@@ -81,6 +84,7 @@ def messaging_rules_of(world: World, features: Features) -> MessagingRules:
         else None,
         counts_traffic=bool(features.outside(NO_TRAFFIC_TO_COUNT)) or _lacks_routes(world),
         arrivals_known=not features.outside(ARRIVALS_KNOWN),
+        out_of_order=method.relayed or network.compact.enabled or shares or Feature.BATCHES in features,
     )
 
 

@@ -64,11 +64,20 @@ def handovers(rng, tables):
     tables["network"] |= {"gsl_policy": "best", "reconfiguration_interval_s": 2}
 
 
+def make_cheaper(tables):
+    """Relaying multiplies the messages of protocols in which all replicas broadcast."""
+    protocol, committee = tables["consensus"]["protocol"], tables["committee"][0]
+    if protocol in (*ALL_TO_ALL, "mysticeti"):
+        committee["count"] = min(committee["count"], 7 if protocol == "mysticeti" else 10)
+
+
 def gossip(rng, tables):
+    make_cheaper(tables)
     tables["network"] |= {"dissemination": "gossip", "gossip": {"peers": 4}}
 
 
 def shreds(rng, tables):
+    make_cheaper(tables)
     tables["network"] |= {"dissemination": "shreds", "shreds": {"data": 8, "parity": 8}}
 
 

@@ -37,7 +37,7 @@ def setup_for(*settings):
 class Run:
     """Sends each of `sends`, which are (time, source, targets, size), and notes the arrivals by (number, target)."""
 
-    def __init__(self, model, sends, *settings, relayed=False, early_ns=0):
+    def __init__(self, model, sends, *settings, out_of_order=False, early_ns=0):
         setup, clock = setup_for(f"network.model={model}", *settings), VirtualClock()
         config, self.arrived_ns, self.foreseen_ns, self.world = setup.config, {}, {}, setup.world
         stack = channels(config.conditions, setup.world.all_delays, config.rng)
@@ -49,7 +49,7 @@ class Run:
             connections=stack.connections,
             faults=stack.faults.values(),
             host_limits=config.conditions.host_limits,
-            relayed=relayed,
+            out_of_order=out_of_order,
         )
         delivery = setup.world.network.delivery(parts)
         actions = [partial(self.note, target) for target in range(len(setup.world.hosts))]
@@ -187,5 +187,11 @@ def test_copies_that_wait_for_a_ground_link_wait_together():
 
 def test_a_relayed_block_goes_before_a_vote_that_was_handed_over_first_for_a_later_time():
     sends = [(2 * MS, 0, [5], 120), (MS, 0, [5], 300_000)]
-    run = compare(sends, relayed=True, early_ns=2 * MS)
+    run = compare(sends, out_of_order=True, early_ns=2 * MS)
     assert run.arrived_ns[0, 5] >= run.arrived_ns[1, 5]
+
+
+def test_a_message_to_near_receivers_may_queue_less_than_one_to_far_ones():
+    nearest, *_, farthest = setup_for("network.model=full").world.delays.at(0).delay_ns[0].argsort()[1:].tolist()
+    run = compare([(0, 0, [nearest], 14_000), (S, 0, [farthest], 14_000)], "network.isl_rate_gbps=0.05")
+    assert run.light == {(1, farthest)}

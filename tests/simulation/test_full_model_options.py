@@ -5,7 +5,7 @@ from functools import cache
 
 import pytest
 
-from quorbit import Result, ScenarioError, load_scenario, simulate
+from quorbit import Result, ScenarioError, load_scenario, make_scenario, simulate
 from quorbit.emulate.requirements import check_for_emulation
 from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
 from quorbit.network.delivery.faults import Slow
@@ -159,3 +159,22 @@ def test_all_worlds_keep_the_model():
         assert result.ok
         assert result.network.most_utilised_link
         assert result.network.transport
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    "transactions",
+    [("workload.batches={}", "workload.transactions_per_s=500"), ('client=[{at="net/Paris",transactions_per_s=500}]',)],
+    ids=["batches", "client"],
+)
+def test_a_busy_replicas_votes_do_not_hold_up_earlier_transactions(transactions):
+    tables = {
+        "duration_s": 3,
+        "consensus": {"protocol": "hotstuff", "delta_ms": 2000},
+        "compute": {"signatures": "modelled", "verify_us": 5000, "execute_us": 500},
+        "committee": [{"on": "terrestrial", "select": ["net/Frankfurt", "net/Paris", "net/London", "net/Madrid"]}],
+        "network": {"transport": {"kind": "tcp", "warm": True}},
+    }
+    full, exact = (simulate(make_scenario(tables, [*transactions, model])) for model in (FULL, "network.model=links"))
+    waits_ms = [each.consensus.transaction_latency_ms.p50 for each in (full, exact)]
+    assert waits_ms[0] == pytest.approx(waits_ms[1], rel=0.005)
