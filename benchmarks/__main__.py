@@ -15,7 +15,7 @@ from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from benchmarks import chains, engine, realistic, stepped
+from benchmarks import chains, engine, full_model, realistic, stepped
 from benchmarks.figures import CONFIRMING_PAIRS, FIGURES, HEADER
 from benchmarks.trees import WORKING, Tree, check_out, last_release, machine
 
@@ -41,6 +41,7 @@ JOBS: Final[dict[str, Job]] = {
     "dag": realistic.dag,
     "dag-memory": realistic.dag_memory,
     "blackholes": realistic.blackholes,
+    "full-model": full_model.full_model,
     "chains-in-orbit": chains.chains_in_orbit,
     "second-variant": chains.second_variant,
     "stepped": stepped.presets,

@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -143,16 +144,25 @@ def run_command(scenario: str, *changed: str, tree: Tree = WORKING) -> tuple[dic
 
     Returns the `engine` part of the result, and the CPU seconds of the entire command, including start-up and output.
     """
+    result, cpu_s = run_for_result(scenario, *changed, tree=tree)
+    return result["engine"], cpu_s
+
+
+def run_for_result(
+    scenario: str, *changed: str, tree: Tree, options: Sequence[str] = ()
+) -> tuple[dict[str, Any], float]:
+    """Do what `run_command` does, with further `options`, and return the whole result."""
     with TemporaryDirectory() as name:
         folder = Path(name)
         if "\n" in scenario:
             (folder / "scenario.toml").write_text(scenario, encoding="utf-8")
             scenario = "scenario.toml"
         sets = [part for key in changed for part in ("--set", key)]
-        printed, cpu_s = tree.python("-m", "quorbit", "run", scenario, "--json", "--out", "run", *sets, folder=folder)
+        words = "run", scenario, "--json", "--out", "run", *options, *sets
+        printed, cpu_s = tree.python("-m", "quorbit", *words, folder=folder)
     result = json.loads(printed)
     assert result["consensus"]["committed_blocks"] > 0, "a benchmark that commits nothing measures nothing"
-    return result["engine"], cpu_s
+    return result, cpu_s
 
 
 def _first_line_s(tree: Tree) -> float:

@@ -1,0 +1,66 @@
+"""Benchmarks of `network.model = "full"`: its CPU time per block, relative to the ideal network or to `links`."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from benchmarks.engine import run_for_result
+from benchmarks.trees import Tree
+
+_STARLINK: Final = "{ planes = 72, satellites_per_plane = 22, phasing = 1, altitude_km = 550, inclination_deg = 53.0 }"
+_IRIDIUM: Final = (
+    '{ pattern = "walker_star", planes = 6, satellites_per_plane = 11, phasing = 2, altitude_km = 780,'
+    ' inclination_deg = 86.4, seam = "open" }'
+)
+_POLAR: Final = (
+    '{ pattern = "walker_star", planes = 12, satellites_per_plane = 49, altitude_km = 1200, inclination_deg = 87.9 }'
+)
+_IDEAL: Final = ("network.model=latency",)
+_LINKS: Final = ("network.model=links", "network.transport.kind=tcp", "network.transport.warm=true")
+_ROUNDS: Final = 3
+"""The least of this many times counts, since other load on the machine only adds time."""
+
+
+class Case(NamedTuple):
+    shell: str
+    protocol: str
+    replicas: int
+    block_bytes: int
+    rate_gbps: float
+    duration_s: float
+    reference: tuple[str, ...]
+    """The settings of the model with which `full` is compared."""
+    settings: tuple[str, ...] = ()
+
+    def cpu_s_per_block(self, tree: Tree, *model: str) -> float:
+        scenario = (
+            f"duration_s = {self.duration_s}\nshell = [{self.shell}]\nnetwork.isl_rate_gbps = {self.rate_gbps}\n"
+            f'consensus = {{ protocol = "{self.protocol}", delta_ms = 10_000 }}\ncompute.signatures = "modelled"\n'
+            f'committee = [{{ on = "s1", select = "random", count = {self.replicas} }}]\n'
+            f"workload.block_bytes = {self.block_bytes}\n"
+        )
+        result, _ = run_for_result(scenario, *self.settings, *model, tree=tree, options=["--no-cross-check"])
+        return float(result["engine"]["cpu_s"] / result["consensus"]["proposed_blocks"])
+
+    def ratio(self, tree: Tree) -> float:
+        models = ("network.model=full",), self.reference
+        rounds = [[self.cpu_s_per_block(tree, *model) for model in models] for _ in range(_ROUNDS)]
+        full_s, reference_s = map(min, zip(*rounds, strict=True))
+        return float(full_s / reference_s)
+
+
+_MINED: Final = "network.dissemination=gossip", "consensus.parameters={block_interval_s=4, confirmations=1}"
+CASES: Final = {
+    "full-pbft-100": Case(_STARLINK, "pbft", 100, 100_000, 100, 3, _IDEAL),
+    "full-pbft-1000": Case(_STARLINK, "pbft", 1000, 100_000, 100, 0.85, _IDEAL),
+    "full-tendermint-60": Case(_IRIDIUM, "tendermint", 60, 1_000_000, 0.1, 28, _LINKS),
+    "full-hotstuff-100": Case(_STARLINK, "hotstuff", 100, 2_000_000, 1, 13, _LINKS),
+    "full-gossip-50": Case(_STARLINK, "longest_chain", 50, 500_000, 1, 24, _LINKS, _MINED),
+    "full-mysticeti-20": Case(_IRIDIUM, "mysticeti", 20, 100_000, 0.1, 3, _LINKS),
+    "full-votes-50": Case(_IRIDIUM, "simplex", 50, 1000, 0.001, 9, _LINKS),
+    "full-shreds-64": Case(_POLAR, "hotstuff", 64, 500_000, 0.1, 3, _IDEAL, ("network.dissemination=shreds",)),
+}
+
+
+def full_model(tree: Tree) -> dict[str, float]:
+    return {name: case.ratio(tree) for name, case in CASES.items()}
