@@ -5,12 +5,11 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from functools import cached_property
-from typing import Final
+from typing import Final, Protocol
 
 import numpy as np
 
 from quorbit.network.cache import Cache
-from quorbit.network.delivery.faults import Blackhole
 from quorbit.network.routes.mesh import MeshSource
 
 Ends = frozenset[tuple[int, int]]
@@ -18,10 +17,23 @@ Ends = frozenset[tuple[int, int]]
 _CACHED: Final = 256
 
 
+class DropsInTransit(Protocol):
+    """A fault that drops traffic at relays and links; see `faults.Blackhole`."""
+
+    @property
+    def edges_ns(self) -> list[int]:
+        """The times at which its places change."""
+
+    def places(self, now_ns: int) -> Sequence[str | tuple[str, str]]:
+        """Return the names of its relays and directed links at `now_ns`."""
+
+
 class Hazards:
     """Finds the links that vanish within a time, or that have a blackhole on them or at their far end."""
 
-    def __init__(self, delays: MeshSource, link_changes_ns: Iterable[int], blackholes: Sequence[Blackhole]) -> None:
+    def __init__(
+        self, delays: MeshSource, link_changes_ns: Iterable[int], blackholes: Sequence[DropsInTransit]
+    ) -> None:
         self._delays = delays
         self._blackholes = blackholes
         self._link_changes_ns = set(link_changes_ns)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 import numpy as np
 
-from quorbit.network.arrays import IntArray
+from quorbit.network.arrays import AFTER_ANY_RUN_NS, IntArray
 from quorbit.network.clock import Actions, Cargo, VirtualClock
 from quorbit.network.delivery.channel import Channel, Drop
 from quorbit.network.delivery.forwarding import UNDER_WAY, Count, Direct
@@ -171,6 +171,6 @@ class ShortcutTransport(LinkTransport):
         bursting = self._bursting[stream.source, stream.lane]
         if bursting.get(stream.target) is stream:  # or else a new connection has replaced it
             del bursting[stream.target]
-            stream.connection.delivered_ns = math.ceil(stream.delivered_ns)
+            stream.connection.delivered_ns = math.ceil(min(stream.delivered_ns, AFTER_ANY_RUN_NS))
             self._channel.take_back(stream.source, stream.target, stream.lane, stream.connection)
             self._skipping.release(stream.source, stream.target)
