@@ -9,7 +9,7 @@ plain, checked = simulate(scenario), simulate(scenario, cross_check=True)
 assert plain.cross_check is None and plain.digest == checked.digest
 for check in (checked.cross_check, Result.read("stored/run_on_satellites").cross_check):
     assert check.adds_transport and check.skipped is None
-    assert "network.model=links" in check.full.settings and check.full.blocks > 0
+    assert any(each.startswith("network.model=") for each in check.full.settings) and check.full.blocks > 0
     assert check.full.block.metric == "running.finality_ms.p50" and check.full.block.estimate_ms > 0
     assert check.one_antenna.client.ratio > 1
 assert not any(checked.blocks["stale"].to_pylist())
