@@ -87,6 +87,11 @@ def test_a_link_that_vanishes_ahead_of_a_skipping_burst_loses_it(vanished):
     assert exact.fabric.counters.drops.total() == 1
 
 
+def test_a_burst_meets_the_delays_that_links_have_when_it_gets_there():
+    exact, fast = both(HandMade(11, LONG, (6000, line(*[(3000, 1.0)] * 10))), [(0, 0, 10, 100)])
+    assert fast.got == exact.got == [(6 * 1100 + 4 * 3100, 10, 0)]
+
+
 def test_loads_fall_into_the_windows_in_which_links_are_crossed_and_end_with_the_run():
     exact, fast = both(HandMade(11, LONG), [(S - 5000, 0, 10, 100), (3 * S - 5000, 0, 10, 100)])
     assert loads(fast) == loads(exact)
