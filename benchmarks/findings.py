@@ -15,14 +15,14 @@ from typing import Final
 from quorbit import load_study, run_study
 from quorbit.escaping import markdown_table
 from quorbit.node.capacity import usable_cores
-from quorbit.study.comparison import Comparison
 from quorbit.study.findings import Findings
 from quorbit.study.metrics.defaults import FINALITY, PREDICTED_STALE, PROPAGATION, WRONG_VOTES
-from quorbit.study.run_table import rows_in_table
-from quorbit.study.sentences.orbit_verdict import format_change
-from quorbit.study.stored_study import read_stored_study
-from quorbit.study.tables import make_tables
-from quorbit.study.units import format_interval
+from quorbit.study.metrics.units import format_interval
+from quorbit.study.output.stored_study import read_stored_study
+from quorbit.study.output.tables import make_tables
+from quorbit.study.runs.run_table import rows_in_table
+from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.orbit_verdict import format_change
 from quorbit.study.worlds.placements import (
     FILED,
     FILED_ALL,

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from quorbit.example_menu import Example, chain_names, shipped_study
+from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Job, Row
-from quorbit.study.stored_study import digest_of
-from quorbit.study.sweep import Rows, run_missing_jobs
-from quorbit.study.tables import as_markdown
-from quorbit.study.workers import on_all_cores
+from quorbit.study.runs.row import Job, Row
+from quorbit.study.runs.run_key import digest_of
+from quorbit.study.runs.sweep import Rows, run_missing_jobs
+from quorbit.study.runs.workers import on_all_cores
 
 
 def stamp_of(study: str, options: Mapping[str, Any]) -> str:

@@ -6,8 +6,8 @@ import time
 from typing import Final
 
 from quorbit import load_scenario
-from quorbit.study.row import run_jobs
-from quorbit.study.sweep import Sweep
+from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.sweep import Sweep
 
 REPETITIONS: Final = 100
 PROTOCOLS: Final = ("pbft", "hotstuff")

@@ -44,6 +44,11 @@ DOWNWARDS = (
     "time_units",
 )
 """What stands in `quorbit/`, the highest first: nobody imports what stands higher."""
+STUDY_DOWNWARDS = (
+    *("study_result", "demo", "plan", "analysis", "published"),
+    *("output", "sensitivity", "saturation", "verdict", "worlds", "runs", "findings", "design", "metrics"),
+)
+"""The same for `quorbit/study/`."""
 NO_IO = {
     "aiomqtt", "asyncio", "concurrent", "cryptography", "datetime", "importlib", "logging", "multiprocessing",
     "networkx", "numpy", "os", "pathlib", "scipy", "secrets", "selectors", "skyfield", "socket", "ssl", "subprocess",
@@ -151,6 +156,17 @@ def test_nobody_imports_what_it_must_not_know() -> None:
 
 def test_imports_inside_the_laboratory_run_downwards() -> None:
     assert climbs(ROOT) == []
+
+
+def test_imports_between_the_stages_of_a_study_run_downwards() -> None:
+    crossings = {
+        (path.parts[2].removesuffix(".py"), name.split(".")[2])
+        for path, tree in sources(ROOT, "quorbit/study")
+        for name in imported(tree)
+        if name.startswith("quorbit.study.")
+    }
+    assert {stage for pair in crossings for stage in pair} == {*STUDY_DOWNWARDS}
+    assert [pair for pair in crossings if STUDY_DOWNWARDS.index(pair[0]) > STUDY_DOWNWARDS.index(pair[1])] == []
 
 
 def test_no_modules_import_each_other() -> None:

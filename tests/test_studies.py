@@ -14,12 +14,12 @@ from quorbit.example_menu import STUDIES
 from quorbit.node.protocol_registry import BUILT_IN, PROTOCOLS, load_protocol
 from quorbit.protocol import Committee
 from quorbit.scenario.models import label_of
-from quorbit.study.comparison import Comparison
+from quorbit.study.design.study_file import read_study
+from quorbit.study.design.variants import variants_of
 from quorbit.study.plan import plan_study
-from quorbit.study.row import run_jobs
-from quorbit.study.study_file import read_study
-from quorbit.study.sweep import Sweep
-from quorbit.study.variants import variants_of
+from quorbit.study.runs.row import run_jobs
+from quorbit.study.runs.sweep import Sweep
+from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.worlds.network_variants import worlds_of
 
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from benchmarks import studies, study_stamps
 from quorbit.diagnosis.caveats import RunCaveat
-from quorbit.study.row import append_rows, run_jobs
+from quorbit.study.runs.row import append_rows, run_jobs
 
 pytestmark = pytest.mark.validate
 
@@ -74,7 +74,7 @@ def test_a_new_study_gets_its_table_and_reuses_its_first_repetition(checkout):
 
 
 def test_edits_that_change_no_result_cost_one_repetition(repeats, monkeypatch):
-    monkeypatch.setattr("quorbit.study.run_key.source_digest", lambda: "edited")
+    monkeypatch.setattr("quorbit.study.runs.run_key.source_digest", lambda: "edited")
     Path("small.toml").write_text(f"# A comment\n{STUDY}")
     assert not repeats()
     assert stored_runs() == 2

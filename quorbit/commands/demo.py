@@ -47,7 +47,7 @@ def demo(
             on_nodes = compare_on_nodes(virtual) if why is None else f"Real nodes were left out: {why}."
         print_table(f"\n{on_nodes}")
     import_matplotlib()
-    from quorbit.study.study_page import study_page
+    from quorbit.study.output.study_page import study_page
 
     with ProgressLine("drawing the page"):
         page = study_page(findings, globe=globe_page(virtual), on_nodes=on_nodes)

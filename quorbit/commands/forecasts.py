@@ -9,7 +9,7 @@ from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
-    from quorbit.study.run_costs import RunCost
+    from quorbit.study.runs.run_costs import RunCost
     from quorbit.virtual.event_loop import Progress
     from quorbit.world.build import World
 

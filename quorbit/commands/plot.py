@@ -130,8 +130,8 @@ def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block
 def _draw_study(
     study: "Findings", out: Path | None, width_mm: float | None, x_scale: str | None, y_scale: str | None
 ) -> int:
-    from quorbit.study.chart import chart, is_drawable
-    from quorbit.study.findings import AxisScale
+    from quorbit.study.design.factors import AxisScale
+    from quorbit.study.output.chart import chart, is_drawable
 
     scales: dict[str, Any] = {"x_scale": x_scale, "y_scale": y_scale}
     for name, scale in scales.items():

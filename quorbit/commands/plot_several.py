@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from quorbit.report.figures.several_runs import LabelledRun
     from quorbit.scenario import Scenario
     from quorbit.study.findings import Findings
-    from quorbit.study.row import Row
+    from quorbit.study.runs.row import Row
     from quorbit.virtual.event_loop import Progress
 
 
 def draw_runs(runs: Sequence[Path], name: str, width_in: float) -> "Figure":
     """Draw the figure `name` with a curve for each stored run. Raises BadParameter."""
     from quorbit.report.figures.several_runs import MOST_CURVES, SHARED_FIGURES, LabelledRun
-    from quorbit.study.side_by_side.run_labels import label_runs
-    from quorbit.study.stored_study import STUDY_FILE
+    from quorbit.study.design.run_labels import label_runs
+    from quorbit.study.output.stored_study import STUDY_FILE
 
     if name not in SHARED_FIGURES:
         why = f"{name}: shows one run; name only one, or draw {' or '.join(SHARED_FIGURES)}"
@@ -55,8 +55,8 @@ def draw_variants(folder: Path, study: "Findings", name: str, width_in: float, *
     """Repeat the first run of a study's variants, and draw the figure `name`. Raises BadParameter or ScenarioError."""
     from quorbit.report.figures.several_runs import SHARED_FIGURES, LabelledRun
     from quorbit.report.number_format import counted
-    from quorbit.study.side_by_side.first_runs import FIRST_RUNS
-    from quorbit.study.side_by_side.run_labels import label_variant
+    from quorbit.study.design.run_labels import label_variant
+    from quorbit.study.runs.first_runs import FIRST_RUNS
     from quorbit.study.worlds.traded_rates import RATES
 
     if name not in SHARED_FIGURES:
@@ -94,10 +94,10 @@ def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
     """Return the first run of each variant that has one, in the order of the varied values."""
     from pyarrow import parquet
 
-    from quorbit.study.cross_checks import with_measured_caveats
-    from quorbit.study.run_table import rows_in_table
-    from quorbit.study.side_by_side.first_runs import FIRST_RUNS, first_runs_in
-    from quorbit.study.stored_study import TABLE_FILE, has_mismatched_runs
+    from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs
+    from quorbit.study.runs.first_runs import FIRST_RUNS, first_runs_in
+    from quorbit.study.runs.run_table import rows_in_table
+    from quorbit.study.verdict.cross_checks import with_measured_caveats
 
     if study.has_values and not (folder / FIRST_RUNS).is_dir():
         raise _incomplete(folder, study, f"{FIRST_RUNS}/, which releases up to 1.2.0 did not store")
@@ -130,7 +130,7 @@ def _choose_rows(rows: "Sequence[Row]", metric: str) -> "Sequence[Row]":
 def _load_scenarios(folder: Path, study: "Findings", rows: "Sequence[Row]", *, run_protocol: bool) -> "list[Scenario]":
     """Read the scenarios of `rows`, and check them all before any run starts."""
     from quorbit.scenario import ScenarioError, stored_scenario
-    from quorbit.study.side_by_side.first_runs import FIRST_RUNS, check_repeatable, find_first_run
+    from quorbit.study.runs.first_runs import FIRST_RUNS, check_repeatable, find_first_run
 
     scenarios = []
     for row in rows:
@@ -151,8 +151,8 @@ def _repeat(
     study: "Findings", rows: "Sequence[Row]", scenarios: "Sequence[Scenario]", name: str
 ) -> "list[LabelledRun]":
     from quorbit.report.figures.several_runs import LabelledRun
-    from quorbit.study.side_by_side.first_runs import repeat_run
-    from quorbit.study.side_by_side.run_labels import label_variant
+    from quorbit.study.design.run_labels import label_variant
+    from quorbit.study.runs.first_runs import repeat_run
 
     runs, changed = [], []
     with ProgressLine("repeating") as line:

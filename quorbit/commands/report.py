@@ -38,8 +38,8 @@ def _run_page(run: Path, run_protocol: bool) -> str:
 
 
 def _study_page(study: "Findings", folder: Path) -> str:
-    from quorbit.study.stored_study import TABLE_FILE, has_mismatched_runs
-    from quorbit.study.study_page import study_page
+    from quorbit.study.output.stored_study import TABLE_FILE, has_mismatched_runs
+    from quorbit.study.output.study_page import study_page
 
     if has_mismatched_runs(folder, study):
         warn([f"{folder / TABLE_FILE}: does not match this study; quorbit sweep rewrites both files"])

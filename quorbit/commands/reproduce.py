@@ -15,8 +15,8 @@ from quorbit.commands.terminal import DONE, FAILED, WIDE, print_json, print_line
 from quorbit.example_menu import published_names
 
 if TYPE_CHECKING:
+    from quorbit.study.metrics.ranking import Estimate
     from quorbit.study.published import Experiment
-    from quorbit.study.ranking import Estimate
 
 _VERDICTS: Final = {
     "hit": "hit",

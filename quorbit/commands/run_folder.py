@@ -77,7 +77,7 @@ def resolve_run_folder(folder: Path) -> Path:
 
 def tell_newer_study(run: Path, command: str) -> None:
     """Say on stderr which run is meant if `run` is the default, `runs/latest`, and a study is newer than that run."""
-    from quorbit.study.stored_study import STUDY_FILE
+    from quorbit.study.output.stored_study import STUDY_FILE
 
     folder = resolve_run_folder(run)
     files = filter(Path.is_file, chain(folder.glob("*.json"), STUDIES.glob(f"*/{STUDY_FILE}")))
@@ -162,7 +162,7 @@ def read_study_in(folder: Path) -> "Findings | None":
 
     Raises BadParameter if the study is corrupt, unfinished, or was written by a later release.
     """
-    from quorbit.study.stored_study import read_stored_study
+    from quorbit.study.output.stored_study import read_stored_study
 
     try:
         study = read_stored_study(folder)

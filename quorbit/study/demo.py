@@ -11,8 +11,8 @@ from quorbit.example_menu import STUDIES
 from quorbit.scenario import Scenario
 from quorbit.study.findings import Findings, Measure, Point
 from quorbit.study.plan import Plan, plan_study
-from quorbit.study.row import Row
-from quorbit.study.sentences.answer import MINING_INTERVAL
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.answer import MINING_INTERVAL
 from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:

@@ -18,13 +18,13 @@ import numpy as np
 from quorbit.example_menu import shipped_study
 from quorbit.scenario import load_scenario
 from quorbit.scenario.labels import PERCENT
-from quorbit.study.metric import Metric
-from quorbit.study.published_statistics import Probe, Statistic
-from quorbit.study.ranking import Estimate, estimate
-from quorbit.study.row import Job, Row
-from quorbit.study.run_key import run_key
-from quorbit.study.study_file import Study, read_study
-from quorbit.study.sweep import Sweep
+from quorbit.study.design.study_file import Study, read_study
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.metrics.published_statistics import Probe, Statistic
+from quorbit.study.metrics.ranking import Estimate, estimate
+from quorbit.study.runs.row import Job, Row
+from quorbit.study.runs.run_key import run_key
+from quorbit.study.runs.sweep import Sweep
 
 Positive = Annotated[float, msgspec.Meta(gt=0)]
 Outcome = Literal["hit", "explained_miss", "unexplained_miss", "no_target"]

@@ -11,7 +11,7 @@ from playwright.sync_api import Page
 from quorbit import make_scenario, simulate
 from quorbit.report.page.run_page import report_page
 from quorbit.result.model import Result
-from quorbit.study.study_page import study_page
+from quorbit.study.output.study_page import study_page
 from tests.browser.pages import OpenPage
 from tests.report.test_names import study_of
 from tests.shipped_runs import demo, shipped_run

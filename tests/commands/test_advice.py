@@ -49,12 +49,12 @@ ELSEWHERE = {
         "study/worlds/network_variants.py",
         "world/bookings.py",
     ),  # below
-    *("diagnosis/cross_check.py", "study/cross_checks.py"),  # test_cross_check.py follows their advice
+    *("diagnosis/cross_check.py", "study/verdict/cross_checks.py"),  # test_cross_check.py follows their advice
     "launch/nodes_result.py",  # the time scale that it advises depends on the machine
     *("study/worlds/orbit_study.py", "study/worlds/notes.py"),  # test_orbit_study.py follows their advice
     "scenario/checks/committee.py",  # test_merge.py follows its advice
     "diagnosis/stop_causes.py",  # the tests of outcomes run for the advised `needed_s`
-    "study/caveats.py",  # it repeats that advice
+    "study/verdict/caveats.py",  # it repeats that advice
     "scenario/load.py",  # test_layers.py follows its advice
     "report/chain_sentences.py",  # test_advice_and_blame.py follows its advice
     "commands/study.py",  # test_placements.py runs its command
@@ -62,9 +62,9 @@ ELSEWHERE = {
     "commands/forecasts.py",  # test_cost_forecast.py follows its advice
     "virtual/cost_advice.py",  # test_cost_forecast.py runs its command
     *(
-        "study/study_options.py",
+        "study/design/study_options.py",
         "study/sensitivity/changes.py",
-        "study/tables.py",
+        "study/output/tables.py",
         "scenario/overrides.py",
         "cli.py",
         "commands/options.py",
@@ -88,7 +88,7 @@ make the advised command quick, and its exit code."""
 @pytest.fixture(autouse=True)
 def _files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.study.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
     for name, text in FILES.items():
         Path(name).write_text(text)
 

@@ -125,7 +125,7 @@ def test_again_while_a_study_is_written(tmp_path):
     program = """
 import os, signal
 from quorbit.commands import study_runner
-from quorbit.study import stored_study
+from quorbit.study.output import stored_study
 
 make, write = study_runner._run_missing_jobs, stored_study.write_study
 

@@ -18,9 +18,9 @@ from quorbit.commands import plot_several
 from quorbit.report.figures import several_runs as drawing
 from quorbit.report.figures.several_runs import MOST_CURVES, LabelledRun, several_runs
 from quorbit.report.figures.themed_svg import themed_svg
-from quorbit.study.side_by_side import first_runs
-from quorbit.study.side_by_side.run_labels import label_runs
-from quorbit.study.stored_study import read_stored_study
+from quorbit.study.design.run_labels import label_runs
+from quorbit.study.output.stored_study import read_stored_study
+from quorbit.study.runs import first_runs
 
 RELEASES = Path(__file__).parents[1] / "releases"
 LAB = """
@@ -323,7 +323,7 @@ SMALL_HUB = 'chain = "cosmos_hub"\nduration_s = 7\ncommittee = [{ name = "produc
 )
 def test_the_repeated_runs_are_those_of_any_kind_of_study(command, digests, monkeypatch, capsys):
     Path("hub.toml").write_text(SMALL_HUB)
-    monkeypatch.setattr("quorbit.study.workers.on_all_cores", in_this_process)
+    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", in_this_process)
     assert main([*command.split(), "--repeat", "1", "--out", "study"]) == 0
     shutil.move("study", "elsewhere/moved")
     Path("lab.toml").write_text("")

@@ -11,7 +11,7 @@ from quorbit.cli import main
 from quorbit.commands import study
 from quorbit.commands.preset_comparison import suggest_comparison
 from quorbit.example_menu import Example
-from quorbit.study.scenario_diff import differences
+from quorbit.study.design.scenario_diff import differences
 
 SMALL = 'chain = "cosmos_hub"\ncommittee = [{ name = "producers", count = 4 }]\n'
 FEWER = "committee.producers.count=4"

@@ -16,10 +16,10 @@ from quorbit.node.external import process
 from quorbit.node.external.lines import replica_schema
 from quorbit.node.external.process import running_process, stop_programs
 from quorbit.node.protocol_registry import load_protocol
-from quorbit.study.cluster import pack, run_portable_jobs
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Job
-from quorbit.study.run_key import run_key
+from quorbit.study.runs.cluster import pack, run_portable_jobs
+from quorbit.study.runs.row import Job
+from quorbit.study.runs.run_key import run_key
 from quorbit.virtual.repeatability import find_nondeterminism
 from tests.external.programs import ROOT, small_scenario
 

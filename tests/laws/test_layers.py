@@ -17,8 +17,8 @@ from quorbit.example_menu import FOLDER, Example, chain_names
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario.checks.protocol import load_scenario_protocol, parameters_of
 from quorbit.scenario.load import changed_scenario, load_warnings, stored_scenario
-from quorbit.study.study_file import read_study
-from quorbit.study.study_options import MergedStudy
+from quorbit.study.design.study_file import read_study
+from quorbit.study.design.study_options import MergedStudy
 from quorbit.world.build import build_world
 from tests.cases import sized, validated
 from tests.laws.harness import BASES, Case, Tally, as_options, draw_change, draw_key, rng_for

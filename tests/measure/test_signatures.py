@@ -17,8 +17,8 @@ from quorbit.launch.stepped.run import simulate_stepped
 from quorbit.protocol import Broadcast, CollectedVotes, Vote
 from quorbit.result.schema import all_keys
 from quorbit.study.metrics.labels import label_metric
-from quorbit.study.row import row_of
-from quorbit.study.sentences.moved_losses import describe_moved_losses
+from quorbit.study.runs.row import row_of
+from quorbit.study.verdict.moved_losses import describe_moved_losses
 from quorbit.study.worlds.host_moves import MOVED
 from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 from quorbit.virtual import assemble

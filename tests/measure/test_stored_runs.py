@@ -17,7 +17,7 @@ from quorbit.result.columns import COLUMNS
 from quorbit.result.model import TABLES, Result
 from quorbit.result.stored_run import UnreadableRunError
 from quorbit.stored_format import NewerFormatError
-from quorbit.study.scenario_diff import differences
+from quorbit.study.design.scenario_diff import differences
 from tests.network.element_files import element_file, orbits
 
 START = datetime(2026, 11, 22, tzinfo=UTC)

@@ -24,7 +24,7 @@ MAY_TEST = {
     "quorbit/world/resource_estimate.py": "estimates the cost of a scenario before anything is built",
     "quorbit/virtual/sensitivity_cost.py": "plans a study from scenarios, before anything is built",
     "quorbit/study/metrics/defaults.py": "likewise",
-    "quorbit/study/paces.py": "likewise",
+    "quorbit/study/verdict/paces.py": "likewise",
 }
 
 

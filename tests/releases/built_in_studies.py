@@ -6,7 +6,7 @@ from pathlib import Path
 
 from quorbit.example_menu import ExampleStudy, all_examples
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row
+from quorbit.study.runs.row import Row
 
 
 def identifiers(name):

@@ -27,7 +27,7 @@ import quorbit
 from quorbit import application, cli, protocol
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.result.schema import all_keys
-from quorbit.study.study_file import Study
+from quorbit.study.design.study_file import Study
 
 NO_DEFAULT = (inspect.Parameter.empty, msgspec.NODEFAULT, msgspec.UNSET)
 PRINTS_JSON = (

@@ -20,8 +20,8 @@ from quorbit.report.exports.perfetto import trace_of
 from quorbit.report.figures.registry import figure_svg
 from quorbit.report.page.run_page import report_page
 from quorbit.study.analysis import analyse
-from quorbit.study.row import Row
-from quorbit.study.study_page import study_page
+from quorbit.study.output.study_page import study_page
+from quorbit.study.runs.row import Row
 
 STATIONS = ["[b]", '"東京"', "a#b\\c.d", "<i>&amp;'", "$x$_^{%}", "=1+1", "long" * 60]
 TEXTS = st.text("ab <>&;\"'`$_[]\\/#|", min_size=1, max_size=12).filter(str.strip)

@@ -21,7 +21,7 @@ from quorbit.report.number_format import rate_parts
 from quorbit.report.run_tables import cells, facts_table
 from quorbit.report.summary import summary_table
 from quorbit.result.model import Result
-from quorbit.study.tables import make_tables
+from quorbit.study.output.tables import make_tables
 from quorbit.world.build import build_world
 from quorbit.world.fault_effects import fault_effects
 from quorbit.world.run_settings import Setup

@@ -16,8 +16,8 @@ from quorbit.report.answer import answer
 from quorbit.report.page.run_page import _finality_parts, report_page
 from quorbit.report.summary import render_summary
 from quorbit.study.analysis import analyse
-from quorbit.study.row import row_of
-from quorbit.study.tables import as_markdown
+from quorbit.study.output.tables import as_markdown
+from quorbit.study.runs.row import row_of
 
 
 def run(protocol, duration_s, *faults, count=4, **settings):

@@ -11,7 +11,7 @@ from quorbit.example_menu import Example, chain_names, example_names
 from quorbit.node.protocol_registry import BUILT_IN, load_protocol
 from quorbit.scenario.load import changed_scenario, load_warnings, with_derived
 from quorbit.scenario.shared_parameters import shared_parameters
-from quorbit.study.paces import note_capacities, note_paces
+from quorbit.study.verdict.paces import note_capacities, note_paces
 from quorbit.world.run_settings import scenario_pace
 from tests.cases import quickly
 

@@ -12,7 +12,7 @@ from quorbit.report.run_tables import cells
 from quorbit.report.summary import summary_table
 from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.assumptions import list_assumptions
-from quorbit.study.metric import Metric
+from quorbit.study.metrics.metric import Metric
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from tests.few_satellites import HOUR_MS, HOUR_NS, five_satellites

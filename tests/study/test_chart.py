@@ -11,12 +11,12 @@ from quorbit.cli import main
 from quorbit.diagnosis.caveats import RunCaveat
 from quorbit.report.figures.canvas import DIM, FULL_IN, PAPER
 from quorbit.study.analysis import analyse
-from quorbit.study.chart import PHONE_IN, chart
-from quorbit.study.metric import Metric, _metric_definitions
-from quorbit.study.row import Row, row_of
-from quorbit.study.tables import make_tables
-from quorbit.study.units import format_interval
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.metrics.metric import Metric, _metric_definitions
+from quorbit.study.metrics.units import format_interval
+from quorbit.study.output.chart import PHONE_IN, chart
+from quorbit.study.output.tables import make_tables
+from quorbit.study.runs.row import Row, row_of
 
 FINALITY, THROUGHPUT = "consensus.finality_ms.p50", "consensus.transactions_per_s"
 LATENCY = "consensus.transaction_latency_ms.p50"

@@ -21,9 +21,9 @@ from distributed import Client, LocalCluster, as_completed
 import quorbit
 from quorbit import load_scenario
 from quorbit.cli import main
-from quorbit.study.cluster import _next_done, on_cluster, pack, run_portable_jobs
-from quorbit.study.row import PROCESS_DIED, run_jobs
-from quorbit.study.sweep import Rows, Sweep, run_missing_jobs
+from quorbit.study.runs.cluster import _next_done, on_cluster, pack, run_portable_jobs
+from quorbit.study.runs.row import PROCESS_DIED, run_jobs
+from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from tests.cases import sized
 from tests.dask_clusters import local_cluster
 
@@ -121,7 +121,7 @@ def test_a_run_that_ends_its_workers_is_a_row_with_an_error(cluster: LocalCluste
 
 @pytest.mark.validate
 def test_a_cluster_whose_workers_are_all_restarting_is_waited_for(monkeypatch):
-    monkeypatch.setattr("quorbit.study.cluster.RESTART_S", 0)
+    monkeypatch.setattr("quorbit.study.runs.cluster.RESTART_S", 0)
     with local_cluster(n_workers=0, processes=False) as local, Client(local.scheduler_address) as client:
         waiting = as_completed([client.submit(abs, -7)])
         assert _next_done(client, waiting, without_workers=lambda: local.scale(1)).result() == 7
@@ -156,7 +156,7 @@ def test_other_source_and_a_lost_scheduler_get_a_sentence_each(tmp_path, monkeyp
                 assert "has Quorbit source" in capsys.readouterr().err
                 assert not Path("studies/smoke/runs.jsonl").exists()
         with Client(address, timeout=5, set_as_default=False) as client:
-            monkeypatch.setattr("quorbit.study.cluster.connect", lambda _: client)
+            monkeypatch.setattr("quorbit.study.runs.cluster.connect", lambda _: client)
             jobs = Sweep.of({"one": load_scenario("smoke")}).jobs(1)
             threading.Timer(0.5, scheduler.kill).start()
             with pytest.raises(ValueError, match="the scheduler was lost; restart it"):

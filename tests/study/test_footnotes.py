@@ -5,9 +5,9 @@ import pytest
 from quorbit.diagnosis.caveats import NO_TRANSPORT
 from quorbit.diagnosis.cross_check import FINALITY, PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.study.analysis import analyse
-from quorbit.study.comparison import Comparison
-from quorbit.study.row import Row
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.comparison import Comparison
 
 CONFIRMATION = "workload.confirmation_ms.p50"
 HEALTHY = {

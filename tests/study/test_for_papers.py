@@ -11,17 +11,17 @@ import pytest
 from quorbit import load_scenario
 from quorbit.cli import main
 from quorbit.scenario.assumptions import list_assumptions
-from quorbit.study import study_options
 from quorbit.study.analysis import analyse, reanalyse
-from quorbit.study.chart import chart
 from quorbit.study.demo import plan_demo
-from quorbit.study.design import Design
+from quorbit.study.design import study_options
+from quorbit.study.design.factors import Design
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.output.chart import chart
+from quorbit.study.output.study_page import study_page
+from quorbit.study.output.tables import as_csv, as_latex, as_markdown
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row
+from quorbit.study.runs.row import Row
 from quorbit.study.sensitivity.variant_assumptions import describe_assumptions
-from quorbit.study.study_page import study_page
-from quorbit.study.tables import as_csv, as_latex, as_markdown
-from quorbit.study.variants import design_of, variants_of
 from tests.study.in_process import in_this_process
 from tests.study.test_sentences import FINALITY, TWO, rows_of
 
@@ -152,7 +152,7 @@ def test_a_study_that_misses_its_precision_says_so(tmp_path, monkeypatch, capsys
         yield from in_this_process(groups, file)
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorbit.study.workers.on_all_cores", twice)
+    monkeypatch.setattr("quorbit.study.runs.workers.on_all_cores", twice)
     assert main(["sweep", "smoke", "--set", "duration_s=0.5", "--repeat", "2", "--until", "0.01%"]) == 130
     *_, stopped, short = capsys.readouterr().err.splitlines()
     assert stopped == "warning: stopped by Ctrl-C after 2 repetitions; the same command resumes"

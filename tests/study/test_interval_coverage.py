@@ -11,10 +11,10 @@ from scipy.stats import binom
 from quorbit.measure.reversals import miner_revenues
 from quorbit.measure.statistics import proportion
 from quorbit.measure.throughput import CONFIDENCE, _estimate_backlog_growth
-from quorbit.study.comparison import Comparison
-from quorbit.study.ranking import Contender, compare_paired, estimate, pool_rate
-from quorbit.study.row import Row
-from quorbit.study.success import estimate_success, widen_ratio
+from quorbit.study.metrics.ranking import Contender, compare_paired, estimate, pool_rate
+from quorbit.study.metrics.success import estimate_success, widen_ratio
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.comparison import Comparison
 
 STUDIES = 600
 """A coverage of 95 % is then measured to ±1.8 percentage points."""

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from quorbit.study.analysis import reanalyse
+from quorbit.study.output.stored_study import read_stored_study, write_study
+from quorbit.study.output.tables import as_csv, as_markdown
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row
-from quorbit.study.run_table import tabulate_runs
-from quorbit.study.stored_study import read_stored_study, write_study
-from quorbit.study.tables import as_csv, as_markdown
+from quorbit.study.runs.row import Row
+from quorbit.study.runs.run_table import tabulate_runs
 
 NUMBERS = {"consensus.finality_ms.p50": 30.0, "consensus.view_changes": 2.0}
 PROTOCOLS = "consensus.protocol=pbft,hotstuff"

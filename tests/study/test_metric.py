@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorbit.study.analysis import analyse
-from quorbit.study.metric import Metric, _metric_definitions
-from quorbit.study.row import Row
+from quorbit.study.metrics.metric import Metric, _metric_definitions
+from quorbit.study.runs.row import Row
 
 COMMITTED = {"consensus.committed_blocks": 9.0, "network.messages": 90.0, "network.bytes": 900.0}
 

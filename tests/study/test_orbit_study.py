@@ -7,12 +7,12 @@ import pytest
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
-from quorbit.study.design import Design
+from quorbit.study.design.factors import Design
+from quorbit.study.design.study_file import Study
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import PROPAGATION
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row
-from quorbit.study.study_file import Study
+from quorbit.study.runs.row import Row
 from quorbit.study.worlds.host_moves import draw_movers, gateways_of, move_hosts, seats_of
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.study.worlds.notes import MOVE, STILL, note_worlds

@@ -8,10 +8,10 @@ import pytest
 from quorbit import load_study, run_study
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, name_columns
-from quorbit.study.metric import Metric, is_metric
 from quorbit.study.metrics.functions import MetricFunction
-from quorbit.study.row import Row
-from quorbit.study.tables import make_tables
+from quorbit.study.metrics.metric import Metric, is_metric
+from quorbit.study.output.tables import make_tables
+from quorbit.study.runs.row import Row
 
 SCENARIO = """
 duration_s = 0.2

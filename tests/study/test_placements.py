@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from quorbit import load_scenario, make_scenario, run_study, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse, reanalyse
-from quorbit.study.design import Design, Factor
+from quorbit.study.design.factors import Design, Factor
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import COUNTED_STALE, FINALITY, PROPAGATION
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row
+from quorbit.study.runs.row import Row
 from quorbit.study.worlds.network_variants import minutes_above_cities, worlds_of
 from quorbit.study.worlds.notes import FIBRE, GROUND_LINKS, MOVE
 from quorbit.study.worlds.orbit_study import MOVES, RELAYS

@@ -14,9 +14,9 @@ from quorbit.report.number_format import time_text
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.study.analysis import analyse
+from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.metrics.defaults import FINALITY
-from quorbit.study.row import Row
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.runs.row import Row
 from quorbit.world.build import build_world
 
 LABORATORY = {

@@ -13,12 +13,12 @@ from quorbit.network.space.constellation import Constellation
 from quorbit.network.space.strides import Strides
 from quorbit.network.space.walker import WalkerShell
 from quorbit.scenario import Scenario, ScenarioError
-from quorbit.study.repetition import CAN_VARY, OVER, repetition
-from quorbit.study.study_file import Study
-from quorbit.study.study_options import MergedStudy
-from quorbit.study.sweep import Sweep
-from quorbit.study.units import limit_decimals
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.design.repetition import CAN_VARY, OVER, repetition
+from quorbit.study.design.study_file import Study
+from quorbit.study.design.study_options import MergedStudy
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.metrics.units import limit_decimals
+from quorbit.study.runs.sweep import Sweep
 from quorbit.world.build import build_world, constellation_of, start_of
 from tests.laboratory import constant, run_matrix
 

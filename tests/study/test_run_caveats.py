@@ -5,8 +5,8 @@ import pytest
 from quorbit import load_study, run_study
 from quorbit.diagnosis.caveats import NO_TRANSPORT, RunCaveat
 from quorbit.study.analysis import analyse
-from quorbit.study.row import Row
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.runs.row import Row
 
 FINALITY = "consensus.finality_ms.p50"
 CLUSTERED = RunCaveat(kind="clustered", summary="the placement is clustered", detail="4 in a slot", remedy="stratify")

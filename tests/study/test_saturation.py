@@ -7,10 +7,10 @@ import pytest
 
 import quorbit
 from quorbit.cli import main
+from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row
+from quorbit.study.runs.row import Row
 from quorbit.study.saturation.knee import LATENCY, THROUGHPUT
-from quorbit.study.tables import as_markdown
 
 LABORATORY = """
 duration_s = 2

@@ -13,12 +13,12 @@ from quorbit import load_scenario
 from quorbit.cli import main
 from quorbit.report.figures.canvas import FULL_IN
 from quorbit.scenario.assumptions import list_assumptions
-from quorbit.study.chart import PHONE_IN, chart
 from quorbit.study.findings import Findings
+from quorbit.study.output.chart import PHONE_IN, chart
+from quorbit.study.output.tables import as_latex, as_markdown, make_tables
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row
-from quorbit.study.sentences.answer import MINING_INTERVAL
-from quorbit.study.tables import as_latex, as_markdown, make_tables
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.answer import MINING_INTERVAL
 
 FINALITY = "consensus.finality_ms.p50"
 BYZANTINE = ("fault.0.kind=byzantine", "fault.0.behaviour=silent", "fault.0.target=all", "fault.0.count=1")

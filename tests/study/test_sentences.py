@@ -7,10 +7,10 @@ import pytest
 from msgspec.structs import replace
 
 from quorbit.study.analysis import analyse
-from quorbit.study.comparison import Comparison
-from quorbit.study.ranking import split_clusters
-from quorbit.study.row import Row
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.metrics.ranking import split_clusters
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.comparison import Comparison
 
 FINALITY = "consensus.finality_ms.p50"
 TWO = "title=booked,lost"

@@ -12,9 +12,9 @@ import pytest
 from quorbit import load_scenario, load_study
 from quorbit.cli import main
 from quorbit.stored_format import NewerFormatError
-from quorbit.study.row import PROCESS_DIED, append_rows, error_row, read_row, run_jobs
-from quorbit.study.stored_study import read_stored_study, write_study
-from quorbit.study.sweep import Rows, Sweep
+from quorbit.study.output.stored_study import read_stored_study, write_study
+from quorbit.study.runs.row import PROCESS_DIED, append_rows, error_row, read_row, run_jobs
+from quorbit.study.runs.sweep import Rows, Sweep
 
 STORED = Path(__file__).with_name("stored")
 DECEMBER, RELEASED = STORED / "december", STORED / "release_0_1_0"

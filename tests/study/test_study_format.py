@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from quorbit.study.analysis import analyse
-from quorbit.study.row import Row
-from quorbit.study.stored_study import STUDY, read_stored_study
-from quorbit.study.tables import as_csv
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.output.stored_study import STUDY, read_stored_study
+from quorbit.study.output.tables import as_csv
+from quorbit.study.runs.row import Row
 
 NUMBERS = {
     "consensus.committed_blocks": 9.0,

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from quorbit.study.study_file import Study, read_study
+from quorbit.study.design.study_file import Study, read_study
 
 
 def mistake_in(tmp_path, text):

@@ -5,11 +5,11 @@ from scipy.stats import binomtest
 
 from quorbit import make_scenario, run_study, simulate
 from quorbit.study.analysis import analyse
-from quorbit.study.chart import chart
-from quorbit.study.comparison import Comparison
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.output.chart import chart
 from quorbit.study.plan import plan_study
-from quorbit.study.row import Row, row_of
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.runs.row import Row, row_of
+from quorbit.study.verdict.comparison import Comparison
 
 LABORATORY = {
     "duration_s": 2,

@@ -20,15 +20,15 @@ from pyarrow import parquet
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse
-from quorbit.study.chart import chart
+from quorbit.study.design.scenario_diff import differences
+from quorbit.study.design.study_file import read_study
+from quorbit.study.design.variants import design_of, variants_of
 from quorbit.study.findings import Findings
-from quorbit.study.row import Job, Row, run_jobs
-from quorbit.study.scenario_diff import differences
-from quorbit.study.study_file import read_study
-from quorbit.study.sweep import Rows, Sweep, run_missing_jobs
-from quorbit.study.tables import as_csv, as_latex, as_markdown, make_tables
-from quorbit.study.variants import design_of, variants_of
-from quorbit.study.workers import on_all_cores
+from quorbit.study.output.chart import chart
+from quorbit.study.output.tables import as_csv, as_latex, as_markdown, make_tables
+from quorbit.study.runs.row import Job, Row, run_jobs
+from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
+from quorbit.study.runs.workers import on_all_cores
 
 VARIANTS = {
     name: load_scenario("smoke", ["duration_s=0.5", f"consensus.protocol={name}"]) for name in ("pbft", "hotstuff")
@@ -104,7 +104,7 @@ def test_a_study_that_was_killed_goes_on_where_it_was(tmp_path: Path) -> None:
 def test_a_row_is_kept_as_soon_as_its_run_is_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     jobs = Sweep.of(VARIANTS).jobs(1)
     simulated = iter([simulate(jobs[0].scenario)])
-    monkeypatch.setattr("quorbit.study.row.simulate", lambda *_, **__: next(simulated))
+    monkeypatch.setattr("quorbit.study.runs.row.simulate", lambda *_, **__: next(simulated))
     with pytest.raises(StopIteration):  # the end comes in the middle of the second run
         run_jobs(jobs, tmp_path / "runs.jsonl")
     assert [row.variant for row in Rows(tmp_path / "runs.jsonl").of(jobs)] == ["pbft"]

@@ -3,7 +3,7 @@
 import pytest
 
 from quorbit.report.figures.canvas import FULL_IN
-from quorbit.study.chart import PHONE_IN, chart
+from quorbit.study.output.chart import PHONE_IN, chart
 from tests.study.test_sensitivity import made_up, planned
 
 

@@ -11,11 +11,11 @@ import pytest
 from quorbit import make_scenario, simulate
 from quorbit.cli import main
 from quorbit.study.analysis import analyse
-from quorbit.study.caveats import _find_stopped
-from quorbit.study.design import Design
+from quorbit.study.design.factors import Design
 from quorbit.study.findings import Findings
-from quorbit.study.row import Row, row_of
-from quorbit.study.tables import as_markdown, make_tables
+from quorbit.study.output.tables import as_markdown, make_tables
+from quorbit.study.runs.row import Row, row_of
+from quorbit.study.verdict.caveats import _find_stopped
 
 FINALITY = "consensus.finality_ms.p50"
 BLOCKS = "consensus.committed_blocks"

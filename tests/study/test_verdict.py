@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from quorbit.measure.statistics import wilson
-from quorbit.study.ranking import estimate, pool_rate, rank_variants
+from quorbit.study.metrics.ranking import estimate, pool_rate, rank_variants
 
 STUDIES = 2000
 

@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 from quorbit.study.analysis import analyse
-from quorbit.study.comparison import Comparison
-from quorbit.study.row import Row
-from quorbit.study.tables import as_csv, as_markdown
-from quorbit.study.variants import design_of, variants_of
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.output.tables import as_csv, as_markdown
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.comparison import Comparison
 
 FINALITY, FORKS, SUCCESS = "consensus.finality_ms.p50", "consensus.fork_rate.value", "success_rate"
 WAIT = "consensus.transaction_latency_ms.mean"

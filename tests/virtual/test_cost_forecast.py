@@ -15,9 +15,9 @@ from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
 from quorbit.commands.forecasts import StudyForecast
 from quorbit.commands.progress import ProgressLine
-from quorbit.study.row import OUT_OF_MEMORY, run_jobs
-from quorbit.study.run_costs import RunCost, read_costs
-from quorbit.study.sweep import Rows, Sweep
+from quorbit.study.runs.row import OUT_OF_MEMORY, run_jobs
+from quorbit.study.runs.run_costs import RunCost, read_costs
+from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
 from quorbit.virtual.cost_advice import short_runs
 from quorbit.virtual.cost_meter import CostMeter, Deferred, Memory

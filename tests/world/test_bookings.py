@@ -20,7 +20,7 @@ from quorbit.scenario import ScenarioError, load_scenario, make_scenario
 from quorbit.scenario.files.booking_files import read_bookings
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.files.time_windows import parse_timestamp_ns, unix_ns
-from quorbit.study.repetition import repetition, with_epochs
+from quorbit.study.design.repetition import repetition, with_epochs
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s

@@ -19,7 +19,7 @@ from quorbit.network.tables.table_files import TableError
 from quorbit.scenario import ScenarioError, make_scenario
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import stored_scenario
-from quorbit.study.run_key import run_key
+from quorbit.study.runs.run_key import run_key
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import build_world
 from quorbit.world.contact_waits import longest_wait_s

@@ -1,1 +1,1 @@
-"""What a study knows about its metrics: their labels, their directions, and the functions of users."""
+"""What a study measures: metrics, their units, and their statistics."""

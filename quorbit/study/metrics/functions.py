@@ -16,8 +16,8 @@ from quorbit.node.contract import PROTOCOL_EXCEPTIONS
 from quorbit.node.protocol_registry import check_one_version, import_class
 from quorbit.node.protocol_source import is_ours, loaded_source
 from quorbit.result.model import Result
-from quorbit.study.metric import is_function
 from quorbit.study.metrics.direction import split_direction
+from quorbit.study.metrics.metric import is_function
 
 ResultFunction = Callable[[Result], float | None]
 

@@ -16,13 +16,13 @@ from quorbit.result.outcome import UNSAFE
 from quorbit.scenario import Scenario
 from quorbit.scenario.labels import PERCENT, Label
 from quorbit.scenario.mistakes import Mistake
-from quorbit.study.comparison import Comparison
-from quorbit.study.design import Design, Factor, Level, join_words
+from quorbit.study.design.factors import Design, Factor, Level, join_words
 from quorbit.study.findings import Capacity, Caveat, Findings, Measure
-from quorbit.study.row import Job, Row
+from quorbit.study.runs.row import Job, Row
+from quorbit.study.runs.sweep import Sweep
 from quorbit.study.saturation.knee import THROUGHPUT, Knee, search_knee, with_load
-from quorbit.study.sentences.answer import MOST_SENTENCES
-from quorbit.study.sweep import Sweep
+from quorbit.study.verdict.answer import MOST_SENTENCES
+from quorbit.study.verdict.comparison import Comparison
 
 LOADS: Final = (0.1, 0.4, 0.7, 0.9, 1.0, 1.2)
 """The offered loads at which each curve is measured, as multiples of that curve's maximum throughput."""

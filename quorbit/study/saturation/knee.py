@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 from quorbit.consensus.float_sums import sum_in_order
 from quorbit.scenario import Scenario
 from quorbit.scenario.base import Table
-from quorbit.study.row import Row
+from quorbit.study.runs.row import Row
 
 THROUGHPUT: Final = "workload.steady_transactions_per_s"
 LATENCY: Final = "workload.steady_latency_ms"

@@ -16,13 +16,13 @@ from quorbit.scenario.assumptions import TOPICS, list_assumptions
 from quorbit.scenario.assumptions.alternatives import Alternative, Assumption
 from quorbit.scenario.labels import Label
 from quorbit.scenario.unused.keys import excuse, unused_keys
-from quorbit.study.design import Design, Factor, Level
+from quorbit.study.design.factors import Design, Factor, Level
+from quorbit.study.design.study_options import MergedStudy
+from quorbit.study.design.variants import Variant
 from quorbit.study.findings import Caveat, Change
-from quorbit.study.metric import Metric
-from quorbit.study.row import Job, Row
-from quorbit.study.study_options import MergedStudy
-from quorbit.study.sweep import Sweep
-from quorbit.study.variants import Variant
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.runs.row import Job, Row
+from quorbit.study.runs.sweep import Sweep
 from quorbit.time_units import format_duration
 from quorbit.virtual.sensitivity_cost import LEAST_BLOCKS, LEAST_LATENCIES, LEAST_MINED, is_steady
 from quorbit.world.build import build_world

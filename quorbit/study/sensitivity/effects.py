@@ -11,12 +11,11 @@ import msgspec
 
 from quorbit.report.number_format import counted
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
-from quorbit.study.comparison import Comparison
-from quorbit.study.design import MOST_NAMED, join_words
+from quorbit.study.design.factors import MOST_NAMED, join_words
 from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity
-from quorbit.study.ranking import UNSURE_FACTOR, Contender, Verdict
-from quorbit.study.row import Row
-from quorbit.study.sentences.answer import (
+from quorbit.study.metrics.ranking import UNSURE_FACTOR, Contender, Verdict
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.answer import (
     ONE_REPETITION,
     Importance,
     Sentence,
@@ -24,7 +23,8 @@ from quorbit.study.sentences.answer import (
     describe_mining_interval,
     describe_outcomes,
 )
-from quorbit.study.sentences.wording import Writer
+from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.wording import Writer
 
 LARGE: Final = UNSURE_FACTOR - 1
 """A significant effect is large if it moves the metric by more than this share."""

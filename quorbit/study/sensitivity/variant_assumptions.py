@@ -8,7 +8,7 @@ from quorbit.network.tables.text_files import describe_files
 from quorbit.scenario import Scenario, Walker
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.name_lookup import GROUND, LABORATORY, TERRESTRIAL, Places, shells_of
-from quorbit.study.design import MOST_NAMED, Design, join_words
+from quorbit.study.design.factors import MOST_NAMED, Design, join_words
 
 _HOSTS = {GROUND: "at stations linked by satellites", TERRESTRIAL: "on the ground", LABORATORY: "in a laboratory"}
 

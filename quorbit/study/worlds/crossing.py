@@ -8,9 +8,9 @@ from functools import partial
 from msgspec.structs import replace
 
 from quorbit.scenario import Scenario
-from quorbit.study.design import Design
-from quorbit.study.study_options import MergedStudy
-from quorbit.study.sweep import Sweep
+from quorbit.study.design.factors import Design
+from quorbit.study.design.study_options import MergedStudy
+from quorbit.study.runs.sweep import Sweep
 from quorbit.study.worlds import orbit_study
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.study.worlds.placements import NETWORK

@@ -10,9 +10,9 @@ from quorbit.scenario import Scenario
 from quorbit.scenario.assumptions.alternatives import has_access_delay, uses_ground_links
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import TERRESTRIAL
-from quorbit.study.design import Design, join_words
+from quorbit.study.design.factors import Design, join_words
+from quorbit.study.design.study_file import Study
 from quorbit.study.findings import Caveat
-from quorbit.study.study_file import Study
 from quorbit.study.worlds.host_moves import gateways_of, has_laser_rate, has_rates_per_message
 from quorbit.study.worlds.network_variants import minutes_above_cities
 from quorbit.study.worlds.orbit_study import has_own_access, stands_still

@@ -14,11 +14,11 @@ from quorbit.scenario import Scenario
 from quorbit.scenario.files.data_files import read_rtts
 from quorbit.scenario.name_lookup import TERRESTRIAL
 from quorbit.scenario.unused.keys import excuse, unused_keys
-from quorbit.study.design import join_words
+from quorbit.study.design.factors import join_words
+from quorbit.study.design.study_file import Study
+from quorbit.study.design.study_options import MergedStudy
+from quorbit.study.design.variants import Variant
 from quorbit.study.metrics.defaults import Question, choose_metrics
-from quorbit.study.study_file import Study
-from quorbit.study.study_options import MergedStudy
-from quorbit.study.variants import Variant
 from quorbit.study.worlds.host_moves import (
     PLACE_TARGETS,
     gateways_of,

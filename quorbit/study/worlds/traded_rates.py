@@ -11,11 +11,10 @@ from quorbit.scenario import CommitteeTable, Scenario
 from quorbit.scenario.assumptions.alternatives import has_queues
 from quorbit.scenario.labels import Label
 from quorbit.scenario.name_lookup import GROUND, TERRESTRIAL, Places
-from quorbit.study.caveats import mean_block_bytes
-from quorbit.study.design import Design
+from quorbit.study.design.factors import Design
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.defaults import PROPAGATION
-from quorbit.study.row import Row
+from quorbit.study.runs.row import Row, mean_block_bytes
 from quorbit.study.worlds.host_moves import seats_of
 
 RATES: Final = "traded_rates"

@@ -1,0 +1,1 @@
+"""What a study compares: its factors, variants and repetitions."""

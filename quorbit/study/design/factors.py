@@ -1,0 +1,247 @@
+"""The design of a study: which settings it varies, and which values they take in each variant.
+
+A varied setting is a *factor*, and each of its values is a *level*. A *variant* combines one level of every factor. The
+design is plain data and is stored with the study. Tables, figures and sentences take their layout and labels from the
+design.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, Literal
+
+import msgspec
+
+from quorbit.scenario.labels import Label
+
+AxisScale = Literal["auto", "linear", "log"]
+MOST_NAMED: Final = 4
+"""The largest number of variants, or of values of a varied key, that a sentence lists by name."""
+VARIANT: Final = "Variant"
+"""Column heading for named variants that do not share a varied key."""
+PROTOCOL: Final = "consensus.protocol"
+
+
+class Level(msgspec.Struct, frozen=True):
+    """One value of a setting that a study varies, with its display texts."""
+
+    text: str
+    """The value as shown in a column under the factor's heading, such as "16"."""
+    phrase: str
+    """The value as shown without a heading, such as "16 replicas"."""
+    number: float | None = None
+    """The numeric value, in the unit shown in the heading; None for a category and for "unlimited"."""
+
+
+class Factor(msgspec.Struct, frozen=True):
+    """One dimension of a study: a varied key, several keys that vary together, or a set of named variants."""
+
+    key: str
+    """The varied scenario key (the first, if several vary together), or the heading of a set of named variants."""
+    label: Label
+    levels: list[Level]
+    numeric: bool = False
+    """True if this factor's values (`levels`) are numbers, in ascending order."""
+    named: bool = False
+    """True if the user named this factor's values (`levels`). Such names are never capitalised."""
+
+    @classmethod
+    def of_names(cls, heading: str, names: Iterable[str]) -> Factor:
+        """Create a factor (one dimension of a study) whose values are the given `names`."""
+        return cls(heading, Label(heading), [Level(name, name) for name in dict.fromkeys(names)], named=True)
+
+    def spell_out(self, level: Level) -> str:
+        """Return the phrase of a level, with the setting's name before a bare quantity or word: "altitude 550 km"."""
+        is_word = level.phrase == level.text and level.text.isalpha() and level.text.islower()
+        if is_word and "." in self.key and not self.named:
+            return f"{self.label.noun}: {level.text}"
+        is_bare = level.number is not None and self.label.unit not in ("", "%") and not self.label.counts
+        return f"{self.label.noun} {level.text}" if is_bare else level.phrase
+
+
+class Design(msgspec.Struct, frozen=True):
+    """The settings that a study varies (its factors), and the value that each variant gives to each factor."""
+
+    factors: list[Factor]
+    variants: dict[str, list[int]]
+    """For each variant's name, the value that the variant takes in each factor, as an index into that factor's
+    `levels`."""
+    values: dict[str, dict[str, str]] = {}
+    """The varied scenario keys with their values in TOML, by the name of the variant."""
+    main: int = 0
+    """The index of the factor that makes the rows of tables and the x axis of curves."""
+
+    def __post_init__(self) -> None:
+        sizes = [len(factor.levels) for factor in self.factors]
+        fits = all(0 <= at < size for levels in self.variants.values() for at, size in zip(levels, sizes, strict=True))
+        if not (fits and 0 <= self.main < len(sizes)):
+            raise ValueError("a design must have each factor and level that it refers to")
+
+    @classmethod
+    def of_names(cls, names: Iterable[str], heading: str = VARIANT) -> Design:
+        """Create the design of a study that simply compares the variants `names`, listed under `heading`."""
+        factor = Factor.of_names(heading, names)
+        return cls([factor], {level.text: [index] for index, level in enumerate(factor.levels)})
+
+    @property
+    def axis(self) -> Factor:
+        """The main factor: the varied setting that forms the rows of tables and the x-axis of curves."""
+        return self.factors[self.main]
+
+    @property
+    def others(self) -> list[int]:
+        """The indices of all factors (varied settings) except the one that forms the x-axis."""
+        return [index for index in range(len(self.factors)) if index != self.main]
+
+    @property
+    def categories(self) -> list[int]:
+        """The indices of the factors whose values are ranked. Protocols come first, and then the main factor."""
+        found = [at for at in (self.main, *self.others) if not self.factors[at].numeric]
+        varied = [at for at in found if len(self.factors[at].levels) > 1]
+        return sorted(varied, key=lambda at: self.factors[at].key != PROTOCOL)
+
+    def with_main(self, key: str = "") -> Design:
+        """Return a copy of this study design that puts the varied setting `key` on the x-axis.
+
+        An empty `key` chooses a setting automatically. Otherwise, ValueError is raised unless exactly one setting
+        matches.
+        """
+        # `key` may be a scenario key, the last part of a scenario key, or the setting's label. The automatic choice
+        # prefers the numeric setting with the most values.
+        if key:
+            found = [
+                index
+                for index, factor in enumerate(self.factors)
+                if f".{factor.key}".endswith(f".{key}") or factor.label.text.lower() == key.lower()
+            ]
+            if len(found) != 1:
+                keys = ", ".join(factor.key for factor in self.factors)
+                raise ValueError(f"{key}: must be a metric, or one of the keys that the study varies: {keys}")
+            return msgspec.structs.replace(self, main=found[0])
+        sizes = [len(factor.levels) for factor in self.factors]
+        numeric = [index for index, factor in enumerate(self.factors) if factor.numeric]
+        # A numeric setting with only two values is passed over if any other setting has more.
+        curves = [index for index in numeric if sizes[index] > 2 or max(sizes) == 2]
+        categories = [index for index, factor in enumerate(self.factors) if not factor.numeric and sizes[index] > 1]
+        return msgspec.structs.replace(self, main=max(curves, key=sizes.__getitem__, default=[*categories, 0][0]))
+
+    def level(self, variant: str, factor: int | None = None) -> Level:
+        """Return the value that a variant gives to the factor with this index, by default that of the x-axis."""
+        factor = self.main if factor is None else factor
+        return self.factors[factor].levels[self.variants[variant][factor]]
+
+    def groups(self, along: int | None = None) -> list[list[str]]:
+        """Group the variants' names so that only one setting varies within each group, as along one curve of a plot.
+
+        `along` is the index of that setting, by default the one on the x-axis. The names are sorted by their settings'
+        values.
+        """
+        along = self.main if along is None else along
+        found: dict[tuple[int, ...], list[str]] = {}
+        for name, levels in sorted(self.variants.items(), key=lambda entry: entry[1][along]):
+            found.setdefault((*levels[:along], *levels[along + 1 :]), []).append(name)
+        return [found[rest] for rest in sorted(found)]
+
+    def label(self, variant: str, factors: Iterable[int] | None = None) -> str:
+        """Return a variant's values of `factors` (indices; by default all) as a name: "100 kB, no ISLs"."""
+        chosen = range(len(self.factors)) if factors is None else factors
+        return ", ".join(self.level(variant, factor).phrase for factor in chosen)
+
+    def under(self, variant: str, factors: Iterable[int] | None = None) -> str:
+        """Return a variant's label as an adverbial: "with PBFT", but "on the ground"."""
+        label = self.label(variant, factors)
+        return label if label.startswith(("on ", "in ", "over ", "relayed ", "with")) else f"with {label}"
+
+    def name(self, variant: str, factors: Iterable[int]) -> str:
+        """Return the part of a variant's name that the settings with the indices `factors` give it: "delay_ms 10".
+
+        Programs select by this text, so it keeps its spelling between releases. `label` is for people.
+        """
+        values = self.values.get(variant, {})
+        keys = {factor: self.factors[factor].key for factor in factors}
+        return " ".join(
+            name_value(key, values[key]) if key in values else self.level(variant, factor).phrase
+            for factor, key in keys.items()
+        )
+
+    def describe(self, variants: Collection[str], plural: str = "variants") -> str:
+        """Describe a set of variants briefly, such as "no ISLs", or return "" if it holds them all."""
+        named = self.name_briefly(variants)
+        return f"{len(self.variants.keys() & variants)} of {len(self.variants)} {plural}" if named is None else named
+
+    def name_briefly(self, variants: Collection[str]) -> str | None:
+        """Name a set of variants as `describe` does, or return None if they are too many."""
+        names = [name for name in self.variants if name in variants]
+        used = [sorted({self.variants[name][index] for name in names}) for index in range(len(self.factors))]
+        if all(name in variants for name, levels in self.variants.items() if all(map(list.__contains__, used, levels))):
+            parts = [(factor, some) for factor, some in zip(self.factors, used, strict=True)]
+            return ", ".join(list_levels(*part) for part in parts if len(part[1]) < len(part[0].levels))
+        if len(names) * max(2, sum(len(some) > 1 for some in used)) <= 2 * MOST_NAMED:  # more keys make longer names
+            return "; ".join(map(self.label, names))
+        return None
+
+    def capitalise(self, text: str) -> str:
+        """Capitalise the first letter of `text`, unless the text begins with a variant name that the user chose."""
+        own = (level.phrase for factor in self.factors if factor.named for level in factor.levels)
+        is_named = any(text.startswith(name) and not text.removeprefix(name)[:1].isalpha() for name in own)
+        if is_named or not text.partition(" ")[0].rstrip(",:").isalpha():
+            return text
+        return text[:1].upper() + text[1:]
+
+    def qualify(self, subject: str, clause: str) -> str:
+        """Return a sentence such as "Over fibre: no block became final." `subject` may be empty."""
+        return f"{self.capitalise(f'{subject}: {clause}' if subject else clause)}."
+
+    def crossed(self, heading: str, variants: Mapping[str, tuple[str, str]]) -> Design:
+        """Return a copy of this study design with one more varied setting, called `heading`.
+
+        `variants` maps each new variant's name to its original variant and its value of the new setting:
+
+            {"pbft in orbit": ("pbft", "orbit")}
+        """
+        factor = Factor.of_names(heading, (level for _, level in variants.values()))
+        texts = [level.text for level in factor.levels]
+        levels = {name: [*self.variants[old], texts.index(level)] for name, (old, level) in variants.items()}
+        values = {name: self.values.get(old, {}) for name, (old, _) in variants.items()}
+        return Design([*self.factors, msgspec.structs.replace(factor, named=False)], levels, values)
+
+
+def name_value(key: str, value: str) -> str:
+    """Return the name that JSON and CSV output use for the variant that sets `key` to `value`.
+
+    A text value is used alone, as in "pbft". A number follows the last part of the key, as in "count 10".
+    """
+    return value.strip('"') if re.match(r'"?[a-zA-Z]', value) else f"{key.split('.')[-1]} {value}"
+
+
+def list_levels(factor: Factor, indices: Sequence[int]) -> str:
+    """Format the values of `factor` at `indices` as a phrase, such as "1 and 10 MB" or "4 to 128 replicas"."""
+    phrases = [factor.levels[index].phrase for index in indices]
+    if not factor.numeric:
+        return join_words(phrases) if len(phrases) <= MOST_NAMED else f"{phrases[0]} and {len(phrases) - 1} others"
+    if len(indices) > 2 and indices[-1] - indices[0] == len(indices) - 1:
+        return " to ".join(drop_shared_words([phrases[0], phrases[-1]]))
+    return join_words(drop_shared_words(phrases))
+
+
+def drop_shared_words(phrases: Sequence[str]) -> list[str]:
+    """Remove the prefix or suffix that phrases share: ["1 MB", "10 MB"] becomes ["1", "10 MB"]."""
+    words = [phrase.split(" ") for phrase in phrases]
+    if len(words) < 2:
+        return list(phrases)
+    begin, end = list[str](), list[str]()
+    for place, shared in ((0, begin), (-1, end)):
+        while all(len(each) > 1 and each[place] == words[0][place] for each in words):
+            if words[0][place][:1].isdigit():
+                break
+            shared.append(words[0][place])
+            for each in words:
+                del each[place]
+    words[0], words[-1] = [*begin, *words[0]], [*words[-1], *reversed(end)]
+    return [" ".join(each) for each in words]
+
+
+def join_words(words: Sequence[str], conjunction: str = "and") -> str:
+    *others, last = words
+    return f"{', '.join(others)} {conjunction} {last}" if others else last

@@ -1,0 +1,229 @@
+"""One panel of a study's figure: curves or categories, with error bars, and hollow markers for values with caveats."""
+
+from __future__ import annotations
+
+import math
+import textwrap
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Final
+
+from matplotlib.text import Annotation
+from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
+from matplotlib.transforms import ScaledTranslation
+
+from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES, series_style
+from quorbit.study.design.factors import AxisScale, Design
+from quorbit.study.findings import Findings, Measure
+from quorbit.study.metrics.metric import SUCCESS
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.axis import Axis
+
+THEORY: Final[Mapping[str, Any]] = {"linestyle": (0, (1, 1.5)), "linewidth": 1.1}
+"""Line style of a lower bound or a prediction."""
+DECADES: Final = 20
+"""Values get a logarithmic axis if the largest is at least this many times the smallest."""
+DODGE_PT: Final = 3.0
+"""The sideways distance between a few curves, so that their error bars do not hide each other."""
+MOST_TICKS: Final = 7
+MARK_GAP: Final = 0.07
+"""The smallest distance between two equal footnote marks, as a share of the panel's size."""
+
+Place = tuple[float, float, float]
+"""A coordinate, with the lower and the upper end of its interval."""
+
+
+def style_of(design: Design, series: int, *, line: bool) -> dict[str, Any]:
+    """Return the colour, marker and dash pattern of a data series. The styles remain distinguishable in greyscale.
+
+    If the series differ in several settings, the first setting selects the colour and the others select the dashes.
+    """
+    colour, dashes = series, series // len(SERIES)
+    if len(design.others) > 1:
+        places = [[design.variants[group[0]][index] for index in design.others] for group in design.groups()]
+        colour, dashes = (
+            places[series][0],
+            sorted({tuple(each[1:]) for each in places}).index(tuple(places[series][1:])),
+        )
+    return series_style(colour, series, dashes) | ({} if line else {"linestyle": ""})
+
+
+@dataclass(frozen=True)
+class Panel:
+    """One subplot of a study's figure: the metric `measure`, under the heading `name`."""
+
+    axes: Axes
+    findings: Findings
+    name: str
+    measure: Measure
+
+    def draw_curves(self, x_scale: AxisScale, y_scale: AxisScale) -> None:
+        """Plot this panel's metric on the y-axis, with one curve per data series."""
+        axes, design, points = self.axes, self.findings.design, self.measure.points
+        heading, unit = self.measure.display(self.name)
+        ys = _read_places(self.measure, unit.size)
+        xs = self._set_key_axis(x_scale) if self.findings.x is None else self._set_metric_axis(self.findings.x, x_scale)
+        theory: dict[tuple[tuple[float, float], ...], str] = {}
+        series = len(design.groups())
+        for index, group in enumerate(design.groups()):
+            style = style_of(design, index, line=design.axis.numeric)
+            shift_pt = DODGE_PT * (index - (series - 1) / 2) if self.findings.x is None and series <= 4 else 0.0
+            places = {name: (xs[name], ys[name]) for name in group if name in xs and name in ys}
+            self._draw_series(places, style, shift_pt)
+            known = [(xs[one][0], value / unit.size) for one in group if one in xs and (value := points[one].predicted)]
+            if known and design.axis.numeric:
+                # A line that holds for series of several colours must not seem to belong to one of them.
+                is_own = design.others and theory.get(tuple(known), style["color"]) == style["color"]
+                theory[tuple(known)] = style["color"] if is_own else DIM
+        for line, colour in theory.items():
+            axes.plot(*zip(*line, strict=True), color=colour, zorder=1, **THEORY)
+        _scale_values(
+            axes, "y", self.measure, [*ys.values(), *((y, y, y) for line in theory for _, y in line)], y_scale
+        )
+        axes.set_ylabel(textwrap.fill(heading, 28), labelpad=4)
+        axes.spines["left"].set_visible(True)
+        _thin_marks(axes)
+
+    def draw_categories(self, names: Sequence[str], scale: AxisScale) -> None:
+        """Draw this panel's metric as a dot plot, with one row for each of `names` and one dot per series."""
+        axes, design, order = self.axes, self.findings.design, self.findings.level_order
+        heading, unit = self.measure.display(self.name)
+        xs, groups = _read_places(self.measure, unit.size), design.groups()
+        for index, group in enumerate(groups):
+            shift = min(0.25, 0.8 / len(groups)) * (index - (len(groups) - 1) / 2)
+            rows = {name: order.index(design.variants[name][design.main]) + shift for name in group if name in xs}
+            places = {name: (xs[name], (row, row, row)) for name, row in rows.items()}
+            self._draw_series(places, style_of(design, index, line=False))
+        for row in range(1, len(order)):
+            axes.axhline(row - 0.5, color=RULE, linewidth=0.6, zorder=0)
+        axes.grid(visible=False, axis="y")
+        axes.set_yticks(range(len(order)), names)
+        axes.set_ylim(len(order) - 0.5, -0.5)
+        _scale_values(axes, "x", self.measure, list(xs.values()), scale)
+        axes.set_xlabel(textwrap.fill(heading, 26) if len(self.findings.shown) > 1 else heading, loc="center")
+
+    def _draw_series(
+        self, places: Mapping[str, tuple[Place, Place]], style: Mapping[str, Any], shift_pt: float = 0.0
+    ) -> None:
+        axes, symbols, colour = self.axes, self.findings.marks, style["color"]
+        earlier = {*axes.lines, *axes.collections}
+        measures = [self.measure, *filter(None, [self.findings.x])]
+        if style["linestyle"] and places:
+            axes.plot(*zip(*((x[0], y[0]) for x, y in places.values()), strict=True), **{**style, "marker": ""})
+        for name, (x, y) in places.items():
+            marks = dict.fromkeys(symbols[each.text] for measure in measures for each in measure.marked_caveats(name))
+            xerr, yerr = ([[mid - low], [high - mid]] if high > low else None for mid, low, high in (x, y))
+            looks = {**style, "linestyle": "", "markerfacecolor": PAPER if marks else colour}
+            drawn = axes.errorbar(x[0], y[0], yerr, xerr, elinewidth=0.9, capsize=1.8, zorder=3, **looks)
+            drawn.lines[0].set(clip_on=False, label=name, in_layout=False)
+            if marks:
+                offset = (4 + shift_pt, 3)
+                axes.annotate(" ".join(marks), (x[0], y[0]), offset, textcoords="offset points", color=colour, size=7)
+        shift = ScaledTranslation(shift_pt / 72, 0, axes.figure.dpi_scale_trans)
+        for artist in {*axes.lines, *axes.collections} - earlier if shift_pt else ():
+            artist.set_transform(axes.transData + shift)
+
+    def _set_metric_axis(self, measure: Measure, scale: AxisScale) -> dict[str, Place]:
+        heading, unit = measure.display(measure.label)
+        places = _read_places(measure, unit.size)
+        _scale_values(self.axes, "x", measure, list(places.values()), scale)
+        self.axes.set_xlabel(heading, loc="center")
+        return places
+
+    def _set_key_axis(self, scale: AxisScale) -> dict[str, Place]:
+        """Put the main varied setting on the x-axis, and return each variant's position by name."""
+        axes, design = self.axes, self.findings.design
+        label, levels = design.axis.label, design.axis.levels
+        values = [level.number for level in levels if level.number is not None]
+        ticks = [label.number(math.inf if level.number is None else level.number) for level in levels]
+        if len(values) < len(levels):  # "unlimited" has no numeric position, so space the levels evenly
+            values, scale = [float(index) for index in range(len(levels))], "linear"
+        steps = [after - before for before, after in pairwise(values)]
+        uneven = bool(steps) and max(steps) > 2.5 * min(steps) and values[0] > 0 and values[-1] >= 8 * values[0]
+        logarithmic = set_axis_scale(axes, "x", values, scale == "log" or (scale == "auto" and uneven), label.number)
+        along = [math.log(value) for value in values] if logarithmic and values[0] > 0 else values
+        gap = min((after - before for before, after in pairwise(along)), default=1.0)
+        if len(values) <= MOST_TICKS and 2 * gap * 20 >= (1 + max(map(len, ticks))) * (along[-1] - along[0]):
+            axes.set_xticks(values, ticks)
+        axes.set_xlabel(label.heading, loc="center")
+        return {name: (at := values[each[design.main]], at, at) for name, each in design.variants.items()}
+
+
+def _thin_marks(axes: Axes) -> None:
+    """Remove footnote symbols from a plot where identical ones would overlap, and move different ones apart."""
+    # The points that lose their symbol are still drawn hollow.
+    kept: list[tuple[Annotation, Sequence[float]]] = []
+    for mark in [each for each in axes.texts if isinstance(each, Annotation)]:
+        at = (axes.transScale + axes.transLimits).transform(mark.xy).tolist()
+        near = [other for other, place in kept if math.dist(at, place) < MARK_GAP]
+        if any(other.get_text() == mark.get_text() for other in near):
+            mark.remove()
+            continue
+        for other in near:
+            lower = mark if mark.xy[1] < other.xy[1] else other
+            lower.xyann = (lower.xyann[0], -9)
+        kept.append((mark, at))
+
+
+def _read_places(measure: Measure, size: float) -> dict[str, Place]:
+    """Return the values to plot for one metric, as {variant name: (mean, low, high)}.
+
+    `low` and `high` are the ends of the confidence interval. All three are divided by `size`, which converts them to
+    the display unit. Variants without a value are omitted.
+    """
+    places = {}
+    for point in measure.variants:
+        if (mean := point.mean) is not None:
+            low, high = (mean if end is None else end for end in (point.start, point.end))
+            places[point.name] = mean / size, min(low, mean) / size, max(high, mean) / size
+    return places
+
+
+def _scale_values(axes: Axes, which: str, measure: Measure, places: Sequence[Place], scale: AxisScale) -> None:
+    """Set the scale and limits of the axis `which` ("x" or "y") to fit the values in `places`.
+
+    Each value is (mean, low, high). A linear axis always includes 0. Very wide confidence intervals are cut off.
+    """
+    if not places:
+        return
+    means, lows, highs = zip(*places, strict=True)
+    success = measure.metric == SUCCESS
+    wide = not success and min(means) > 0 and max(means) >= DECADES * min(means)
+    logarithmic = set_axis_scale(axes, which, means, scale == "log" or (scale == "auto" and wide), format_tick)
+    top = min(max(highs), 2 * max(means)) if max(means) > 0 else max(0.0, *highs)
+    if success and not logarithmic:
+        limits = -3.0, 103.0
+    elif logarithmic and min(means) > 0:
+        limits = max(min(lows), min(means) / 3) / 1.25, top * 1.25
+    else:
+        limits = 1.06 * min(0.0, *lows), 1.08 * top or 1.0
+    (axes.set_xlim if which == "x" else axes.set_ylim)(limits)
+
+
+def set_axis_scale(axes: Axes, which: str, values: Sequence[float], log: bool, write: Callable[[float], str]) -> bool:
+    """Set the scale and the ticks of the axis `which` ("x" or "y"). Returns True if the scale is logarithmic.
+
+    If `log` is set and only some values are positive, matplotlib's symmetric log scale is used.
+    """
+    axis: Axis = axes.xaxis if which == "x" else axes.yaxis
+    set_scale = axes.set_xscale if which == "x" else axes.set_yscale
+    positive = [value for value in values if value > 0]
+    if not (log and positive):
+        axis.set_major_locator(MaxNLocator(5 if which == "x" else "auto", steps=[1, 2, 5, 10], min_n_ticks=3))
+    elif len(positive) < len(values):
+        set_scale("symlog", linthresh=10.0 ** math.floor(math.log10(min(positive))))
+    else:
+        set_scale("log")
+        span = max(values) / min(values)
+        subs = (1,) if span > 150 else (1, 3) if span > 15 else (1, 2, 5) if span > 3 else range(1, 10)
+        axis.set_major_locator(LogLocator(subs=subs))
+    axis.set_minor_locator(NullLocator())
+    axis.set_major_formatter(FuncFormatter(lambda value, _: write(round(value, 9))))
+    return log and bool(positive)
+
+
+def format_tick(value: float) -> str:
+    return f"{value:,.10g}"

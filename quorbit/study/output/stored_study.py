@@ -1,0 +1,220 @@
+"""Reads and writes a study's folder: `study.json` (findings), `runs.parquet` (runs) and `report.html`.
+
+The files are replaced together. The first two carry the same digest, which reveals a mix of two studies' files.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from quorbit.atomic_files import atomic_folder
+from quorbit.stored_format import NewerFormatError, StoredFormat, installed_version, unchanged
+from quorbit.study.design.factors import VARIANT
+from quorbit.study.design.variants import Variant, design_of
+from quorbit.study.findings import Caveat, Findings
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.output.tables import make_tables
+from quorbit.study.runs.first_runs import FIRST_RUNS, write_first_runs
+from quorbit.study.runs.run_key import digest_of
+from quorbit.study.verdict.answer import INTERVALS
+
+if TYPE_CHECKING:
+    from pyarrow import Table
+
+    from quorbit.study.runs.row import Job
+
+STUDY_FILE: Final = "study.json"
+"""Name of the file with a study's findings."""
+TABLE_FILE: Final = "runs.parquet"
+PAGE_FILE: Final = "report.html"
+
+
+def _with_ends(found: dict[str, Any]) -> dict[str, Any]:
+    """Add the ends of each interval to an old `study.json`, which stored only the mean and the half-width."""
+    # The old format is that of 18 December 2026.
+    variants = []
+    for variant in found["variants"]:
+        mean, half = variant["mean"], variant["half"]
+        endless = mean is None or half is None
+        ends = {"from": None, "to": None} if endless else {"from": mean - half, "to": mean + half}
+        variants.append({**variant, **ends})
+    return {**found, "variants": variants}
+
+
+def _with_design(found: dict[str, Any]) -> dict[str, Any]:
+    """Upgrade a study stored by release 0.2.0, by adding the fields for its design and caveats."""
+    variants = found["variants"]
+    if found["varied"] and all(variant["at"] is not None for variant in variants):
+        levels = [[(found["varied"], f"{variant['at']:.12g}")] for variant in variants]
+        if len({variant["line"] for variant in variants}) > 1:
+            for level, variant in zip(levels, variants, strict=True):
+                level.append((VARIANT, variant["line"]))
+    elif all("row" in variant for variant in variants):
+        levels = [[(VARIANT, variant["row"]), ("Series", variant["column"])] for variant in variants]
+    else:
+        levels = [[(VARIANT, variant["name"])] for variant in variants]
+    design = design_of(
+        [
+            Variant(variant["name"], tuple(each[:1]) if each[0][0] != VARIANT else (), tuple(each))
+            for variant, each in zip(variants, levels, strict=True)
+        ]
+    )
+    columns = {name: _with_caveats(column) for name, column in found.get("columns", {}).items()}
+    return {**_with_caveats(found), "columns": columns, "design": msgspec.to_builtins(design)}
+
+
+def _with_caveats(found: dict[str, Any]) -> dict[str, Any]:
+    caveats = []
+    for variant in found["variants"]:
+        failures = (
+            variant.get("failures") and f"no value in {variant['failures']} of {found['repetitions']} repetitions"
+        )
+        for kind, clause in (("unranked", variant.get("unranked")), ("failed", failures)):
+            if clause:
+                caveats.append(msgspec.to_builtins(Caveat(kind, [variant["name"]], clause, f"{clause.capitalize()}.")))
+    # Release 0.1.0 kept only the verdict, in which a name may look like the end of a sentence.
+    sentences = found.get("sentences") or re.split(r"(?<=[.)]) (?=[A-Za-z])", found["verdict"])
+    return {**found, "sentences": sentences, "caveats": caveats}
+
+
+def _with_directions(found: dict[str, Any]) -> dict[str, Any]:
+    """Upgrade a study of release 0.3.0 or 1.0.0, which ordered the values of every formula from the lowest up."""
+
+    def directed(measure: dict[str, Any]) -> dict[str, Any]:
+        metric = Metric(measure["metric"])
+        scope = next((each for each in measure["sentences"] if each.startswith(INTERVALS)), "")
+        return {**measure, "better": "" if metric.is_own else metric.better, "scope": scope}
+
+    columns = {name: directed(column) for name, column in found.get("columns", {}).items()}
+    return {**directed(found), "columns": columns, "x": found.get("x") and directed(found["x"])}
+
+
+STUDY: Final = StoredFormat(
+    "study",
+    6,
+    {
+        1: _with_ends,
+        2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
+        3: _with_design,
+        4: _with_directions,
+        5: unchanged,
+    },
+    unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
+)
+"""The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
+that of 0.3.0 and 1.0.0, and 5 that of 1.1.0 and 1.2.0."""
+
+
+def read_stored_study(folder: Path) -> Findings | None:
+    """Read the findings of the study in a folder, from any release. Returns None if there is no `study.json`.
+
+    Raises `NewerFormatError`, or ValueError if the file is corrupt.
+    """
+    file = folder / STUDY_FILE
+    if not file.is_file():
+        return None
+    try:
+        study = STUDY.current({**json.loads(file.read_text(encoding="utf-8"))}, file)
+        return msgspec.convert(study, Findings)
+    except NewerFormatError:
+        raise
+    except (ValueError, TypeError, LookupError, AttributeError, msgspec.ValidationError) as error:
+        raise ValueError(f"{file}: is damaged; quorbit sweep rewrites it") from error
+
+
+def check_replaceable(folder: Path) -> None:
+    """Raise `NewerFormatError` if a later release wrote the study in `folder`, to prevent overwriting it.
+
+    A corrupt study raises no error and may be overwritten.
+    """
+    try:
+        read_stored_study(folder)
+    except NewerFormatError:
+        raise
+    except ValueError:
+        return
+
+
+def has_mismatched_runs(folder: Path, study: Findings) -> bool:
+    """Return True if the folder's `runs.parquet` is corrupt or belongs to a different study than `study`.
+
+    Studies of release 0.1.0 have no digest to compare, and always give False.
+    """
+    from pyarrow import ArrowException, parquet
+
+    if not study.runs or not (folder / TABLE_FILE).is_file():
+        return False
+    try:
+        about = parquet.read_metadata(folder / TABLE_FILE).metadata or {}
+    except (OSError, ArrowException):
+        return True
+    return bool(about.get(b"runs") != study.runs.encode())
+
+
+def write_study(
+    folder: Path, study: Findings, runs: Table, scenarios: Mapping[str, str], jobs: Sequence[Job] = ()
+) -> Path | None:
+    """Save a study's findings and its table of runs in `folder`. Raises OSError if writing fails.
+
+    `scenarios` holds extra files to write, as {file name: TOML text}. Of the `jobs`, the scenario of each variant's
+    first run is kept. If `folder` holds a different study, that study is backed up and the backup's path is returned.
+    """
+    # Older files of the same study are replaced, and an outdated HTML report is deleted.
+    from pyarrow import parquet
+
+    digest = digest_of(runs.select(["key", "digest", "error"]).to_pydict())
+    about = {"schema": STUDY.name, "quorbit": installed_version(), "runs": digest}
+    written = {**about, **study.to_dict(), **_layout_keys(study), **about}
+    with atomic_folder(folder) as unfinished:
+        (unfinished / STUDY_FILE).write_text(json.dumps(written, ensure_ascii=False), encoding="utf-8")
+        parquet.write_table(runs.replace_schema_metadata(about), unfinished / TABLE_FILE, compression="zstd")
+        for name, scenario in scenarios.items():
+            (unfinished / name).write_text(scenario, encoding="utf-8")
+        write_first_runs(unfinished, runs, jobs)
+        return _back_up_earlier_study(folder, unfinished, written)
+
+
+def _layout_keys(findings: Findings) -> dict[str, Any]:
+    """Return the layout entries of `study.json`, which are kept only for external programs."""
+    design, (table, *_) = findings.design, make_tables(findings)
+    variants = [
+        msgspec.to_builtins(point)
+        | {"at": design.level(point.name).number, "line": design.label(point.name, design.others)}
+        for point in findings.variants
+    ]
+    varied = design.axis.key if design.axis.numeric else ""
+    return {"varied": varied, "header": table.header, "cells": table.texts, "variants": variants}
+
+
+def _back_up_earlier_study(folder: Path, unfinished: Path, study: Mapping[str, Any]) -> Path | None:
+    """Back up the study that is stored in `folder`, if a different `study` is about to replace it.
+
+    The backup is written to the staging folder `unfinished`. Returns the path that it will have in the end, or None
+    without a backup. An outdated HTML report is deleted.
+    """
+    try:
+        stored = read_stored_study(folder)
+        earlier = None if stored is None else stored.to_dict()
+    except ValueError:
+        earlier = {"asked": study["asked"], "runs": "of nobody knows what"}
+    if earlier is None or all(earlier[key] == study[key] for key in ("runs", "asked")):
+        return None
+    moved = None
+    if earlier["asked"] != study["asked"]:
+        moved = folder / f"earlier-{earlier['asked'][:8] or digest_of(earlier)[:8]}"
+        (unfinished / moved.name).mkdir()
+        for file in (folder / name for name in (STUDY_FILE, TABLE_FILE, PAGE_FILE)):
+            if file.is_file():
+                shutil.copy2(file, unfinished / moved.name)
+        if (folder / FIRST_RUNS).is_dir():
+            shutil.copytree(folder / FIRST_RUNS, unfinished / moved.name / FIRST_RUNS, symlinks=True)
+    # Delete the page first: an interruption then loses a page that can be rebuilt, but never leaves a stale one.
+    (folder / PAGE_FILE).unlink(missing_ok=True)
+    return moved

@@ -1,0 +1,275 @@
+"""The tables of a study, and their formats: Markdown, LaTeX and CSV. Each cell has one number, with its interval."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
+from typing import Final, NamedTuple
+
+import msgspec
+
+from quorbit.escaping import command_line, latex_table, markdown_table, write_csv
+from quorbit.study.findings import Findings, Measure, Point, Sensitivity
+from quorbit.study.metrics.metric import Metric
+from quorbit.study.metrics.ranking import UNSURE_FACTOR
+from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_interval, limit_decimals
+from quorbit.study.sensitivity.effects import describe_refusal
+from quorbit.study.verdict.answer import INTERVALS
+
+MOST_COLUMNS: Final = 6
+"""The largest number of series (curves of the figure) that a table shows as columns. With more series, the table has
+one row per variant."""
+DENSE: Final = 0.75
+"""A table with one column per series is used only if at least this share of its cells has a value."""
+_COSTS: Final = (
+    ("block_interval_ms", "Block interval", "ms"),
+    ("messages_per_block", "Messages per block", ""),
+    ("kb_per_block", "kB per block", ""),
+)
+_ADDED_COLUMNS: Final = ("better",)
+"""The CSV columns that came after release 1.0.0, in the order of their arrival. They follow all others."""
+
+
+class Cell(NamedTuple):
+    """A table cell: a value or name, its confidence interval, and its footnote marks."""
+
+    text: str
+    interval: str = ""
+    marks: str = ""
+
+    def __str__(self) -> str:
+        return " ".join(filter(None, self))
+
+
+@dataclass(frozen=True)
+class Table:
+    header: list[str]
+    rows: list[list[Cell]]
+    title: str = ""
+    """Name of the metric in the cells, if the header does not show it."""
+    names: int = 1
+    """Number of leading columns that label the rows."""
+    trailing: int = 0
+    """Number of text columns after the numbers. The last of them has the rows' settings."""
+
+    @property
+    def texts(self) -> list[list[str]]:
+        return [list(map(str, row)) for row in self.rows]
+
+    def split_settings(self) -> tuple[Table, list[str]]:
+        """Return the table without its column of settings, and those as lines, for pages that are too narrow."""
+        if not self.trailing:
+            return self, []
+        rest = replace(self, header=self.header[:-1], rows=[row[:-1] for row in self.rows], trailing=self.trailing - 1)
+        return rest, [f"{row[0]}: {self.header[-1]} {row[-1]}" for row in self.texts if row[-1]]
+
+
+def make_tables(findings: Findings) -> list[Table]:
+    """Build the tables of a study. For a saturation study, the table lists only each variant's maximum throughput."""
+    if findings.sensitivity:
+        return [_tabulate_effects(findings, each) for each in findings.sensitivity]
+    return [_tabulate_knees(findings)] if findings.capacities else _tabulate_variants(findings)
+
+
+def _tabulate_effects(findings: Findings, found: Sensitivity) -> Table:
+    design, compared = findings.design, len(found.labels) > 1
+    heading, values = _format_values(findings, findings.label, findings)
+    changes, rows = {change.name: change for change in findings.changes}, []
+    for effect in (found.as_written, *found.effects):
+        change = changes.get(effect.change)
+        cells = [values[name] for name in effect.variants] or [Cell("–")] * len(found.labels)
+        mark = findings.marks[describe_refusal(change)] if change and change.refused else ""
+        text, bracket, interval = effect.summary.partition(" (")
+        summary = Cell(design.capitalise(text) if compared else text, bracket.strip() + interval, mark)
+        settings = Cell(command_line(*change.settings) if change else "")
+        rows.append([Cell(effect.label), *cells, summary, settings])
+    if not compared:
+        return Table(["Change", heading, "Relative to as written", "--set"], rows, trailing=1)
+    header = ["Change", *map(design.capitalise, found.labels), "Verdict", "--set"]
+    return Table(header, rows, ", ".join(filter(None, (heading, found.subject))), trailing=2)
+
+
+def _tabulate_knees(findings: Findings) -> Table:
+    design = findings.design
+    heading, values = _format_values(findings, findings.label, findings)
+    curves = {design.label(group[0], design.others): group for group in design.groups()}
+    rows = []
+    for each in findings.capacities:
+        rate = each.transactions_per_s
+        decimals = 0 if rate >= 100 else 1
+        throughput = Cell(f"{rate:,.{decimals}f}", format_interval(rate, each.low, each.high, decimals))
+        limit = Cell(each.bottleneck.removeprefix("the ") or "no single one")
+        gain = Cell(f"{100 * (each.gain - 1):.0f}" if each.gain > 1 else "–")
+        rows.append([Cell(each.label or "–"), limit, throughput, gain, values[curves[each.label][0]]])
+    low_load = f"{heading} at {design.axis.levels[0].text} load"
+    header = ["Variant", "Bottleneck", "Knee (tx/s)", "Gain if doubled (%)", low_load]
+    first = 0 if design.others else 1  # a single curve has no name
+    return Table(header[first:], [row[first:] for row in rows], names=2 - first)
+
+
+def _tabulate_variants(findings: Findings) -> list[Table]:
+    """Build the table of a study's variants, or a grid for each metric if several settings vary."""
+    design, shown = findings.design, findings.shown
+    if findings.x is not None and all(each.metric != findings.x.metric for each in shown.values()):
+        shown = {findings.x.label: findings.x, **shown}
+    series = design.groups()
+    dense = len(design.variants) >= DENSE * len(series) * len(design.axis.levels)
+    if design.others and dense and len(shown) <= len(series) <= MOST_COLUMNS:
+        return [_tabulate_series(findings, name, measure) for name, measure in (shown | findings.losses).items()]
+    factors = [design.main, *design.others] if not design.axis.numeric else [*design.others, design.main]
+    rows = findings.level_order
+    if design.axis.numeric:
+        names = [name for group in series for name in group]
+    else:
+        names = sorted(
+            design.variants, key=lambda name: (rows.index(design.variants[name][design.main]), design.variants[name])
+        )
+    columns = dict(_format_values(findings, name, measure) for name, measure in (shown | findings.losses).items())
+    if len(shown) == 1 and not findings.shown_columns and not design.others:
+        columns |= _format_details(findings)
+    header = [*(design.factors[index].label.text for index in factors), *columns]
+    cells = [
+        [*(Cell(design.level(name, index).text) for index in factors), *(column[name] for column in columns.values())]
+        for name in names
+    ]
+    return [Table(header, cells, names=len(factors))]
+
+
+def _tabulate_series(findings: Findings, name: str, measure: Measure) -> Table:
+    design = findings.design
+    heading, cells = _format_values(findings, name, measure)
+    series = [{design.variants[name][design.main]: cells[name] for name in group} for group in design.groups()]
+    header = [design.label(group[0], design.others) for group in design.groups()]
+    rows = [
+        [Cell(design.axis.levels[level].text), *(column.get(level, Cell("–")) for column in series)]
+        for level in findings.level_order
+    ]
+    by = " and ".join(design.factors[index].label.noun for index in design.others)
+    return Table([design.axis.label.text, *map(design.capitalise, header)], rows, f"{heading}, by {by}")
+
+
+def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str, dict[str, Cell]]:
+    """Format one metric (`measure`) as the table column called `name`.
+
+    Returns the column's heading and {variant name: cell}. All cells show the same number of decimals, except
+    those with a much wider confidence interval.
+    """
+    heading, unit = measure.display(name)
+    scaled = {
+        point.name: [None if value is None else value / unit.size for value in (point.mean, point.start, point.end)]
+        for point in measure.variants
+    }
+    halves = [(high - low) / 2 for _, low, high in scaled.values() if low is not None and high is not None]
+    decimals = count_decimals([mean for mean, _, _ in scaled.values() if mean is not None], halves)
+    cells, symbols = {}, findings.marks
+    for variant, (mean, low, high) in scaled.items():
+        marks = " ".join(symbols[caveat.text] for caveat in measure.marked_caveats(variant))
+        if mean is None:
+            cells[variant] = Cell("–", marks=marks)
+        elif high == 0 and Metric(measure.metric).counts_forks:  # the protocol cannot fork here
+            cells[variant] = Cell("none", marks=marks)
+        else:
+            shown = limit_decimals(decimals, low, high)
+            cells[variant] = Cell(f"{mean:,.{shown}f}", format_interval(mean, low, high, shown, unit.most), marks)
+    return heading, cells
+
+
+def _format_details(findings: Findings) -> dict[str, dict[str, Cell]]:
+    """Return the non-empty extra columns of a table with one metric, as {heading: {variant name: cell}}."""
+    columns = {}
+    if findings.design.axis.numeric:
+        unit = findings.display(findings.label)[1]
+        predicted = {point.name: point.predicted for point in findings.variants}
+        columns[unit.heading(Metric(findings.metric).theory.capitalize())] = _format_column(predicted, unit)
+    elif len(findings.variants) > 1:
+        heading = "Relative to best" if findings.better else "Relative to lowest"
+        columns[heading] = {point.name: _format_ratio(point, findings) for point in findings.variants}
+    for field, text, name in _COSTS:
+        found = {point.name: getattr(point, field) for point in findings.variants}
+        values = {variant: None if value is msgspec.UNSET else value for variant, value in found.items()}
+        unit = DisplayUnit.of(name, filter(None, values.values()))
+        if text != findings.design.axis.label.text:
+            columns[unit.heading(text)] = _format_column(values, unit)
+    return {heading: cells for heading, cells in columns.items() if any(cell.text != "–" for cell in cells.values())}
+
+
+def _format_column(values: Mapping[str, float | None], unit: DisplayUnit) -> dict[str, Cell]:
+    decimals = count_decimals([value / unit.size for value in values.values() if value is not None])
+    return {
+        name: Cell("–" if value is None else f"{value / unit.size:,.{decimals}f}") for name, value in values.items()
+    }
+
+
+def _format_ratio(point: Point, measure: Measure) -> Cell:
+    if point.unranked:
+        return Cell("not ranked")
+    if point is measure.variants[0]:
+        return Cell("–" if point.mean is None else "1.00")
+    unsure = any(end is not None and abs(end - 1) > UNSURE_FACTOR - 1 for end in (point.low, point.high))
+    remark = ("(unsure)" if unsure else "(tie)") if point.ties else ""
+    return Cell("–" if point.ratio is None else f"{point.ratio:,.2f}", remark)
+
+
+def as_markdown(findings: Findings) -> str:
+    """Format the tables in Markdown, with their footnotes."""
+    return _join_tables(findings, make_tables(findings), markdown_table)
+
+
+def as_latex(findings: Findings) -> str:
+    """Format the tables in LaTeX for the package booktabs, with their footnotes and the meaning of the intervals."""
+    intervals = [findings.scope] if findings.scope.startswith(INTERVALS) else []
+    tables, settings = zip(*(each.split_settings() for each in make_tables(findings)), strict=True)
+    return _join_tables(findings, tables, latex_table, [*intervals, *dict.fromkeys(chain.from_iterable(settings))])
+
+
+def table_footnotes(findings: Findings, tables: Sequence[Table], *, unmarked: bool = True) -> list[str]:
+    """Return the footnotes whose symbols appear in a study's `tables`, and then all notes without a symbol.
+
+    Without `unmarked`, the tables stand beside the verdict and the warnings, and what those say is left out.
+    """
+    used = {mark for each in tables for row in each.rows for cell in row for mark in cell.marks.split()}
+    unused = set(findings.marks.values()) - used  # a table of knees leaves out the points that only the figure has
+    notes = [note for note in findings.footnotes(unmarked=unmarked) if note.split()[0] not in unused]
+    return notes if unmarked else [*notes, *findings.remarks()]
+
+
+def _join_tables(
+    findings: Findings, tables: Sequence[Table], write: Callable[..., str], more_notes: Sequence[str] = ()
+) -> str:
+    notes = [*table_footnotes(findings, tables), *more_notes]
+    return "\n".join(
+        write(
+            each.header,
+            each.texts,
+            names=each.names,
+            trailing=each.trailing,
+            title=each.title,
+            notes=notes if each is tables[-1] else (),
+        )
+        for each in tables
+    )
+
+
+def as_csv(findings: Findings) -> str:
+    """Format the variants as CSV, with plain numbers in the metric's own unit, for each metric that is shown."""
+    design, rows = findings.design, []
+    for name, measure in findings.shown.items():
+        points = measure.points
+        order = [one for group in design.groups() for one in group] if design.axis.numeric else list(points)
+        for variant in order:
+            caveats = " ".join(caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
+            values = {key: text.strip('"') for key, text in design.values.get(variant, {}).items()}
+            shown = {"shown": name} if findings.shown_columns else {}
+            about = {"caveats": caveats, "metric": measure.metric, "better": measure.better}
+            rows.append({**shown, **msgspec.to_builtins(points[variant]), **values, **about})
+    # Programs read columns by position. A row that has further keys must not put them behind a later release's columns.
+    keys = [*dict.fromkeys(key for row in rows for key in row if key not in _ADDED_COLUMNS), *_ADDED_COLUMNS]
+    text = io.StringIO()
+    write_csv(text, [keys, *([row.get(key) for key in keys] for row in rows)])
+    return text.getvalue()
+
+
+FORMATS: Final[Mapping[str, Callable[[Findings], str]]] = {"markdown": as_markdown, "latex": as_latex, "csv": as_csv}
+"""Functions that format a study's tables for other tools, by format name. JSON is handled separately."""

@@ -1,0 +1,1 @@
+"""Makes a study's runs, on this machine or a cluster, and stores each as a row."""

@@ -1,0 +1,89 @@
+"""Keeps the scenario of each variant's first run in a study's folder, so that this run can be repeated.
+
+A scenario is stored as it ran, after the draw and with its files and code. So nothing has to be planned again.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from hashlib import blake2b
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from quorbit.report.replay import check_application_loaded, loaded_protocol
+from quorbit.scenario import Scenario
+from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
+from quorbit.virtual.simulation import simulate
+from quorbit.world.resource_estimate import check_needs
+
+if TYPE_CHECKING:
+    from pyarrow import Table
+
+    from quorbit.result.model import Result
+    from quorbit.study.runs.row import Job, Row
+    from quorbit.virtual.event_loop import Progress
+
+FIRST_RUNS: Final = "first-runs"
+"""The folder of the scenarios. Those with the same data files and code share a subfolder."""
+_LONGEST_NAME: Final = 40
+
+
+def first_runs_in(runs: Table) -> Table:
+    """Return the first row of each variant that has a result, from a study's table of runs."""
+    firsts: dict[str, int] = {}
+    for index, (variant, digest) in enumerate(
+        zip(runs["variant"].to_pylist(), runs["digest"].to_pylist(), strict=True)
+    ):
+        if digest:
+            firsts.setdefault(variant, index)
+    return runs.take(list(firsts.values())) if firsts else runs.slice(0, 0)
+
+
+def write_first_runs(folder: Path, runs: Table, jobs: Sequence[Job]) -> None:
+    """Write the scenario of each variant's first run into a study's `folder`. Raises OSError."""
+    firsts = set(first_runs_in(runs)["key"].to_pylist()) if jobs else set()
+    for job in {(job.variant, job.key): job for job in jobs if job.key in firsts}.values():
+        portable = Portable.of(job.scenario)
+        place = folder / FIRST_RUNS / _hash_files(portable)
+        file = place / _file_name(job.variant, job.key)
+        if place.is_dir():
+            file.write_text(portable.text, encoding="utf-8")
+        else:
+            portable.write(place)
+            (place / SCENARIO_FILE).replace(file)
+
+
+def _hash_files(portable: Portable) -> str:
+    digest = blake2b(digest_size=6)
+    for name, content in sorted(portable.files.items()):
+        digest.update(blake2b(name.encode()).digest() + blake2b(content).digest())
+    return digest.hexdigest()
+
+
+def _file_name(variant: str, key: str) -> str:
+    words = "_".join(re.findall(r"[a-z0-9]+", variant.lower()))[:_LONGEST_NAME]
+    return f"{words or 'variant'}-{blake2b(key.encode(), digest_size=6).hexdigest()}.toml"
+
+
+def find_first_run(folder: Path, row: Row) -> Path | None:
+    """Return the scenario file of a row of `first_runs_in`, or None if the study in `folder` does not have it."""
+    return next((folder / FIRST_RUNS).glob(f"*/{_file_name(row.variant, row.key)}"), None)
+
+
+def check_repeatable(scenario: Scenario) -> None:
+    """Raise ScenarioError if repeating a stored scenario would run code that is not loaded, or exceed a limit."""
+    loaded_protocol(scenario)
+    check_application_loaded(scenario)
+    check_needs(scenario)
+
+
+def repeat_run(scenario: Scenario, row: Row, progress: Callable[[Progress], None] | None = None) -> Result:
+    """Repeat the run of `row`, once `check_repeatable` has passed. Raises KeyboardInterrupt if Ctrl-C stops it."""
+    result = simulate(scenario, progress=progress)
+    if result.partial and not result.engine.out_of_memory:
+        raise KeyboardInterrupt
+    # Some caveats depend on which keys the user wrote, and a stored scenario has them all.
+    return msgspec.structs.replace(result, caveats=row.caveats) if result.digest == row.digest else result

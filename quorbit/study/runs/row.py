@@ -1,0 +1,260 @@
+"""Runs a study's jobs and stores a summary of each run as a `Row`. Local and cluster workers both use this module."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.diagnosis.cross_check import CrossCheck
+from quorbit.measure.result_structs import flat_numbers
+from quorbit.network.clock import TimeStandsStillError
+from quorbit.node.contract import ProtocolError
+from quorbit.node.external.process import ProgramError, StartError
+from quorbit.report.run_tables import is_overloaded
+from quorbit.result.model import Result
+from quorbit.result.outcome import UNDECIDED
+from quorbit.scenario import Scenario, ScenarioError
+from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.stored_format import StoredFormat, installed_version, unchanged
+from quorbit.study.metrics.functions import MetricFunction
+from quorbit.study.metrics.metric import SUCCESS, Metric, Numbers
+from quorbit.study.metrics.published_statistics import Probe
+from quorbit.study.metrics.success import judge_success
+from quorbit.study.runs.run_costs import CostReporter
+from quorbit.study.runs.run_key import user_code
+from quorbit.virtual.cross_check import run_cross_check
+from quorbit.virtual.cross_check_plan import CrossCheckPlan
+from quorbit.virtual.simulation import simulate
+from quorbit.world.build import World, build_world, world_for
+from quorbit.world.resource_estimate import NoMemoryError
+
+PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
+"""The error text of a run whose process was killed. It must not change, because it identifies such runs in
+old files."""
+OUT_OF_MEMORY: Final = "it did not finish, because its memory reached the limit; use fewer --workers, or shorter runs"
+
+
+class Row(msgspec.Struct, frozen=True, kw_only=True):
+    """The stored summary of one run of a study."""
+
+    key: str
+    """A hash of all inputs that determine the run, computed by `run_key`."""
+    variant: str
+    repetition: int
+    ok: bool
+    """True if every check found what the scenario expects."""
+    error: str = ""
+    """The reason why the run has no result, or its first violation."""
+    outside: bool = False
+    """True if the error was not caused by the scenario, such as a killed process. Resuming the study retries
+    the run."""
+    warnings: Sequence[str] = ()
+    caveats: Sequence[RunCaveat] = ()
+    never_committed: Sequence[int] = ()
+    """Replicas that committed nothing while others did."""
+    last_final_s: float = 0.0
+    """When the last block became final; 0 if none did, or if an earlier release wrote the row."""
+    overloaded: bool = False
+    """True if the backlog of transactions grew significantly in the second half of a run that went on."""
+    mined: bool = False
+    """True if the run used a longest-chain protocol."""
+    partitioned: bool = False
+    """True if a partition blocked or delayed messages at some time. With a transport, it drops none."""
+    outcome: str = ""
+    """The kind of the result's outcome, such as "stopped"; empty without a result, and in rows of 1.0.0 or earlier."""
+    outcome_detail: str = ""
+    timers: str = ""
+    """What a block waits for, if timers make most of its time to finality."""
+    digest: str = ""
+    cpu_s: float = 0.0
+    batched: bool = False
+    """True if one of the faster engines made the run."""
+    cross_check: CrossCheck | None = None
+    """The only content of the row of a job that makes a cross-check."""
+    numbers: Mapping[str, float] = {}
+    """Every number of `result.json` by dotted key, such as `consensus.finality_ms.p50`, and `success_rate`."""
+
+    def counts_for(self, metric: Metric) -> bool:
+        """Return True if the run passed its checks, or was only too short for a finality that `metric` does without."""
+        # An undecided run that has broken a rule has a success rate of 0.
+        is_too_short = self.outcome == UNDECIDED and SUCCESS not in self.numbers
+        return self.ok or (is_too_short and not metric.needs_finality)
+
+
+def _with_cause(found: dict[str, Any]) -> dict[str, Any]:
+    """Add `outside` to a row of release 0.1.0: whether, by its error text, the machine caused the failure."""
+    error = found.get("error", "")
+    causes = (PROCESS_DIED, "MemoryError", "Unable to allocate ", " of memory, and ")
+    return {**found, "outside": not found["ok"] and any(cause in error for cause in causes)}
+
+
+ROW: Final = StoredFormat(
+    "row",
+    4,
+    {1: lambda found: {"warnings": [], **found}, 2: _with_cause, 3: unchanged},
+    unnamed=lambda found: 2 if "warnings" in found else 1,
+)
+"""The format of a line in `runs.jsonl`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, and 3 that
+of 0.2.0 to 1.2.0."""
+
+
+class Job(msgspec.Struct, frozen=True):
+    """One run that a study has to execute: a variant's scenario in one repetition."""
+
+    key: str
+    variant: str
+    repetition: int
+    scenario: Scenario
+    probe: Probe | None = None
+    """An extra statistic to compute for the run and add to `Row.numbers` under its name. `key` must depend on this
+    field."""
+    code: Mapping[str, str] = {}
+    """The `user_code` that `key` stands for. A worker process imports the files anew, and they may have changed."""
+    functions: Sequence[MetricFunction] = ()
+    """The user's metrics to add to `Row.numbers`. `key` must depend on their code."""
+    cross_check: CrossCheckPlan | None = None
+    """The reruns to make instead of the run. `key` must depend on them."""
+
+
+def append_rows(file: Path, rows: Sequence[Row]) -> None:
+    """Append rows to a JSON Lines file that processes may share. Raises OSError if the disk is full."""
+    # A single write keeps processes from interleaving their rows. Each row starts with a newline, so a row truncated by
+    # a killed process cannot corrupt the next one.
+    head = {"schema": ROW.name, "quorbit": installed_version()}
+    lines = b"".join(b"\n" + msgspec.json.encode(head | msgspec.structs.asdict(row)) for row in rows) + b"\n"
+    with file.open("ab", buffering=0) as stream:
+        if stream.write(lines) < len(lines):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(file))
+
+
+def read_row(line: bytes, file: Path) -> Row | None:
+    """Parse one line of `runs.jsonl` from any release. Returns None if the line is empty or truncated.
+
+    Raises `NewerFormatError`, or ValueError if the line is not a study's row.
+    """
+    try:
+        found = msgspec.json.decode(line)
+    except msgspec.DecodeError:
+        return None
+    try:
+        return msgspec.convert(ROW.current({**found}, file), Row)
+    except (TypeError, KeyError, msgspec.ValidationError):
+        raise ValueError(f"{file}: contains lines that are not runs of a study") from None
+
+
+def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
+    """Run jobs in order and return a summary row for each. Consecutive jobs with the same network build it only once.
+
+    If `file` is given, each row is appended to the file as soon as its run ends.
+    """
+    world: World | None = None
+    rows = []
+    for job in jobs:
+        try:
+            if job.cross_check is None:
+                world = _world(job.scenario, world)
+                row = _run(job, world, None if file is None else CostReporter(file, job.variant))
+            else:
+                check = run_cross_check(job.scenario, job.cross_check)
+                row = Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, cross_check=check)
+        except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
+            why = " ".join(str(error).split()) or type(error).__name__
+            row = error_row(job, why, outside=_is_outside(error))
+        rows.append(row)
+        if file is not None:
+            append_rows(file, [row])
+    return rows
+
+
+def error_row(job: Job, why: str, *, outside: bool) -> Row:
+    """Return the row of a run that failed with the message `why`. Set `outside` if the machine caused it."""
+    return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=False, error=why, outside=outside)
+
+
+def _is_outside(error: BaseException) -> bool:
+    """Return True if the machine caused an error, as with lack of memory, rather than the scenario or the protocol."""
+    if isinstance(error, ProtocolError):
+        return isinstance(error.__cause__, MemoryError | StartError)
+    if isinstance(error, ScenarioError) and isinstance(error.__cause__, LookupError):
+        return isinstance(error.__cause__.__cause__, ProgramError)  # it had started when the study was planned
+    return isinstance(error, (MemoryError, NoMemoryError, OSError))
+
+
+def _world(scenario: Scenario, before: World | None) -> World:
+    if before is not None:
+        try:
+            return world_for(scenario, before)
+        except ValueError:  # a different network, which may still reuse the constellation
+            pass
+    return build_world(scenario, before=before)
+
+
+def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
+    loaded = user_code(job.scenario) if job.code else {}
+    if edited := [module for module, digest in job.code.items() if loaded.get(module, digest) != digest]:
+        return error_row(job, f"{edited[0]} was edited after it was loaded; reload it, or start again", outside=True)
+    if job.probe is None:
+        result, probed = simulate(job.scenario, sky=world, progress=progress), {}
+    else:
+        result, value = job.probe.run(job.scenario, world)
+        probed = dict(flat_numbers({job.probe.statistic: value}))
+    if result.engine.out_of_memory:
+        return error_row(job, OUT_OF_MEMORY, outside=True)
+    row = row_of(result, job.key, job.variant, job.repetition)
+    return with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)
+
+
+def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]) -> Row:
+    """Add the values of a user's metrics to a run's row. One that fails gives a warning, and the run is not reused."""
+    values, problems = {}, []
+    for function in functions if row.ok else ():
+        try:
+            values[function.name] = function(result)
+        except ValueError as error:
+            problems.append(str(error))
+    numbers, warnings = {**row.numbers, **dict(flat_numbers(values))}, [*row.warnings, *problems]
+    return msgspec.structs.replace(row, numbers=numbers, warnings=warnings, outside=row.outside or bool(problems))
+
+
+def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
+    """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key."""
+    return Row(
+        key=key,
+        variant=variant,
+        repetition=repetition,
+        ok=result.ok,
+        error="" if result.ok else next(iter(result.safety.violations), "a check failed"),
+        outside=result.partial,  # the run was interrupted
+        warnings=result.warnings,
+        caveats=result.caveats or (),
+        never_committed=result.consensus.never_committed,
+        last_final_s=_last_final_s(result),
+        overloaded=is_overloaded(result),
+        outcome="" if result.partial else result.outcome.kind,
+        outcome_detail=result.outcome.detail,
+        timers="" if result.timers is None else result.timers.cause,
+        mined=result.consensus.reversals is not None,
+        partitioned=any(FAULTS[fault.kind].divides and fault.effect.count for fault in result.faults),
+        digest=result.digest,
+        cpu_s=result.engine.cpu_s,
+        batched=result.engine.is_batched,
+        numbers=dict(flat_numbers(result.to_dict() | {SUCCESS: judge_success(result)})),
+    )
+
+
+def _last_final_s(result: Result) -> float:
+    """Return the time in seconds at which the last block became final, or 0 if none did."""
+    proposed_ns, taken_ns = (result.blocks[name].to_pylist() for name in ("proposed_ns", "finality_ns"))
+    final_ns = [begin + took for begin, took in zip(proposed_ns, taken_ns, strict=True) if took is not None]
+    return float(max(final_ns, default=0)) / 1e9
+
+
+def mean_block_bytes(numbers: Numbers) -> float | None:
+    blocks_per_s = numbers.get("consensus.chain_growth_per_s")
+    return numbers.get("workload.goodput_bytes_per_s", 0.0) / blocks_per_s if blocks_per_s else None

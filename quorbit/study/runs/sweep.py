@@ -1,0 +1,139 @@
+"""Generates a study's jobs, one per variant and repetition, and tracks which jobs already have stored results.
+
+All variants of one repetition run in order on the same worker, so that they can share a network. Results are looked up
+by cache key, so an interrupted study resumes where it stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from quorbit.node.protocol_registry import load_protocol
+from quorbit.scenario import Scenario
+from quorbit.scenario.name_lookup import DRAWN, LABORATORY
+from quorbit.scenario.unused.keys import excuse_among, without_nodes
+from quorbit.study.design.repetition import OVER, repetition, with_epochs
+from quorbit.study.runs.row import Job, Row, read_row
+from quorbit.study.runs.run_key import run_key, user_code
+from quorbit.world.build import start_of
+
+Execute = Callable[[Sequence[Sequence[Job]], Path], Iterator[None]]
+"""A function that runs groups of jobs, each group in one worker, and appends their rows to a file as they finish.
+
+It yields periodically so that the caller can show progress.
+"""
+
+
+@dataclass(frozen=True)
+class Sweep:
+    """The scenarios of a study's variants, from which the runs of each repetition are generated."""
+
+    variants: dict[str, Scenario]
+    """The scenario of each variant, by name."""
+    over: tuple[str, ...]
+    """The random inputs, such as the start time, that each repetition draws anew."""
+    finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None
+    """A function per variant that adjusts the scenario after the draw, for changes that depend on satellite
+    positions."""
+
+    @classmethod
+    def of(
+        cls,
+        variants: dict[str, Scenario],
+        over: Sequence[str] = (),
+        finish: Mapping[str, Callable[[Scenario], Scenario]] | None = None,
+    ) -> Sweep:
+        """Create a sweep that runs each scenario in `variants` repeatedly, with new random inputs each time.
+
+        `over` names the inputs to randomise, such as "start" or "leader". If it is empty, the default inputs are used.
+        Inputs that affect none of the scenarios are dropped.
+        """
+        varied = [what for what in over or OVER if any(_is_variable(what, one) for one in variants.values())]
+        if "start" in varied or "season" in varied:
+            variants = {name: with_epochs(one, start_of(one)) for name, one in variants.items()}
+        return cls(variants, tuple(varied), finish)
+
+    def jobs(self, number: int) -> list[Job]:
+        scenarios = excuse_among(self.scenarios(number))
+        return [Job(run_key(each), name, number, each, code=user_code(each)) for name, each in scenarios.items()]
+
+    def scenarios(self, number: int) -> dict[str, Scenario]:
+        """Return each variant's scenario as one repetition draws it."""
+        found = {}
+        seed = next(iter(self.variants.values())).seed
+        for name, scenario in self.variants.items():
+            drawn = repetition(scenario, number, start_of(scenario), self.over, seed)
+            if self.finish is not None:
+                drawn = self.finish[name](drawn)
+            found[name] = without_nodes(drawn)
+        return found
+
+
+def _is_variable(what: str, scenario: Scenario) -> bool:
+    """Return True if the random input `what`, such as "leader", can affect this scenario."""
+    if what == "leader":
+        return load_protocol(scenario.consensus.protocol).facts.has_leaders
+    if what == "places":
+        return any(block.select in ("spread", *DRAWN) and block.on != LABORATORY for block in scenario.committee)
+    return what not in ("start", "season") or bool(scenario.shell)
+
+
+class Rows:
+    """A cache of a study's finished runs, read from its `runs.jsonl` file.
+
+    Raises `NewerFormatError` if a later release wrote the file, and ValueError if the file does not hold run results.
+    """
+
+    # Results are indexed by cache key, and truncated lines are skipped. Earlier runs that failed for an external
+    # reason, such as a killed process, are ignored so that they are retried.
+    def __init__(self, file: Path) -> None:
+        self.file = file
+        self._rows: dict[str, Row] = {}
+        self._read_bytes = 0
+        self.read_new_rows()
+        self._rows = {key: row for key, row in self._rows.items() if not row.outside}
+
+    def read_new_rows(self) -> None:
+        """Read the complete lines that were appended since the last call."""
+        if not self.file.exists():
+            return
+        with self.file.open("rb") as stream:
+            stream.seek(self._read_bytes)
+            written = stream.read()
+        lines = written[: written.rfind(b"\n") + 1]
+        self._read_bytes += len(lines)
+        for line in lines.splitlines():
+            row = read_row(line, self.file)
+            # If two concurrent studies ran the same job, an external failure must not replace the other's result.
+            if row is not None and not (row.outside and row.key in self._rows):
+                self._rows[row.key] = row
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._rows
+
+    def of(self, jobs: Sequence[Job]) -> list[Row]:
+        """Return the stored results of `jobs`, skipping the jobs that have not finished."""
+        # If several variants have identical runs, each gets a copy of the one result, labelled with its own name.
+        return [
+            msgspec.structs.replace(self._rows[job.key], variant=job.variant, repetition=job.repetition)
+            for job in jobs
+            if job.key in self._rows
+        ]
+
+
+def run_missing_jobs(groups: Sequence[Sequence[Job]], rows: Rows, execute: Execute) -> Iterator[int]:
+    """Run all jobs that have no stored result yet, periodically yielding the number of jobs that are done."""
+
+    def missing() -> list[list[Job]]:
+        return [[job for job in group if job.key not in rows] for group in groups]
+
+    total = sum(map(len, groups))
+    yield total - sum(map(len, missing()))
+    distinct = [list({job.key: job for job in group}.values()) for group in missing() if group]
+    for _ in execute(distinct, rows.file):
+        rows.read_new_rows()
+        yield total - sum(map(len, missing()))

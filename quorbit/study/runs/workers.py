@@ -1,0 +1,92 @@
+"""Runs a study's jobs in a pool of local worker processes, by default one per core."""
+
+from __future__ import annotations
+
+import multiprocessing
+from collections.abc import Iterator, Sequence
+from concurrent.futures import Future, ProcessPoolExecutor, wait
+from concurrent.futures.process import BrokenProcessPool
+from contextlib import contextmanager
+from multiprocessing.context import BaseContext
+from pathlib import Path
+from typing import Final
+
+from quorbit.launch.worker_process import begin_worker, can_block_signals, pool_size, shield_children_from_ctrl_c
+from quorbit.scenario import Walker
+from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
+
+_LARGE: Final = 500
+"""Number of satellites above which a few short runs search enough routes to repay the import of scipy."""
+
+
+def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | None = None) -> Iterator[None]:
+    """Run groups of jobs in local worker processes, and append each run's result to `file` as soon as it ends.
+
+    This generator yields about once per second, so that the caller can show progress.
+    """
+    # Killing the study loses only the runs in progress. If a worker dies, for example from lack of memory, the affected
+    # jobs are retried one by one. A job that kills its worker again is recorded as an error.
+    suspects: list[Sequence[Job]] = []
+    count, modules = min(pool_size(workers), len(groups) or 1), _modules_for(groups)
+    with _pool(count, modules) as pool:
+        with shield_children_from_ctrl_c():
+            groups_of = {pool.submit(run_jobs, group, file): group for group in groups}
+        waiting = set(groups_of)
+        while waiting:
+            done, waiting = wait(waiting, timeout=1)
+            suspects += [groups_of[future] for future in done if _worker_died(future)]
+            yield
+    for job in (job for group in suspects for job in group):  # retry alone to find the job that broke the pool
+        with _pool(1, modules) as pool:
+            with shield_children_from_ctrl_c():
+                alone = pool.submit(run_jobs, [job], file)
+            if _worker_died(alone):
+                append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
+        yield
+
+
+def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
+    """List the modules that the fork server imports once, because otherwise every worker would."""
+    shells = [shell for group in groups for job in group for shell in job.scenario.shell]
+    large = any(not isinstance(each, Walker) or each.planes * each.satellites_per_plane > _LARGE for each in shells)
+    modules = ["scipy.sparse.csgraph"] if large else []
+    if shells:
+        modules.append("skyfield.sgp4lib")
+    return [*modules, "pyarrow", "quorbit.study.runs.row"]
+
+
+def _start_context(modules: list[str]) -> BaseContext:
+    """Return a fork server with the simulator preloaded, or `spawn` on a system without fork servers."""
+    if "forkserver" not in multiprocessing.get_all_start_methods() or not can_block_signals():
+        return multiprocessing.get_context("spawn")
+    from multiprocessing import forkserver
+
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload(modules)
+    with shield_children_from_ctrl_c():
+        forkserver.ensure_running()
+    first = context.Process(target=int)  # a no-op that waits until the fork server is ready
+    first.start()
+    first.join()
+    return context
+
+
+@contextmanager
+def _pool(workers: int, modules: list[str]) -> Iterator[ProcessPoolExecutor]:
+    """Provide a process pool whose workers are terminated, even in mid-run, if the `with` block raises."""
+    with ProcessPoolExecutor(workers, _start_context(modules), initializer=begin_worker) as pool:
+        try:
+            yield pool
+        except BaseException:
+            for process in multiprocessing.active_children():  # the pool treats this as a crash and shuts down
+                process.terminate()
+            raise
+
+
+def _worker_died(made: Future[list[Row]]) -> bool:
+    """Wait for a future, and return True if its worker process died before finishing."""
+    try:
+        made.result()
+    except BrokenProcessPool:
+        return True
+    return False

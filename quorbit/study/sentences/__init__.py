@@ -1,1 +1,0 @@
-"""The verdict of a study: which sentences it has, and their wording."""

@@ -1,1 +1,0 @@
-"""What a figure of several runs needs of scenarios: their labels, and the runs that a study can repeat."""

@@ -1,0 +1,1 @@
+"""What a study's runs show, and in which words."""

@@ -1,0 +1,509 @@
+"""Finds the caveats of a study: reasons why some of its numbers may mislead. All outputs take them from here.
+
+For example, a latency counts only the blocks and transactions that became final. A run that stopped early or dropped
+most of its load can therefore appear to be the fastest.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from statistics import mean, median
+from typing import Final
+
+from quorbit.diagnosis.caveats import CLUSTERED, UNDELIVERED, UNREACHABLE_REPLICA, RunCaveat
+from quorbit.measure.result_structs import OutOf
+from quorbit.report.number_format import counted, named_replicas
+from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
+from quorbit.scenario.labels import Label
+from quorbit.study.design.factors import Design, drop_shared_words, list_levels
+from quorbit.study.findings import Caveat, RunWarning
+from quorbit.study.metrics.metric import Metric, Numbers
+from quorbit.study.runs.row import Row, mean_block_bytes
+from quorbit.time_units import format_duration
+
+Runs = Mapping[str, Sequence[Row]]
+"""The runs of each variant."""
+
+REVERSED: Final = "reversed"
+STOPPED_TAIL_SHARE: Final = 0.25
+"""The fraction of a run, at its end, that must pass without a final block for a run without a stored outcome to count
+as stopped. Another variant must also have kept finalising blocks."""
+STILL_UNDER_WAY: Final = 3
+"""A run has not stopped if its final stall is shorter than this many times its slowest block. Under overload, each
+block is larger than the one before, and takes longer."""
+COMPLETE: Final = 0.9
+"""A measured latency gets a footnote if less than this share of the blocks or transactions finished. Only those that
+had enough time to finish are counted."""
+MIN_RANKED_SHARE: Final = 0.5
+"""A variant is not ranked if its share of finished blocks or transactions is below this fraction of the highest such
+share among the variants."""
+UNREACHABLE: Final = 0.01
+"""A mining run without a stored outcome counts as split if more than this share of its messages has no route."""
+CUT_DROPS: Final = ("network.drops.no_route", "network.drops.partition")
+NOTHING_COMMITTED: Final = "nothing was committed"
+FILLED: Final = 0.5
+"""In a study that varies the block size limit, blocks count as unfilled if their mean size is below this
+share of it."""
+MOST_STAKE: Final = 0.9
+"""If a committee table has more than this share of the stake, it is no surprise that only its replicas led."""
+MOST_UNDECIDED: Final = 0.1
+"""With a larger share of undecided runs, the success rate of the decided ones is too biased to be compared."""
+OPTIMISTIC: Final = ("no_transport", "no_access_delay", "unlimited_antennas")
+"""The kinds of a run's caveats which say that a real network is slower. Queues can also make it faster."""
+
+
+@dataclass(frozen=True)
+class Caveats:
+    """The reasons why a study's values of one metric may mislead, and the variants that cannot be ranked."""
+
+    found: list[Caveat]
+    unranked: dict[str, str]
+    """For each variant that is left out of the ranking, the reason, such as "stopped after 1 s"."""
+
+
+def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[str]) -> Caveats:
+    """Find the reasons why a study's values of `metric` may mislead, such as stalled runs or a partitioned network."""
+    # If several reasons explain why a variant's latency covers only part of a run, only the most specific is reported.
+    valid = {name: [row for row in rows if row.counts_for(metric)] for name, rows in runs.items()}
+    stopped = dict(_find_stopped(valid)) if metric.among else {}
+    unranked = {name: f"stopped after {_format_time(after_s)}" for name, after_s in stopped.items()}
+    if metric.is_success:
+        unranked = dict.fromkeys(find_open_rates(runs), "undecided in too many runs")
+    if len(unranked) == len(runs):  # none has an advantage then
+        unranked = {}
+    found = [*_describe_stopped(stopped), *(() if metric.is_success else _find_partitions(runs))]
+    if metric.is_success:
+        found += _describe_open_rates(metric, runs)
+    for key, among in metric.among:
+        went_on = {name: rows for name, rows in valid.items() if name not in stopped}
+        progress = {
+            name: each for name, rows in went_on.items() if (each := _measure_progress(metric, rows, key, among))
+        }
+        best = max((each.of_due for each in progress.values()), default=0.0)
+        for name, each in progress.items():
+            if each.of_due < MIN_RANKED_SHARE * best:
+                unranked[name] = f"finished only {_format_shares([each.share])} of the {among.things}"
+        explained = {name for caveat in found for name in caveat.variants}
+        found += _describe_incomplete({name: progress[name] for name in progress if name not in explained}, among)
+    if metric.among:
+        explained = {name for caveat in found for name in caveat.variants}
+        found += _describe_undecided({name: rows for name, rows in valid.items() if name not in explained})
+    found += _find_reversals(runs)
+    if metric.label.unit == "ms" and "leader" in over:
+        found += _find_undrawn_leaders(valid)
+    found += _collect_run_caveats(metric, runs)
+    found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
+    if len(runs) > 1:
+        clustered = (name for caveat in found if caveat.kind == CLUSTERED for name in caveat.variants)
+        unranked = dict.fromkeys(clustered, "clustered placement") | unranked
+    return Caveats([*found, *_find_silent_replicas(runs, design), *_find_idle_keys(valid, design)], unranked)
+
+
+# Times that cover only a part of a run
+
+
+@dataclass(frozen=True)
+class _Progress:
+    share: float
+    """The share of all blocks or transactions that finished."""
+    due: float
+    """The share of all blocks or transactions that were submitted early enough to finish before the run ended."""
+    overloaded: bool
+    is_steady: bool = False
+    """True if the metric leaves out a warm-up that all runs have completed."""
+
+    @property
+    def of_due(self) -> float:
+        return min(1.0, self.share / self.due) if self.due else 1.0
+
+
+def _measure_progress(metric: Metric, rows: Sequence[Row], key: str, among: OutOf) -> _Progress | None:
+    """Compare the fraction of blocks or transactions that became final in some runs with the fraction that had time to.
+
+    `rows` has a summary per run. `key` names the count of finished items, and `among.key` the count of all items.
+    Returns None if nothing finished.
+    """
+    rows = [row for row in rows if row.numbers.get(among.key) and row.numbers.get(key)]
+    if not rows:
+        return None
+    total = sum(row.numbers[among.key] for row in rows)
+    due = sum(_count_due(row.numbers, key, among) for row in rows)
+    overloaded = among.things == "transactions" and 2 * sum(row.overloaded for row in rows) > len(rows)
+    overloaded |= all(_is_busy(row) and 1 - _last_final_share(row) >= STOPPED_TAIL_SHARE for row in rows)
+    is_steady = metric.key.startswith("running.") and all(row.numbers.get("running.warm_up_s") for row in rows)
+    return _Progress(sum(row.numbers[key] for row in rows) / total, due / total, overloaded, is_steady)
+
+
+def _count_due(numbers: Numbers, key: str, among: OutOf) -> float:
+    """Estimate how many of a run's blocks or transactions had enough time to become final before the run ended.
+
+    `numbers` has the run's metrics by name. `key` names the count of finished items, and `among.key` the count of all
+    items.
+    """
+    if among.things == "transactions":  # a transaction waits for a block, then for its finality
+        pace_ms = numbers.get("consensus.block_interval_ms.mean", 0.0) + numbers.get("consensus.finality_ms.p50", 0.0)
+    else:
+        pace_ms = numbers.get(key.removesuffix("count") + "p50", 0.0)
+    under_way = pace_ms / 1e3 / (numbers.get("engine.virtual_s") or float("inf"))
+    return max(0.0, numbers[among.key] * (1 - under_way) - 1)
+
+
+def _describe_incomplete(progress: Mapping[str, _Progress], among: OutOf) -> Iterator[Caveat]:
+    kinds: dict[str, dict[str, float]] = {"overloaded": {}, "incomplete": {}, "short": {}}
+    for name, each in progress.items():
+        if each.overloaded or each.of_due < COMPLETE or (each.due < MIN_RANKED_SHARE and not each.is_steady):
+            kind = "overloaded" if each.overloaded else "incomplete" if each.of_due < COMPLETE else "short"
+            kinds[kind][name] = each.due if kind == "short" else each.share
+    for kind, shares in kinds.items():
+        if shares:
+            some = f"{_format_shares(shares.values())} of the {among.things}"
+            covered = f"cover only the {some} that finished."
+            summary, text = {
+                "overloaded": ("the chain is overloaded", f"Overloaded: the backlog grows. Times {covered}"),
+                "incomplete": (f"only {some} finish", f"Incomplete: times {covered}"),
+                "short": (
+                    "the runs are too short for a steady state",
+                    f"Runs too short: only the first {_format_shares(shares.values())} of a run leaves"
+                    f" {among.things} enough time to finish.",
+                ),
+            }[kind]
+            yield Caveat(kind, list(shares), summary, text)
+
+
+def _find_stopped(runs: Runs) -> Iterator[tuple[str, float]]:
+    """Yield (variant name, stop time in seconds) for each variant that stopped finalising blocks in all its runs."""
+    # The stop time is the median time of the last final block. A stall in only some runs does not count, because it may
+    # be a mere pause, for example while the next leaders are down.
+    made = {name: [row for row in rows if row.last_final_s] for name, rows in runs.items()}
+    furthest: dict[int, float] = {}
+    for row in chain.from_iterable(made.values()):
+        furthest[row.repetition] = max(furthest.get(row.repetition, 0.0), _last_final_share(row))
+    for name, rows in made.items():
+        if rows and all(_has_stopped(row, furthest[row.repetition]) for row in rows):
+            yield name, median(row.last_final_s for row in rows)
+
+
+def _has_stopped(row: Row, furthest: float) -> bool:
+    """Return True if the run summarised in `row` stopped, or ended its blocks far earlier than the study's other runs.
+
+    `furthest` is the latest time at which any run finalised a block, as a fraction of that run's duration.
+    """
+    if row.outcome:
+        return row.outcome == STOPPED
+    # Rows of 1.0.0 and earlier have no outcome. Another variant must then have finalised a block in the second half of
+    # this run's final stall.
+    silence = 1 - _last_final_share(row)
+    usual_s = max(STILL_UNDER_WAY * _slowest_block_s(row), _pace_s(row))
+    if _is_busy(row) or silence * row.numbers["engine.virtual_s"] < usual_s:
+        return False
+    return silence >= STOPPED_TAIL_SHARE and furthest > 1 - silence / 2 and not row.mined  # mining pauses at random
+
+
+def _is_busy(row: Row) -> bool:
+    """Return True if the median processor worked for longer than the time until the last final block."""
+    return bool(row.last_final_s) and row.numbers.get("compute.utilisation.p50", 0.0) > _last_final_share(row)
+
+
+def _slowest_block_s(row: Row) -> float:
+    """Return the longest finality of a run, or 0 if views changed: then timeouts may have delayed that block."""
+    return 0.0 if row.numbers.get("consensus.view_changes") else row.numbers.get("consensus.finality_ms.max", 0.0) / 1e3
+
+
+def _pace_s(row: Row) -> float:
+    """Return the usual time from one block to the next. After a single block, only the view timeout limits it."""
+    numbers = row.numbers
+    return numbers.get("consensus.block_interval_ms.p50", numbers.get("consensus.view_timeout_ms", 0.0)) / 1e3
+
+
+def _last_final_share(row: Row) -> float:
+    """Return when the run summarised in `row` finalised its last block, as a fraction of the run's duration."""
+    return row.last_final_s / row.numbers["engine.virtual_s"]
+
+
+def _describe_stopped(stopped: Mapping[str, float]) -> Iterator[Caveat]:
+    if stopped:
+        after = format_times(stopped.values())
+        text = f"Stopped after {after}: times cover only the blocks before that."
+        yield Caveat("stopped", list(stopped), f"the chain stopped after {after}", text)
+
+
+def _describe_undecided(runs: Runs) -> Iterator[Caveat]:
+    paused = {
+        name: [row for row in rows if row.outcome == UNDECIDED and row.last_final_s] for name, rows in runs.items()
+    }
+    if names := [name for name, rows in paused.items() if rows]:
+        advice = advise_duration(chain.from_iterable(paused.values()))
+        text = f"Undecided: runs end in a long pause, and times cover only the blocks before it; {advice}."
+        yield Caveat(UNDECIDED, names, "runs end in a long pause", text, comparable=True)
+
+
+def _describe_open_rates(metric: Metric, runs: Runs) -> Iterator[Caveat]:
+    """Yield the range of success rates that a variant's undecided runs leave open: all of them may fail, or none."""
+    found: dict[str, list[str]] = {}
+    for name, rows in runs.items():
+        if undecided := sum(is_open(row, metric) for row in rows):
+            values = [row.numbers[metric.key] for row in rows if metric.key in row.numbers]
+            total = len(values) + undecided
+            low, high = (100 * (sum(values) + more) / total for more in (0, undecided))
+            clause = f"undecided in {undecided} of {total} runs, so {low:.3g} to {high:.3g} % of them succeed"
+            found.setdefault(clause, []).append(name)
+    for clause, names in found.items():
+        yield Caveat(UNDECIDED, names, clause, f"U{clause[1:]}. The rate counts only decided runs.")
+
+
+def find_open_rates(runs: Runs) -> list[str]:
+    """Return the variants with too many undecided runs for a success rate."""
+    undecided = {name: sum(row.outcome == UNDECIDED for row in rows) for name, rows in runs.items()}
+    return [name for name, count in undecided.items() if count > MOST_UNDECIDED * len(runs[name])]
+
+
+def is_open(row: Row, metric: Metric) -> bool:
+    """Return True if `metric` is the success rate, and the run was too short to have one."""
+    return metric.is_success and row.outcome == UNDECIDED and metric.key not in row.numbers
+
+
+def advise_duration(undecided: Iterable[Row]) -> str:
+    """Return the advice of a duration that should decide all these runs, rounded up to three digits."""
+    needed_s = math.ceil(max(row.numbers["outcome.needed_s"] for row in undecided))
+    step_s = 10 ** max(0, len(str(needed_s)) - 3)
+    return f"try --set duration_s={step_s * math.ceil(needed_s / step_s)}"
+
+
+# Other reasons to doubt a value
+
+
+def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
+    """Yield each caveat of the runs themselves once, for all variants in which a run has it.
+
+    Blocks that never arrived bias only times. Beside other metrics, they are just among the study's warnings. A chain
+    that has stopped would be no success on a slower network either.
+    """
+    may_be_time = metric.label.unit == "ms" or metric.is_own
+    irrelevant = () if may_be_time else (UNREACHABLE_REPLICA, UNDELIVERED)
+    found: dict[str, tuple[RunCaveat, dict[str, None]]] = {}
+    for name, rows in runs.items():
+        for row in rows:
+            settled = OPTIMISTIC if metric.is_success and row.outcome == STOPPED else ()
+            for caveat in (each for each in row.caveats if each.kind not in (*irrelevant, *settled)):
+                found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
+    for text, (caveat, names) in found.items():
+        yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=caveat.kind != CLUSTERED)
+
+
+def _find_reversals(runs: Runs) -> Iterator[Caveat]:
+    counts = {
+        name: sum(bool(row.numbers.get("consensus.reversed_blocks")) and row.outcome != SPLIT for row in rows)
+        for name, rows in runs.items()
+    }
+    if names := [name for name, count in counts.items() if count]:
+        made = counted(sum(len(runs[name]) for name in names), "run")
+        clause = f"final blocks were reversed in {sum(counts.values())} of {made}"
+        yield Caveat(REVERSED, names, clause, f"F{clause[1:]}.", comparable=True)
+
+
+def _find_undrawn_leaders(runs: Runs) -> Iterator[Caveat]:
+    """Yield a caveat if a leader makes all blocks of a run, and every repetition drew it from one committee table.
+
+    The runs may then agree closely, so that the interval does not show what is missing.
+    """
+    found: dict[str, list[str]] = {}
+    for name, rows in runs.items():
+        if any(row.mined or _may_skip_leaders(row) for row in rows):
+            continue
+        led = {table for row in rows for table, blocks in _by_table(row, "final_share.count").items() if blocks}
+        if len(led) == 1 and _by_table(rows[0], "power_share")[table := led.pop()] <= MOST_STAKE:
+            found.setdefault(table, []).append(name)
+    for table, names in found.items():
+        clause = f'only committee table "{table}" led'
+        text = f"O{clause[1:]}, so times and intervals hold only for its leaders; raise --repeat."
+        yield Caveat("leaders", names, clause, text, comparable=True)
+
+
+def _may_skip_leaders(row: Row) -> bool:
+    return any(row.numbers.get(key) for key in ("consensus.view_changes", "consensus.downtime.at_once"))
+
+
+def _by_table(row: Row, key: str) -> dict[str, float]:
+    prefix, suffix = "consensus.by_committee.", f".{key}"
+    return {
+        each.removeprefix(prefix).removesuffix(suffix): number
+        for each, number in row.numbers.items()
+        if each.startswith(prefix) and each.endswith(suffix)
+    }
+
+
+def _find_partitions(runs: Runs) -> Iterator[Caveat]:
+    """Yield a caveat for mining variants whose chain split, and another for those that a passing cut made fork."""
+    mined = {name: [row for row in rows if row.mined] for name, rows in runs.items()}
+    if split := [name for name, rows in mined.items() if any(map(_is_split, rows))]:
+        text = "Partitioned: miners cannot all reach each other, so forks come from the partition and not from latency."
+        yield Caveat("partitioned", split, "the network is partitioned", text)
+    if healed := [name for name, rows in mined.items() if name not in split and any(map(_forked_while_cut, rows))]:
+        text = "Partitioned for a time: some forks come from the partition, and not from latency."
+        yield Caveat("partitioned", healed, "some forks come from a partition", text, comparable=True)
+
+
+def _forked_while_cut(row: Row) -> bool:
+    was_cut = row.partitioned or any(row.numbers.get(key) for key in CUT_DROPS)
+    return was_cut and bool(row.numbers.get("consensus.stale_blocks"))
+
+
+def _is_split(row: Row) -> bool:
+    if row.outcome:
+        return row.outcome == SPLIT
+    numbers = row.numbers  # rows of 1.0.0 and earlier have no outcome
+    lost = sum(numbers.get(key, 0.0) for key in CUT_DROPS)
+    if lost > UNREACHABLE * numbers.get("network.messages", 0.0):
+        return True
+    # Flooding and gossip record no drops at a partition; their messages just stop there.
+    reached = "propagation.t100_ms.count"
+    if "network.drops.loss" in numbers or "network.drops.buffer_full" in numbers or lost:
+        return False
+    return numbers.get("consensus.stale_blocks", 0.0) > 0 and not numbers.get(reached)
+
+
+def _find_failures(metric: Metric, runs: Runs) -> Iterator[Caveat]:
+    """Yield caveats about runs that failed or gave no value for `metric`. Runs with the same cause share one caveat."""
+    reasons: dict[str, dict[str, int]] = {}
+    repetitions = len({row.repetition for rows in runs.values() for row in rows})
+    for name, rows in runs.items():
+        lacking = [row for row in rows if metric.value(row.numbers, ok=row.counts_for(metric)) is None]
+        lacking = [row for row in lacking if not is_open(row, metric)]
+        if count := len(lacking) + repetitions - len(rows):
+            why = _explain_failure(lacking[0], metric) if lacking else "the run was not made"
+            similar = next((other for other in reasons if _normalise_warning(other) == _normalise_warning(why)), why)
+            reasons.setdefault(similar, {})[name] = count
+    if (general := _describe_lack(metric)) in reasons:  # it also holds for runs that committed nothing
+        for why in [why for why in reasons if why.endswith(NOTHING_COMMITTED)]:
+            reasons[general] |= reasons.pop(why)
+    for why, counts in reasons.items():
+        some = " to ".join(dict.fromkeys(map(str, (min(counts.values()), max(counts.values())))))
+        clause = f"no value in {some} of {repetitions} repetitions ({why})"
+        yield Caveat("failed", list(counts), clause, f"N{clause[1:]}.")
+
+
+def _explain_failure(row: Row, metric: Metric) -> str:
+    if row.outcome == STOPPED and row.outcome_detail and not row.numbers.get("consensus.committed_blocks"):
+        return row.outcome_detail
+    if row.error:
+        return row.error
+    if not row.numbers.get("consensus.committed_blocks"):
+        return NOTHING_COMMITTED
+    return _describe_lack(metric)
+
+
+def _describe_lack(metric: Metric) -> str:
+    if ".missed_signatures." in metric.key:
+        return "only some protocols count missed signatures, and only with several committee tables"
+    return f"the run has no {metric.label.noun}"
+
+
+def _find_silent_replicas(runs: Runs, design: Design) -> Iterator[Caveat]:
+    """Yield a caveat if some replicas committed nothing while others did: the latencies leave them out."""
+    silent = {name: found for name, rows in runs.items() if (found := [row for row in rows if row.never_committed])}
+    if silent:
+        rows = list(chain.from_iterable(silent.values()))
+        sets = {tuple(row.never_committed) for row in rows}
+        who = named_replicas(sets.pop()) if len(sets) == 1 else f"up to {max(map(len, sets)):,} of the replicas"
+        clause = f"{who} committed nothing in {len(rows)} of {sum(len(runs[name]) for name in silent)} runs"
+        yield Caveat("silent", list(silent), clause, design.qualify(design.describe(silent), clause), marked=False)
+
+
+# Varied keys without effect
+
+
+def _find_unfilled_blocks(runs: Runs, design: Design) -> Iterator[Caveat]:
+    """If the study varies `block_max_bytes`, yield a caveat for the variants whose blocks stay far below that limit."""
+    for index, factor in enumerate(design.factors):
+        if factor.key != "workload.block_max_bytes" or not factor.numeric:
+            continue
+        sizes = {
+            name: mean(found)
+            for name, rows in runs.items()
+            if (found := [size for row in rows if (size := mean_block_bytes(row.numbers)) is not None])
+        }
+        unfilled = {
+            name: size for name, size in sizes.items() if size < FILLED * (design.level(name, index).number or 0)
+        }
+        if unfilled:
+            ends = (float(f"{size:.2g}") for size in (min(unfilled.values()), max(unfilled.values())))
+            held = " to ".join(drop_shared_words(list(dict.fromkeys(map(Label("", "B").value, ends)))))
+            clause = f"blocks held only {held} on average, because the load did not fill them"
+            yield Caveat("unfilled", list(unfilled), clause, f"B{clause[1:]}.")
+
+
+def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
+    """Yield a caveat if varying a setting had no effect, meaning that different values gave identical runs."""
+    for index, factor in enumerate(design.factors):
+        if factor.key.startswith("mqtt."):
+            continue  # no such value has run, as the runs' warning says
+        found: dict[tuple[int, ...], list[str]] = {}
+        for group in design.groups(index):
+            alike: dict[tuple[object, ...], list[str]] = {}
+            for name in group:
+                if results := tuple(_identify(row) for row in runs[name] if row.digest):
+                    alike.setdefault(results, []).append(name)
+            for names in (names for names in alike.values() if len(names) > 1):
+                found.setdefault(tuple(design.variants[name][index] for name in names), []).extend(names)
+        for levels, names in found.items():
+            noun, same = factor.label.noun, list_levels(factor, levels)
+            clause = f"{noun} has no effect: {same} give identical runs"
+            if len(levels) < len(factor.levels):
+                clause = f"some values of the {noun} give identical runs: {same}"
+            groups = [name for group in design.groups(index) if not set(group).isdisjoint(names) for name in group]
+            yield Caveat("no_effect", names, clause, design.qualify(design.describe(groups), clause), marked=False)
+
+
+def _identify(row: Row) -> tuple[object, ...]:
+    """Return what identical runs share. The digest covers neither the transactions' wait nor the sample blocks."""
+    predicted = [value for key, value in sorted(row.numbers.items()) if key.endswith(".stale_rate.predicted")]
+    return row.repetition, row.digest, row.numbers.get("consensus.transaction_latency_ms.p50"), *predicted
+
+
+# Warnings of runs
+
+
+def group_warnings(rows: Iterable[Row]) -> list[RunWarning]:
+    """Collect the warnings of all runs, and merge warnings whose texts differ only in numbers and endpoint names."""
+    groups: dict[tuple[str, int], list[tuple[str, str]]] = {}
+    for row in rows:
+        seen: list[str] = []
+        in_footnotes = {caveat.warning for caveat in row.caveats if not caveat.detail}
+        # Similar warnings of one run are about different things, such as two faults.
+        for text in (text for text in row.warnings if text not in in_footnotes):
+            groups.setdefault((skeleton := _normalise_warning(text), seen.count(skeleton)), []).append(
+                (row.variant, text)
+            )
+            seen.append(skeleton)
+    return [
+        RunWarning(found[0][1], list(dict(found)), len(found), identical=len({text for _, text in found}) == 1)
+        for found in groups.values()
+    ]
+
+
+def _normalise_warning(text: str) -> str:
+    """Strip the numbers, units and endpoint names from a warning, so that similar warnings compare equal."""
+    words = (word.strip(",;:()") for word in text.split() if not re.search(r"[\d/]", word))
+    return " ".join(
+        word.removesuffix("s") for word in words if word not in ("to", "and", "more", "ms", "s", "min", "h")
+    )
+
+
+def format_times(times_s: Collection[float]) -> str:
+    """Format the range of some times, with two digits: "0.63 s to 2 s"."""
+    return " to ".join(dict.fromkeys(map(_format_time, (min(times_s), max(times_s)))))
+
+
+def _format_time(time_s: float) -> str:
+    return format_duration(float(f"{time_s:.2g}"))
+
+
+def _format_shares(shares: Iterable[float]) -> str:
+    """Format the range of some shares: "8 to 31 %". A share below 1 is never rounded up to 100 %."""
+    ordered = sorted(shares)
+    ends = (f"{min(100 * share, 99):.2g}" for share in (ordered[0], ordered[-1]))
+    return f"{' to '.join(dict.fromkeys(ends))} %"

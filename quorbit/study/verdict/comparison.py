@@ -1,0 +1,279 @@
+"""The comparison of a study's variants by one metric: means, intervals, ranks and caveats."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import combinations
+from statistics import fmean
+from typing import Any, Final
+
+import numpy as np
+
+from quorbit.study.design.factors import Design
+from quorbit.study.findings import Point
+from quorbit.study.metrics.metric import PREDICTED, Metric
+from quorbit.study.metrics.ranking import (
+    NEGLIGIBLE,
+    SIGNIFICANCE_LEVEL,
+    UNSURE_FACTOR,
+    Contender,
+    Estimate,
+    compare_paired,
+    estimate,
+    find_differences,
+    pool_rate,
+    rank_variants,
+)
+from quorbit.study.metrics.success import estimate_success, widen_ratio
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.caveats import Caveats, Runs, find_caveats, is_open
+from quorbit.study.worlds.placements import NETWORK
+
+LEAST_IN_GRID: Final = 6
+"""The number of variants from which a study of several varied keys adds `row` and `column` to its JSON and CSV."""
+_UNTIL_STEPS: Final = (20, 15, 10, 7, 5, 3, 2, 1, 0.5, 0.2, 0.1)
+
+
+@dataclass(frozen=True)
+class Comparison:
+    """The variants of a study, compared by one metric."""
+
+    metric: Metric
+    over: Sequence[str]
+    design: Design
+    runs: Runs
+    values: Mapping[str, Sequence[float | None]]
+    """Each variant's value in each repetition; None if the run has none."""
+    caveats: Caveats
+    standings: Sequence[Contender]
+    """All variants, best first."""
+
+    @classmethod
+    def of(cls, rows: Sequence[Row], metric: str, over: Sequence[str], design: Design | None = None) -> Comparison:
+        """Compare a study's variants by `metric`, given one summary per run in `rows`.
+
+        `over` names the inputs that were randomised between repetitions. `design` says which settings distinguish the
+        variants. Without it, the variants are known only by name.
+        """
+        design = design or Design.of_names(row.variant for row in rows)
+        runs: dict[str, list[Row]] = {name: [] for name in design.variants}
+        for row in rows:
+            runs[row.variant].append(row)
+        repetitions = sorted({row.repetition for row in rows})
+        chosen = Metric(metric)
+        found = {(row.variant, row.repetition): chosen.value(row.numbers, ok=row.counts_for(chosen)) for row in rows}
+        values = {name: [found.get((name, repetition)) for repetition in repetitions] for name in runs}
+        unranked = cls(chosen, over, design, runs, values, find_caveats(chosen, runs, design, over), ())
+        return replace(unranked, standings=unranked.rank(list(runs)))
+
+    @property
+    def repetitions(self) -> int:
+        return len(next(iter(self.values.values())))
+
+    @property
+    def estimates(self) -> dict[str, Estimate]:
+        """The mean of each variant, with its interval."""
+        return {each.name: each.estimate for each in self.standings}
+
+    def rank(self, names: Sequence[str], claims: int = 1) -> list[Contender]:
+        """Rank some variants among themselves, best first. Variants that cannot be ranked come last.
+
+        If this is one of several `claims`, the tests allow for their number (Bonferroni's correction).
+        """
+        metric, unranked = self.metric, [name for name in names if name in self.caveats.unranked]
+        ranked = rank_variants(
+            {name: self.values[name] for name in names},
+            higher_is_better=metric.more_is_better if metric.has_direction else None,
+            unranked=unranked if len(unranked) < len(names) else (),
+            binary=metric.is_success,
+            pooled={name: self._pool(name) for name in names} if metric.is_success or metric.is_share else None,
+            level=SIGNIFICANCE_LEVEL / claims,
+        )
+        if metric.is_success:
+            return [ranked[0], *(widen_ratio(each, ranked[0].estimate) for each in ranked[1:])]
+        return [self._clip_intervals(each, ranked[0].estimate) for each in ranked]
+
+    def against(self, name: str, reference: str) -> Contender:
+        """Compare one variant with another, repetition by repetition."""
+        means = [self.estimates[name], self.estimates[reference]]
+        binary = self.metric.is_success
+        found = compare_paired(name, self.values[name], self.values[reference], means, self.metric.is_share, binary)
+        return widen_ratio(found, means[1]) if binary and name != reference else found
+
+    def find_differences(self, names: Collection[str]) -> set[frozenset[str]]:
+        """Return the pairs of variants among `names` whose values clearly differ.
+
+        A pair differs if a paired test is significant, or if the two confidence intervals do not overlap. Differences
+        below 1 % do not count. Single values without an interval cannot be tested, and are taken as they are.
+        """
+        found = self.estimates
+        if self.repetitions < 2 and not (self.metric.is_share or self.metric.is_success):
+            pairs = combinations(names, 2)
+            return {
+                frozenset(pair)
+                for pair in pairs
+                if not math.isclose(*(found[one].mean for one in pair), rel_tol=NEGLIGIBLE)
+            }
+        disjoint = {
+            frozenset((one, other))
+            for one in names
+            for other in names
+            if found[one].high < found[other].low and found[one].mean < (1 - NEGLIGIBLE) * found[other].mean
+        }
+        values = {name: self.values[name] for name in names}
+        return disjoint | find_differences(values, self.metric.is_success, found if self.metric.is_share else None)
+
+    def widest(self) -> float:
+        """Return the half-width of the widest interval as a share of its mean, such as 0.02 for ±2 %.
+
+        For the success rate, which may be 0, these are percentage points.
+        """
+        found = [each for each in self.estimates.values() if each.count and each.half != 0]
+        sizes = [1.0 if self.metric.is_success else abs(each.mean) for each in found]
+        shares = (each.half / size if size else math.inf for each, size in zip(found, sizes, strict=True))
+        return max((math.inf if math.isnan(share) else share for share in shares), default=0.0)
+
+    def within(self, share: float) -> bool:
+        return self.widest() <= share
+
+    def advise_until(self, unsettled: Iterable[Contender]) -> str:
+        """Return the option, such as "--until 2%", under which the ratios of these variants become clear.
+
+        A ratio is clear if its interval leaves out 1, or lies within the margin of a tie. All intervals narrow at the
+        same pace, and the widest of a mean decides when `--until` ends.
+        """
+
+        def relative_half(mean: float, low: float, high: float) -> float:
+            return math.log(high / low) / 2 if low > 0 else (high - low) / 2 / abs(mean or 1)
+
+        means = (each for each in self.estimates.values() if each.count > 1)
+        widest, narrowing = max(relative_half(each.mean, each.low, each.high) for each in means), 1.0
+        for each in unsettled:
+            off = abs(math.log(each.ratio)) if each.ratio > 0 else 1.0
+            enough = max(off, math.log(UNSURE_FACTOR) - off)
+            narrowing = min(narrowing, enough / (relative_half(each.ratio, each.low, each.high) or enough))
+        percent = 100 * widest * narrowing / 2  # the estimate of the ratio is itself uncertain
+        return f"--until {next((step for step in _UNTIL_STEPS if step <= percent), _UNTIL_STEPS[-1]):g}%"
+
+    def points(self) -> list[Point]:
+        """Return each variant's result as a `Point` record for `study.json`, best variant first."""
+        return [
+            Point(
+                name=each.name,
+                mean=_finite(each.estimate.mean),
+                start=_finite(each.estimate.low),
+                end=_finite(each.estimate.high),
+                ratio=_finite(each.ratio),
+                low=_finite(each.low),
+                high=_finite(each.high),
+                ties=each.ties,
+                failures=each.failures,
+                predicted=self._average_prediction(each.name),
+                unranked=self.caveats.unranked.get(each.name, ""),
+                label=self.design.label(each.name),
+                **self._locate_in_grid(each.name),
+                **_average_costs(self.runs[each.name]),
+            )
+            for each in self.standings
+        ]
+
+    def _locate_in_grid(self, name: str) -> dict[str, Any]:
+        design, count = self.design, len(self.design.factors)
+        worlds = design.factors[-1].key == NETWORK
+        if count < 2 or (len(self.values) < LEAST_IN_GRID and not worlds):
+            return {}
+        split = count - 1 if worlds else 1
+        row, column = range(split), range(split, count)
+        return {
+            "row": design.name(name, row),
+            "column": design.name(name, column),
+            "row_label": design.label(name, row),
+            "column_label": design.label(name, column),
+        }
+
+    def _average_prediction(self, name: str) -> float | None:
+        key = PREDICTED.get(self.metric.key, "")
+        if self.metric.label.unit == "ms":
+            return self._average_bound(name, key)
+        values = [row.numbers[key] for row in self.runs[name] if key in row.numbers]
+        return fmean(values) if values else None
+
+    def _average_bound(self, name: str, key: str) -> float | None:
+        """Average a lower bound as the measured times are: geometrically, and over the same runs.
+
+        Returns None if the bound does not hold, because of blocks that its check skips. With random delays it is an
+        estimate, which the runs may undercut at random.
+        """
+        runs = [row.numbers for row in self.runs[name] if row.ok and self.metric.key in row.numbers]
+        bounds = np.array([run.get(key, math.nan) for run in runs])
+        if not runs or np.isnan(bounds).any():
+            return None
+        bound, measured = estimate(bounds, geometric=bool(bounds.all())).mean, self.estimates[name].mean
+        holds = bound <= measured or math.isclose(bound, measured) or "bound.se_ms" in runs[0]
+        return _finite(bound) if holds else None
+
+    def _pool(self, name: str) -> Estimate:
+        """Estimate a variant's rate, such as the fork rate, from all its runs together."""
+        # The counts are summed over all repetitions, because one repetition may have too few events for a good
+        # estimate.
+        values = [value for value in self.values[name] if value is not None]
+        if self.metric.is_success and values:
+            undecided = sum(is_open(row, self.metric) for row in self.runs[name])
+            return estimate_success(sum(values), len(values), undecided)
+        if self.metric.counts_forks and values and not any(values) and all(map(_cannot_fork, self.runs[name])):
+            return Estimate(0.0, 0.0, 0.0, len(values))
+        keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]
+        found = [[row.numbers.get(key, 0.0) for key in keys] for row in self.runs[name] if row.counts_for(self.metric)]
+        hits, of = np.array([counts for counts in found if counts[1]], dtype=np.float64).reshape(-1, 2).T
+        return pool_rate(hits, of) if len(of) else estimate(np.array(values, dtype=np.float64))
+
+    def _clip_intervals(self, contender: Contender, best: Estimate) -> Contender:
+        """Return `contender` with its intervals limited to possible values: a rate cannot exceed 100 %."""
+        metric, found = self.metric, contender.estimate
+        if not math.isfinite(found.half):
+            return contender
+        counted = (row for row in self.runs[contender.name] if row.counts_for(metric) and metric.key in row.numbers)
+        limits = [metric.most(row.numbers) for row in counted]
+        known = [limit for limit in limits if limit is not None]
+        most = fmean(known) if known and len(known) == len(limits) else math.inf
+        least = -math.inf if metric.least is None else metric.least
+        low, high = max(found.low, min(least, found.mean)), min(found.high, max(most, found.mean))
+        furthest = most / best.low if best.low > 0 else math.inf
+        return replace(
+            contender,
+            estimate=replace(found, low=low, high=high),
+            low=max(contender.low, least),
+            high=min(contender.high, max(furthest, contender.ratio)),
+        )
+
+
+def _cannot_fork(row: Row) -> bool:
+    """Return True for a run with one leader per view, and neither faults nor view changes."""
+    led = "consensus.view_timeout_ms" in row.numbers and not row.mined
+    return (
+        led
+        and not row.numbers.get("consensus.view_changes")
+        and not any(key.startswith("faults.") for key in row.numbers)
+    )
+
+
+def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:
+    """Average the block interval, and the messages and kB per block, over the runs that committed something."""
+    runs = [row.numbers for row in rows if row.ok and row.numbers.get("consensus.committed_blocks")]
+    interval, blocks = "consensus.block_interval_ms.mean", "consensus.committed_blocks"
+    # Rows of 1.1.0 or earlier have only the totals.
+    costs = {
+        "block_interval_ms": [run[interval] for run in runs if interval in run],
+        "messages_per_block": [
+            run.get("running.messages_per_block", run["network.messages"] / run[blocks]) for run in runs
+        ],
+        "kb_per_block": [run.get("running.bytes_per_block", run["network.bytes"] / run[blocks]) / 1e3 for run in runs],
+    }
+    return {name: fmean(values) for name, values in costs.items() if values}
+
+
+def _finite(value: float) -> float | None:
+    """Round to 12 digits, which removes the rounding errors of logarithms. Returns None for NaN and infinity."""
+    return float(f"{value:.12g}") if math.isfinite(value) else None

@@ -1,0 +1,156 @@
+"""The verdict on each placement of `--worlds`: faster, slower or not known, and the paired differences behind that."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from quorbit.study.design.factors import Design
+from quorbit.study.findings import Caveat
+from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender
+from quorbit.study.metrics.units import count_decimals, format_interval
+from quorbit.study.verdict.moved_losses import describe_moved_losses, table_stakes
+from quorbit.study.verdict.wording import Writer
+from quorbit.study.worlds.notes import MOVE, STILL, STILL_BIAS
+from quorbit.study.worlds.placements import FILED, NETWORK, PLACEMENTS, Placement
+from quorbit.study.worlds.traded_rates import with_traded_rates
+from quorbit.time_units import three_digits
+
+_SMALLEST_PERCENT: Final = 0.1
+_Point = Mapping[str, str]
+"""The variants that differ only in their world, by the name of that world."""
+
+
+def find_worlds(design: Design, notes: Sequence[Caveat]) -> int | None:
+    """Return the index of the factor that `--worlds` has added, or None in any other study."""
+    if all(note.kind != MOVE for note in notes):
+        return None
+    return max((index for index, factor in enumerate(design.factors) if factor.key == NETWORK), default=None)
+
+
+def describe_move(writer: Writer, notes: Sequence[Caveat]) -> list[str]:
+    """Return the verdict on all placements of hosts, which weigh the same, and then what moved hosts lose.
+
+    Returns nothing without `--worlds`, without values, or for a success rate.
+    """
+    design, factor = writer.design, find_worlds(writer.design, notes)
+    if factor is None or writer.metric.is_success or not any(each.count for each in writer.estimates.values()):
+        return []
+    points = [{design.level(name, factor).text: name for name in group} for group in design.groups(factor)]
+    placements = [each for each in PLACEMENTS if points[0].keys() >= {each.reference, *each.worlds}]
+    bias = STILL_BIAS if any(note.kind == STILL for note in notes) else 0.0
+    sentences = []
+    for placement in placements:
+        clause = _judge_points(writer, placement, points, bias)
+        sentence = design.qualify("", f"{_name_placement(writer, placement, points)}, {clause}")
+        judged = [point[world] for point in points for world in placement.worlds]
+        sentences.append(with_traded_rates(sentence, notes, judged))
+    losses = describe_moved_losses(writer.comparison) if len(points) == 1 and FILED in points[0] else ""
+    return list(filter(None, [" ".join(sentences), losses]))
+
+
+def _name_placement(writer: Writer, placement: Placement, points: Sequence[_Point]) -> str:
+    rows = [row for point in points for row in writer.comparison.runs[point[placement.reference]]]
+    shares = [share for row in rows if (share := sum(table_stakes(row, moved=True).values()))]
+    if FILED not in placement.worlds or not shares:
+        return placement.phrase
+    percents = " to ".join(dict.fromkeys(f"{100 * end(shares):.3g}" for end in (min, max)))
+    return f"with {percents} % of the stake {placement.phrase}"
+
+
+def _judge_move(writer: Writer, placement: Placement, point: _Point, bias: float) -> tuple[str, str]:
+    """Return a verdict, and any reason why it is "not known".
+
+    It is "faster" or "slower" only if all worlds of a placement agree. The first may be too fast by the share `bias`.
+    """
+    comparison, is_time = writer.comparison, writer.metric.label.unit == "ms"
+    subject, lower, higher = ("the chain", "faster", "slower") if is_time else (writer.subject, "lower", "higher")
+    unknown = f"it is not known whether {subject} is {lower} or {higher}"
+    reference, *names = (point[world] for world in (placement.reference, *placement.worlds))
+    if all(value == 0 for name in (reference, *names) for value in comparison.values[name]):
+        return f"{writer.subject} is 0 in every run, as {placement.reference}", ""
+    if comparison.repetitions < 2:
+        return f"{unknown} after one repetition", ""
+    if any(name in comparison.caveats.unranked or None in comparison.values[name] for name in (reference, *names)):
+        return unknown, "some runs cannot be compared"
+    silent = {tuple(len(row.never_committed) for row in comparison.runs[name]) for name in (reference, *names)}
+    if len(silent) > 1:
+        return unknown, "some replicas are cut off in only some of the networks"
+    paired = [comparison.against(name, reference) for name in names]
+    if not bias and all(each.low > 1 - NEGLIGIBLE and each.high < 1 + NEGLIGIBLE for each in paired):
+        return f"{subject} is as {'fast' if is_time else 'high'} as before, within 1 %", ""
+    signs = [_sign_of(writer, each, reference) for each in paired]
+    if set(signs) == {1}:
+        return f"{subject} is {higher}", ""
+    if set(signs) == {-1} and paired[0].high >= 1 - bias:
+        return unknown, "still satellites could explain the filed model's gain"
+    if set(signs) == {-1}:
+        return f"{subject} is {lower}", ""
+    if set(signs) == {-1, 1}:
+        return unknown, "the models of Starlink disagree"
+    return unknown, "only one model shows a clear change" if any(signs) else ""
+
+
+def _sign_of(writer: Writer, paired: Contender, reference: str) -> int:
+    """Return 1 if a variant's value is clearly higher than that of the reference, -1 if lower, and otherwise 0."""
+    if math.isnan(paired.ratio):  # the reference is 0
+        return int(bool(writer.comparison.find_differences([paired.name, reference])))
+    return (paired.low > 1) - (paired.high < 1)
+
+
+def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
+    def value(world: str) -> str:
+        found, unit = writer.estimates[point[world]], writer.unit
+        return f"{three_digits(found.mean / unit.size)}{unit.suffix}" if found.count else "missing"
+
+    parts = []
+    for world, words in placement.worlds.items():
+        change = _describe_change(writer, placement, world, [point])
+        parts.append(" ".join(filter(None, (value(world), words, change and f"({change})"))))
+    return f"{writer.subject} is {' and '.join(parts)}, against {value(placement.reference)} {placement.reference}"
+
+
+def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point], bias: float) -> str:
+    """Give a verdict with its figures. If other keys vary too, give each verdict with the points where it holds."""
+    if len(points) == 1:
+        verdict = ", since ".join(filter(None, _judge_move(writer, placement, points[0], bias)))
+        has_figures = any(writer.estimates[points[0][world]].mean for world in (placement.reference, *placement.worlds))
+        return f"{verdict}: {_list_values(writer, placement, points[0])}" if has_figures else verdict
+    alike: dict[str, list[_Point]] = {}
+    for point in points:
+        alike.setdefault(_judge_move(writer, placement, point, bias)[0], []).append(point)
+    clauses: list[str] = []
+    for verdict, some in alike.items():
+        named = writer.design.name_briefly([name for point in some for name in point.values()])
+        where = f"at {len(some)} of {len(points)} points" if named is None else named and f"with {named}"
+        changes = {words: _describe_change(writer, placement, world, some) for world, words in placement.worlds.items()}
+        listed = ", ".join(f"{change} {words}".rstrip() for words, change in changes.items() if change)
+        against = f"{writer.noun} against that {placement.reference}: " * (not clauses)
+        clauses.append(f"{where or 'at every point'} {verdict}" + (f" ({against}{listed})" if listed else ""))
+    return "; ".join(clauses)
+
+
+def _describe_change(writer: Writer, placement: Placement, world: str, points: Sequence[_Point]) -> str:
+    """Format a world's paired difference from the reference: with its interval, or as a range over several points."""
+    paired = (writer.comparison.against(point[world], point[placement.reference]) for point in points)
+    has_one_run = writer.comparison.repetitions == 1  # otherwise, a change without an interval would look exact
+    known = [each for each in paired if math.isfinite(each.ratio) and (each.compared or has_one_run)]
+    known.sort(key=lambda each: each.ratio)
+    if not known:
+        return ""
+    # Beside a rate, a bare percentage would read as percentage points.
+    unit = "% of that rate" if writer.unit.name == "%" else "%"
+    if known[1:]:
+        return f"{' to '.join(dict.fromkeys(f'{100 * (known[at].ratio - 1):+z,.0f}' for at in (0, -1)))} {unit}"
+    return f"{format_change(known[0])} {unit}"
+
+
+def format_change(paired: Contender) -> str:
+    """Format a paired difference in percent, with its interval: "+3.0 ± 2.5"."""
+    change, low, high = (100 * (ratio - 1) for ratio in (paired.ratio, paired.low, paired.high))
+    decimals = min(1, count_decimals([max(abs(change), _SMALLEST_PERCENT)], [(high - low) / 2]))
+    # `format_interval` would not let ± cross 0, which a difference may.
+    half = format_interval(change + 100, low + 100, high + 100, decimals)
+    interval = f"[{low:+z,.{decimals}f} to {high:+z,.{decimals}f}]" if half.startswith("(") else half
+    return f"{change:+z,.{decimals}f} {interval}".rstrip()

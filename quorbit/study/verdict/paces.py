@@ -1,0 +1,61 @@
+"""Tells whether the protocols of a study make their blocks at the same pace and limit, without which it is unfair."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from quorbit.consensus.replica import Dag
+from quorbit.scenario import Scenario
+from quorbit.scenario.checks.protocol import load_scenario_protocol
+from quorbit.scenario.merge.protocol_swap import advise_no_pace
+from quorbit.scenario.models import label_of
+from quorbit.study.design.factors import join_words
+from quorbit.study.findings import Caveat
+from quorbit.time_units import format_duration
+from quorbit.world.run_settings import scenario_pace
+
+PACES: Final = "paces"
+
+
+def note_capacities(scenarios: Collection[Scenario]) -> list[Caveat]:
+    """Return a note if a real chain's limit on a block's size allows more throughput under some of the protocols."""
+    limited = [each for each in scenarios if each.real_chain is not None and each.workload.block_bytes is None]
+    dags = [each for each in limited if isinstance(load_scenario_protocol(each).facts.shape, Dag)]
+    if not 0 < len(dags) < len(limited):
+        return []
+    names = join_words([*dict.fromkeys(label_of("consensus.protocol").value(each.consensus.protocol) for each in dags)])
+    clause = f"under {names}, each replica may fill a block, so the limit on throughput is that many times higher"
+    return [Caveat(PACES, [], clause, f"U{clause[1:]}.", marked=False)]
+
+
+def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) -> list[Caveat]:
+    """Return a note if the protocols' paces differ, or if a real chain's pace slows some of them more than others.
+
+    `varied` has the keys that the variants set. A pace among them differs on purpose.
+    """
+    paces = [(each, scenario_pace(each, load_scenario_protocol(each))) for each in scenarios]
+    keys = [pace.key for each, pace in paces if pace.key and each.consensus.parameters.get(pace.key)]
+    keys = [key for key in keys if {"consensus.parameters", f"consensus.parameters.{key}"}.isdisjoint(varied)]
+    intervals_s: dict[str, set[float]] = {}
+    for each, pace in paces:
+        name = label_of("consensus.protocol").value(each.consensus.protocol)
+        intervals_s.setdefault(name, set()).add(round(pace.interval_s, 9))
+    if len(intervals_s) < 2 or not keys or any(each.network.store_and_forward for each in scenarios):
+        return []  # with store and forward, a run derives its pace from the passes
+    names_by_pace: dict[str, list[str]] = {}
+    for name, values in intervals_s.items():
+        told = " or ".join(format_duration(value) if value else "no wait" for value in sorted(values))
+        names_by_pace.setdefault(told, []).append(name)
+    if len(names_by_pace) > 1:
+        listed = "; ".join(f"{told} for {join_words(names)}" for told, names in names_by_pace.items())
+        return [Caveat(PACES, [], "the paces differ", f"The paces differ (between blocks, {listed}).", marked=False)]
+    needs_pace = any(load_scenario_protocol(each).facts.forks for each in scenarios)
+    if (
+        needs_pace
+        or not all(each.real_chain for each in scenarios)
+        or all(pace.finality_blocks == 1 for _, pace in paces)
+    ):
+        return []
+    clause = f"all keep the chain's pace of {next(iter(names_by_pace))}"
+    return [Caveat(PACES, [], clause, f"A{clause[1:]}; {advise_no_pace(keys)}.", marked=False)]
