@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 def cross_checked(result: "Result", wanted: bool | None) -> "Result":
     """Return a run's result with its cross-check. If `wanted` is None, the cost decides."""
-    from quorbit.virtual.cross_check import with_cross_check
+    from quorbit.virtual.reruns.cross_check import with_cross_check
 
     if wanted is False:
         return result

@@ -1,4 +1,4 @@
-"""What a cross-check has measured, and the caveats that follow from it. `virtual/cross_check.py` makes the reruns."""
+"""What a cross-check has measured, and the caveats that follow from it. `virtual/reruns/` makes the reruns."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ import pytest
 
 from quorbit import make_scenario, simulate
 from quorbit.report.answer import answer
-from quorbit.virtual.cross_check import with_cross_check
+from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.cases import SEED, sized
 
 pytestmark = pytest.mark.validate

@@ -9,7 +9,6 @@ from quorbit import Result, ScenarioError, load_scenario, make_scenario, simulat
 from quorbit.emulate.requirements import check_for_emulation
 from quorbit.launch.supported_on_nodes import check_for_nodes, needs_stepping
 from quorbit.network.delivery.faults import Slow
-from quorbit.report.finality_breakdown import split_finality
 from quorbit.report.page.run_page import report_page
 from quorbit.scenario.assumptions import list_assumptions
 from quorbit.scenario.assumptions.alternatives import allows_full_model
@@ -19,6 +18,7 @@ from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.study.worlds.network_variants import worlds_of
 from quorbit.virtual.cost_profile import PARTS, describe_cause
 from quorbit.world.build import build_world
+from tests.report.finality import finality_parts
 
 FULL = "network.model=full"
 BLOCKS = ("workload.block_bytes=100000", "network.isl_rate_gbps=0.05", "consensus.delta_ms=2000", "duration_s=1")
@@ -56,7 +56,7 @@ def test_loads_and_drops_are_reported_and_waits_are_absent(tmp_path):
 @pytest.mark.validate
 def test_the_page_gives_the_time_of_queues_together_with_the_transport(tmp_path):
     result = run(FULL, "duration_s=3")
-    parts, page = split_finality(result), report_page(result, tmp_path)
+    parts, page = finality_parts(result), report_page(result, tmp_path)
     assert min(parts.transport, parts.transmission) > 0
     assert "transport and queues" in page
     assert "busy; messages wait" not in page

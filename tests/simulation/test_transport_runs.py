@@ -12,10 +12,10 @@ from quorbit.network.delivery.faults import FaultSpec, Strike
 from quorbit.network.routes.precomputed_delays import Timetable
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.network.transport.rules import TransportRules
-from quorbit.report.finality_breakdown import split_finality
 from quorbit.report.page.run_page import report_page
 from quorbit.scenario import ScenarioError
 from tests.laboratory import MS, constant
+from tests.report.finality import finality_parts
 
 S = 1000 * MS
 FREE = {"signatures": "modelled", "sign_us": 0, "verify_us": 0}
@@ -164,7 +164,7 @@ def test_what_a_full_queue_drops_is_sent_again():
 
 def test_the_transport_takes_its_share_of_finality_and_the_bound_stays_that_of_light():
     result = run(block_bytes=10**6, kind="tcp")
-    parts = split_finality(result)
+    parts = finality_parts(result)
     assert result.ok
     assert parts.light == pytest.approx(240)
     assert parts.transport == pytest.approx(result.consensus.finality_ms.p50 - 240)

@@ -17,8 +17,8 @@ from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, 
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.answer import answer
 from quorbit.report.page.run_page import report_page
-from quorbit.virtual import cross_check, cross_check_plan
-from quorbit.virtual.cross_check import with_cross_check
+from quorbit.virtual.reruns import cross_check, cross_check_plan
+from quorbit.virtual.reruns.cross_check import with_cross_check
 
 pytestmark = [pytest.mark.validate, pytest.mark.cross_check]
 

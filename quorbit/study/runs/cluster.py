@@ -26,7 +26,7 @@ from quorbit.node.external.process import stop_programs
 from quorbit.scenario import ScenarioError, load_scenario
 from quorbit.scenario.files.bundle_files import Portable
 from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
-from quorbit.virtual.cross_check_plan import CrossCheckPlan
+from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 
 CHECK_WORKERS_S: Final = 5.0
 """Seconds between two checks that the cluster still has workers."""

@@ -28,8 +28,8 @@ from quorbit.study.metrics.published_statistics import Probe
 from quorbit.study.metrics.success import judge_success
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import user_code
-from quorbit.virtual.cross_check import run_cross_check
-from quorbit.virtual.cross_check_plan import CrossCheckPlan
+from quorbit.virtual.reruns.cross_check import run_cross_check
+from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
 from quorbit.world.resource_estimate import NoMemoryError

@@ -26,7 +26,7 @@ from quorbit.study.design.factors import join_words
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.run_key import digest_of
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.virtual.cross_check_plan import TOO_COSTLY, allowed_events, plan_cross_check, spent_events
+from quorbit.virtual.reruns.cross_check_plan import TOO_COSTLY, allowed_events, plan_cross_check, spent_events
 
 CrossChecks = Mapping[str, CrossCheck]
 """The cross-check of each variant that has one."""

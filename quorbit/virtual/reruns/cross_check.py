@@ -28,7 +28,7 @@ from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AND_QUEUES, full_model_settings
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import MAX_TIME_S
-from quorbit.virtual.cross_check_plan import (
+from quorbit.virtual.reruns.cross_check_plan import (
     REPLICA_SHARES,
     TABLE_SAMPLES,
     TOO_COSTLY,
@@ -39,8 +39,8 @@ from quorbit.virtual.cross_check_plan import (
     plan_cross_check,
     spent_events,
 )
-from quorbit.virtual.reruns import FirstBlocks, rerun_blocks
-from quorbit.virtual.sample_blocks import sample_stale_rates
+from quorbit.virtual.reruns.first_blocks import FirstBlocks, rerun_blocks
+from quorbit.virtual.reruns.sample_blocks import sample_stale_rates
 from quorbit.world.build import World, build_world
 
 if TYPE_CHECKING:

@@ -2,8 +2,6 @@
 
 Each block's lower bound is taken as its propagation delay. The other causes are removed one after the other, and the
 first blocks are rerun each time. What remains gets no name.
-
-If recomputing the routes would take too long, nothing is rerun.
 """
 
 from __future__ import annotations
@@ -21,12 +19,11 @@ from quorbit.bounds.ignored_faults import bound_ignores
 from quorbit.measure.statistics import MS, around_median
 from quorbit.network.arrays import BoolArray, FloatArray
 from quorbit.network.clock import TimeStandsStillError
-from quorbit.report.replay import can_recompute_routes, setup_of
 from quorbit.scenario.features import Feature
 from quorbit.scenario.transport_keys import TransportTable
-from quorbit.virtual.reruns import rerun_blocks
+from quorbit.virtual.reruns.first_blocks import rerun_blocks
 from quorbit.world.build import build_world
-from quorbit.world.run_settings import cpu_of
+from quorbit.world.run_settings import Setup, cpu_of
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
@@ -59,10 +56,11 @@ class FinalityParts(NamedTuple):
     """Time added by the sleeps and flushes of gossip."""
 
 
-def split_finality(result: Result) -> FinalityParts | None:
+def split_finality(result: Result, setup: Setup | None) -> FinalityParts | None:
     """Split a run's median finality into its causes, such as propagation delay, queueing and CPU time.
 
-    Returns None if no block has a valid lower bound, or if any block was faster than its lower bound.
+    Without the run's `setup`, nothing is rerun. Returns None if no block has a valid lower bound, or if any block was
+    faster than its lower bound.
     """
     if result.bound.ok is False or result.consensus.finality_ms is None:
         return None
@@ -74,10 +72,10 @@ def split_finality(result: Result) -> FinalityParts | None:
     calm_ns = min(median_ns, float(np.quantile(finality_ns, 0.5, method="inverted_cdf")))
     light_ns = calm_ns * min(1.0, float(bound_ns[near].sum() / (finality_ns[near].sum() or 1)))
     above_ns, lost_ns = calm_ns - light_ns, median_ns - calm_ns
-    if not can_recompute_routes(result):
+    if setup is None:
         return FinalityParts(light_ns / MS, 0.0, 0.0, 0.0, lost_ns / MS, above_ns / MS)
     saved_ns = dict.fromkeys(("processors", "transport", "gossip", "links"), 0.0)
-    rest_ns, causes = above_ns, _without_causes(result)
+    rest_ns, causes = above_ns, _without_causes(setup)
     while rest_ns > NEGLIGIBLE * median_ns and (found := next(causes, None)):
         cause, world = found
         saved_ns[cause] = max(0.0, rest_ns - above_ns * (1 - _share_saved(result, world)))
@@ -125,9 +123,8 @@ def _under_faults(result: Result, blocks: pa.Table) -> BoolArray:
     return hit
 
 
-def _without_causes(result: Result) -> Iterator[tuple[str, World]]:
+def _without_causes(setup: Setup) -> Iterator[tuple[str, World]]:
     """Yield each cause that the run has, with a world that lacks it and those before it."""
-    setup = setup_of(result)
     world, scenario = setup.world, setup.world.scenario
     if any(cpu_of(scenario, group).takes_time for group in range(len(scenario.committee))):
         scenario = _without_processors(scenario)

@@ -1,0 +1,8 @@
+"""Splits the finality of a run that this process has made."""
+
+from quorbit.report.replay import setup_of
+from quorbit.virtual.reruns.finality_breakdown import split_finality
+
+
+def finality_parts(result):
+    return split_finality(result, setup_of(result))
