@@ -9,10 +9,10 @@ from typing import Any
 import numpy as np
 import pytest
 
-from quorbit.checks.observers import setup_warnings
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.mining import PrivateAttack
 from quorbit.consensus.protocols.pbft import Pbft, ViewChange
+from quorbit.diagnosis.setup_warnings import setup_warnings
 from quorbit.diagnosis.stop_causes import lost_quorum_warning
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
 from quorbit.protocol import Effect

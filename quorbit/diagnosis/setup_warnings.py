@@ -1,0 +1,128 @@
+"""Warnings about how a run is set up, which need none of its events."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from quorbit.consensus.float_sums import sum_in_order
+from quorbit.consensus.messages import Message
+from quorbit.consensus.replica import Lottery
+from quorbit.consensus.types import ReplicaId
+from quorbit.node.wire import can_aggregate
+from quorbit.world.run_settings import Setup
+from quorbit.world.stakes import committee_with, format_stake
+
+LARGE_DELTA_RATIO: Final = 3.0
+"""Ratio of the default Δ to the slowest route's delay above which a warning suggests a smaller Δ."""
+
+
+def setup_warnings(setup: Setup) -> Iterator[str]:
+    """Yield warnings about a run's configuration that affect how its result should be read."""
+    yield from setup.world.warnings
+    if setup.scenario.program:
+        yield (
+            f"the scenario's programs did not run: this is {setup.scenario.consensus.protocol} at the same places, and "
+            "quorbit emulate runs them"
+        )
+    if any(station.dish for station in setup.scenario.ground_station):
+        from quorbit.scenario.assumptions.network import nearest_dish_warnings
+
+        yield from nearest_dish_warnings(setup.scenario)
+    yield from _quorum_warning(setup)
+    yield from _weights_warning(setup)
+    yield from _first_epoch_with(_too_many_byzantine_warning, setup)
+    yield from _large_default_delta_warning(setup)
+    yield from _verification_warning(setup)
+    yield from _follower_warning(setup)
+
+
+def _first_epoch_with(warn: Callable[[Setup, Sequence[int]], Iterator[str]], setup: Setup) -> Iterator[str]:
+    """Run the check `warn` on the hosts of each epoch's committee in turn, and yield the first warning, if any."""
+    membership = setup.config.membership
+    for epoch, voters in enumerate([range(setup.committee.n)] if membership is None else membership.committees):
+        for warning in warn(setup, voters):
+            yield warning if setup.scenario.consensus.epochs is None else f"in epoch {epoch}, {warning}"
+            return
+
+
+def _follower_warning(setup: Setup) -> Iterator[str]:
+    """Yield a warning if followers are on fibre and all voters on satellites' links, or the reverse."""
+    membership, hosts = setup.config.membership, setup.world.hosts
+    if membership is None or setup.scenario.network.hybrid:
+        return
+    on_fibre = {hosts[voter].startswith("net/") for voters in membership.committees for voter in voters}
+    if apart := [each for each in membership.followers if hosts[each].startswith("net/") not in on_fibre]:
+        yield (
+            f"{len(apart):,} of {len(membership.followers):,} followers, such as {hosts[apart[0]]}, reach no voter, "
+            "because fibre and satellites are joined only with network.hybrid = true"
+        )
+
+
+def _verification_warning(setup: Setup) -> Iterator[str]:
+    """Yield a warning if the protocol cannot use the scenario's aggregate or batch verification."""
+    verification, messages, name = setup.scenario.compute.verification, setup.protocol.messages, setup.facts.name
+    if verification == "aggregate" and not can_aggregate(messages):
+        yield f'compute.verification = "aggregate" only makes signatures longer: {name} sends no certificates'
+    elif verification == "batch" and all(
+        kind.evidence is Message.evidence and kind.certificates is Message.certificates for kind in messages
+    ):
+        yield f'compute.verification = "batch" has no effect: each message of {name} has only one signature'
+
+
+def _quorum_warning(setup: Setup) -> Iterator[str]:
+    committee, facts, given = setup.committee, setup.facts, setup.scenario.consensus.quorum
+    safe = committee_with(committee.weights, facts).quorum
+    if given is None or committee.quorum == safe or facts.timeout_deltas is None:
+        return
+    kind = "unsafe" if committee.quorum < safe else "larger than needed"
+    pair = "a quorum and any certificate" if facts.small_certificates else "any two quorums"
+    n, from_votes = format_stake(committee.total, committee), format_stake(safe, committee)
+    yield f"consensus.quorum = {given} is {kind} for n = {n}: {pair} share an honest replica from {from_votes}"
+
+
+def _too_many_byzantine_warning(setup: Setup, voters: Sequence[int]) -> Iterator[str]:
+    committee, faulty = setup.committee, [seat for seat, host in enumerate(voters) if host not in setup.honest]
+    who = f"{len(faulty)} of n = {committee.n} replicas are Byzantine"
+    nothing = "the protocol promises nothing"
+    if len(faulty) == committee.n:  # perhaps one after the other
+        nothing += ", and no honest replica is left to commit"
+    else:
+        nothing += ", so passed checks do not show that it is safe"
+    if setup.facts.reverts:
+        power = sum_in_order(committee.weights[each] for each in faulty) / sum_in_order(committee.weights)
+        if power >= 0.5:
+            yield f"{who} with {power:.0%} of the power, not less than half: {nothing}"
+        return
+    votes, f = committee.votes([ReplicaId(each) for each in faulty]), committee.f
+    if committee.planes:
+        if not committee.bears([ReplicaId(each) for each in faulty]):
+            yield f"{who} and control more than {f} of {len(committee.planes)} planes: {nothing}"
+    elif votes > f:
+        few, all_, most = (format_stake(each, committee) for each in (votes, committee.total, f))
+        with_stakes = "" if committee.stakes is None else f" with {few} of {all_} votes"
+        yield f"{who}{with_stakes}, more than f = {most}: {nothing}"
+
+
+def _large_default_delta_warning(setup: Setup) -> Iterator[str]:
+    """Yield a warning if a run with faults uses the default delay bound Δ, and Δ far exceeds the actual delays.
+
+    Replicas would then wait needlessly long for a leader that is down.
+    """
+    scenario, consensus = setup.scenario, setup.scenario.consensus
+    chosen = consensus.model_fields_set & {"delta_ms", "timeout_ms"} or setup.facts.timeout_deltas is None
+    if chosen or all(fault.of_dish for fault in scenario.active_faults) or not scenario.shell:
+        return
+    start = setup.world.delays.at(0)
+    slowest_ms = start.delay_ns.max(initial=0, where=start.reachable) / 1e6
+    if consensus.delta_ms > LARGE_DELTA_RATIO * slowest_ms > 0:
+        yield (
+            f"consensus.delta_ms was left out and is {consensus.delta_ms:g}, but the slowest route takes"
+            f" {slowest_ms:.3g} ms: with a smaller one, replicas give up sooner on leaders that are down"
+        )
+
+
+def _weights_warning(setup: Setup) -> Iterator[str]:
+    counts = setup.facts.by_stake or isinstance(setup.facts.shape, Lottery)
+    if not counts and len(set(setup.committee.weights)) > 1:
+        yield f"weights change nothing: {setup.facts.name} gives every replica one vote"
