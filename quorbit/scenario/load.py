@@ -21,7 +21,7 @@ from quorbit.node.protocol_registry import BUILT_IN, built_in_base, load_protoco
 from quorbit.scenario.access_presets import fill_in_access
 from quorbit.scenario.application import APPLICATION_MEMPOOL_BYTES, fill_in_abci_name
 from quorbit.scenario.chains import advice_on_name, join_hosts_to_satellites
-from quorbit.scenario.checks.crosscheck import cross_check
+from quorbit.scenario.checks.across_keys import check_across_keys
 from quorbit.scenario.checks.protocol import (
     convert_integer_parameters,
     fill_in_code_folders,
@@ -209,7 +209,7 @@ def _build(given: Input) -> Scenario:
     # The tables that an unknown chain would have filled in are not reported as well.
     mistakes += station_table.mistakes
     mistakes += [each for each in reader.mistakes if "chain" not in tables or each.path[0] != "committee"]
-    mistakes += cross_check(draft)
+    mistakes += check_across_keys(draft)
     if mistakes or layers.problems:
         sentences = [*layers.problems, *station_table.explain(mistakes)]
         raise sources.error([advise_on_relays(layers, each) for each in mistakes], sentences)

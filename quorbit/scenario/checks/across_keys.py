@@ -40,7 +40,7 @@ from quorbit.scenario.quantities import unknown_name_message
 from quorbit.scenario.toml_line_numbers import KeyPath
 
 
-def cross_check(draft: Scenario) -> Iterator[Mistake]:
+def check_across_keys(draft: Scenario) -> Iterator[Mistake]:
     """Run all checks across keys on a partly validated scenario, and yield their mistakes."""
     places = Places(draft)
     whole: tuple[Callable[[Places], Iterator[Mistake]], ...] = (
