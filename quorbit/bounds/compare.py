@@ -170,12 +170,12 @@ def _bounds_by_epoch(setup: Setup, chain: BlockMetrics, epochs: Mapping[int, Blo
 
     `epochs` has the metrics of each epoch, and `chain` has those of the whole run.
     """
-    # Each block is bounded with its own epoch's committee. The returned rows refer to the ledger of `chain`.
+    # Each block is bounded with its own epoch's committee. The returned rows refer to the block log of `chain`.
     parts, rows = [NO_BLOCKS], []
     for epoch, metrics in epochs.items():
         if len(metrics.finality_ns[0]):
             parts.append(bounds_of_blocks(setup, metrics, epoch))
-            rows += [chain.ledger.row(metrics.ledger.blocks[row].id) for row in parts[-1].rows.tolist()]
+            rows += [chain.block_log.row(metrics.block_log.blocks[row].id) for row in parts[-1].rows.tolist()]
     return BlockBounds(
         np.array(rows, dtype=np.int64),
         np.concatenate([part.bound_ns for part in parts]),
@@ -192,19 +192,19 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
     # A block counts as final once half of the replicas that were honest and up at its proposal have committed it.
     membership = setup.config.membership
     voters = None if epoch is None or membership is None else membership.committees[epoch]
-    ledger, earliest = metrics.ledger, earliest_arrivals(setup.world, metrics.duration_ns, voters)
+    block_log, earliest = metrics.block_log, earliest_arrivals(setup.world, metrics.duration_ns, voters)
     rows, measured_ns = metrics.finality_ns
-    start_ns = ledger.proposed_ns[rows]
+    start_ns = block_log.proposed_ns[rows]
     final_ns = start_ns + measured_ns
     epoch_ns = epoch_length_ns(setup.scenario, setup.facts)
-    proposals = _proposals(setup, ledger, rows, final_ns, epoch_ns, _leader_schedule(setup, ledger, epoch or 0))
-    rounds, numbers = _dag_rounds(setup, ledger), np.array([ledger.blocks[row].view for row in rows.tolist()])
+    proposals = _proposals(setup, block_log, rows, final_ns, epoch_ns, _leader_schedule(setup, block_log, epoch or 0))
+    rounds, numbers = _dag_rounds(setup, block_log), np.array([block_log.blocks[row].view for row in rows.tolist()])
     begin_ns = start_ns if rounds is None else rounds.made_ns[numbers].min(axis=1)
     first, last = earliest.steps(begin_ns), earliest.steps(final_ns)
     bound_ns = np.full(len(rows), FAR)
-    for some in batches(first, last, MAX_BATCH_ENTRIES // ledger.n**2):
+    for some in batches(first, last, MAX_BATCH_ENTRIES // block_log.n**2):
         # Each replica sends about three messages per block.
-        times = 3 * ledger.n * (some.stop - some.start)
+        times = 3 * block_log.n * (some.stop - some.start)
         arrive = earliest.within(int(first[some].min()), int(last[some].max()), times)
         if isinstance(setup.facts.shape, LaneCuts):
             base = metrics.base[rows[some]]
@@ -220,14 +220,14 @@ def bounds_of_blocks(setup: Setup, metrics: BlockMetrics, epoch: int | None = No
     missed: BoolArray = np.zeros(len(rows), dtype=np.bool_)
     if rounds is not None:
         missed = (proposals.up & (rounds.made_ns[numbers] >= FAR)).any(axis=1)
-    fetched = _any_between(ledger.fetches_ns, begin_ns, final_ns)
+    fetched = _any_between(block_log.fetches_ns, begin_ns, final_ns)
     if rounds is not None and fetched.any():  # in a DAG, fetches are too common to exempt all
-        fetched &= _any_between(_overtakings_ns(setup, ledger), begin_ns, final_ns)
+        fetched &= _any_between(_overtakings_ns(setup, block_log), begin_ns, final_ns)
     return BlockBounds(
         rows,
         np.minimum(bound_ns, FAR),
         measured_ns,
-        _incidents(setup, ledger, rows, proposals, final_ns, missed, fetched),
+        _incidents(setup, block_log, rows, proposals, final_ns, missed, fetched),
     )
 
 
@@ -236,24 +236,26 @@ def _any_between(times_ns: Sequence[int], begin_ns: IntArray, end_ns: IntArray) 
     return np.searchsorted(ascending, begin_ns) < np.searchsorted(ascending, end_ns, side="right")
 
 
-def _overtakings_ns(setup: Setup, ledger: BlockLog) -> list[int]:
+def _overtakings_ns(setup: Setup, block_log: BlockLog) -> list[int]:
     """Return the times at which a replica received a block sooner than the route from its proposer allows."""
     found: list[int] = []
-    for block, proposed_ns, held_ns in zip(ledger.blocks, ledger.proposed_ns.tolist(), ledger.held_ns, strict=True):
+    for block, proposed_ns, held_ns in zip(
+        block_log.blocks, block_log.proposed_ns.tolist(), block_log.held_ns, strict=True
+    ):
         direct_ns = setup.world.delays.at(proposed_ns).delay_ns[block.proposer]
         sooner = (direct_ns == UNREACHABLE) | (held_ns - proposed_ns < direct_ns)
         found += held_ns[sooner & (held_ns != NOT_YET)].tolist()
     return found
 
 
-def _dag_rounds(setup: Setup, ledger: BlockLog) -> DagRounds | None:
+def _dag_rounds(setup: Setup, block_log: BlockLog) -> DagRounds | None:
     """Return the times and leaders of the rounds in a DAG protocol's run, or None for other protocols."""
     if not isinstance(setup.facts.shape, Dag) or isinstance(setup.facts.shape, LaneCuts):
         return None
     assert setup.facts.shape.decided_after is not None, "compare() has asked"
-    blocks = ledger.blocks
-    made_ns = np.full((1 + max(block.view for block in blocks), ledger.n), FAR)
-    np.minimum.at(made_ns, ([each.view for each in blocks], [each.proposer for each in blocks]), ledger.proposed_ns)
+    blocks = block_log.blocks
+    made_ns = np.full((1 + max(block.view for block in blocks), block_log.n), FAR)
+    np.minimum.at(made_ns, ([each.view for each in blocks], [each.proposer for each in blocks]), block_log.proposed_ns)
     slots = protocol_parameters(setup.scenario, setup.protocol).leaders
     lead = setup.terms(0).leaders
     leaders = leaders_of(len(made_ns), setup.committee, slots, lead)
@@ -262,26 +264,26 @@ def _dag_rounds(setup: Setup, ledger: BlockLog) -> DagRounds | None:
 
 
 def _proposals(
-    setup: Setup, ledger: BlockLog, rows: IntArray, final_ns: IntArray, epoch_ns: int | None, lead: Leaders
+    setup: Setup, block_log: BlockLog, rows: IntArray, final_ns: IntArray, epoch_ns: int | None, lead: Leaders
 ) -> Proposals:
-    """Collect the data needed to compute lower bounds on finality for the blocks in the given `rows` of `ledger`.
+    """Collect the data needed to compute lower bounds on finality for the blocks in the given `rows` of `block_log`.
 
     That data is each block's proposal time, its leaders, and the replicas that were up while it was pending. `final_ns`
     says when each block became final.
     """
-    start_ns = ledger.proposed_ns[rows]
+    start_ns = block_log.proposed_ns[rows]
     epochs = 1 + int((final_ns - start_ns).max()) // epoch_ns if epoch_ns else 0
     turns = range(1, turns_needed(setup.facts, epochs))
     committee = setup.committee
-    blocks = [ledger.blocks[row] for row in rows.tolist()]
+    blocks = [block_log.blocks[row] for row in rows.tolist()]
     leaders = [[block.proposer, *(lead(committee, View(block.view + turn)) for turn in turns)] for block in blocks]
     # A replica that restarted while a block was pending may have voted for it.
-    up = ledger.up_within(start_ns, final_ns)
+    up = block_log.up_within(start_ns, final_ns)
     up[np.arange(len(rows)), [block.proposer for block in blocks]] = True
     return Proposals(start_ns, np.array(leaders, dtype=np.int64), up)
 
 
-def _leader_schedule(setup: Setup, ledger: BlockLog, epoch: int) -> Leaders:
+def _leader_schedule(setup: Setup, block_log: BlockLog, epoch: int) -> Leaders:
     """Return a function that gives the leader of each view.
 
     If leaders are elected during the run, the function gives the replica that actually proposed in the view. For a view
@@ -290,13 +292,13 @@ def _leader_schedule(setup: Setup, ledger: BlockLog, epoch: int) -> Leaders:
     in_turn = expected_leaders(setup, epoch)
     if setup.config.elect is None and not overrides(setup.protocol, "leader"):
         return in_turn
-    led = {block.view: block.proposer for block in ledger.blocks}
+    led = {block.view: block.proposer for block in block_log.blocks}
     return lambda committee, view: led.get(view, in_turn(committee, view))
 
 
 def _incidents(
     setup: Setup,
-    ledger: BlockLog,
+    block_log: BlockLog,
     rows: IntArray,
     proposals: Proposals,
     final_ns: IntArray,
@@ -309,7 +311,7 @@ def _incidents(
     marks the blocks whose round some replica skipped. `fetched` marks those that a fetch may have sped up.
     """
     # Only events between a block's proposal and its finality count.
-    start_ns = ledger.proposed_ns[rows]
+    start_ns = block_log.proposed_ns[rows]
     misbehaving = np.zeros(len(rows), dtype=np.bool_)
     for adversary in setup.config.adversaries:
         if issubclass(BEHAVIOURS[adversary.behaviour], ONLY_SLOWER):
@@ -318,10 +320,10 @@ def _incidents(
         misbehaving |= (adversary.begin_ns <= final_ns) & (start_ns < end_ns)
     # Not every protocol reports a view change when it skips a leader that is down.
     led = proposals.up[np.arange(len(rows))[:, None], proposals.leaders].all(axis=1)
-    view_changed = (_next_view_change_ns(ledger, rows) <= final_ns) | ~led
+    view_changed = (_next_view_change_ns(block_log, rows) <= final_ns) | ~led
     if isinstance(setup.facts.shape, PlaneByPlane) and setup.committee.planes:
         # Every representative answers a request with its newest certificate, so a replica need not wait for its own.
-        view_changed |= _any_between(ledger.view_change_requests_ns, start_ns, final_ns)
+        view_changed |= _any_between(block_log.view_change_requests_ns, start_ns, final_ns)
     happened = {
         "a Byzantine replica": misbehaving,
         "a view change": view_changed,
@@ -331,15 +333,15 @@ def _incidents(
     return np.select(list(happened.values()), list(happened), default="").tolist()  # type: ignore[no-any-return]
 
 
-def _next_view_change_ns(ledger: BlockLog, rows: IntArray) -> IntArray:
+def _next_view_change_ns(block_log: BlockLog, rows: IntArray) -> IntArray:
     """Return, for each block, the time of the first view change into a later view than the block's own.
 
-    `rows` selects the blocks in `ledger`. The time is `FAR` (never) if there was no such view change.
+    `rows` selects the blocks in `block_log`. The time is `FAR` (never) if there was no such view change.
     """
-    views = np.array(sorted(ledger.view_changes_ns), dtype=np.int64)
-    changed_ns = np.array([*(ledger.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)
+    views = np.array(sorted(block_log.view_changes_ns), dtype=np.int64)
+    changed_ns = np.array([*(block_log.view_changes_ns[view] for view in views.tolist()), FAR], dtype=np.int64)
     first_ns = np.minimum.accumulate(changed_ns[::-1])[::-1]
-    own = [ledger.blocks[row].view for row in rows.tolist()]
+    own = [block_log.blocks[row].view for row in rows.tolist()]
     return first_ns[np.searchsorted(views, own, side="right")]
 
 
@@ -399,7 +401,7 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     )
     # A correct run's blocks vary as the samples do. Their own variance is a poor estimate if they are few.
     measured_se = se_ns * math.sqrt(draws / independent)
-    finding = _check_against_samples(setup, metrics.ledger, measured_mean - mean_ns, math.hypot(se_ns, measured_se))
+    finding = _check_against_samples(setup, metrics.block_log, measured_mean - mean_ns, math.hypot(se_ns, measured_se))
     return BoundComparison(
         blocks=len(measured),
         finality_ms=round(mean_ns / MS, 6),
@@ -413,8 +415,8 @@ def _monte_carlo_bound(setup: Setup, metrics: BlockMetrics) -> BoundComparison:
     )
 
 
-def _check_against_samples(setup: Setup, ledger: BlockLog, difference_ns: float, se_ns: float) -> Finding:
-    if why := _why_not_comparable(setup, ledger):
+def _check_against_samples(setup: Setup, block_log: BlockLog, difference_ns: float, se_ns: float) -> Finding:
+    if why := _why_not_comparable(setup, block_log):
         return Finding(None, why)
     away = abs(difference_ns) / se_ns if se_ns else 0.0
     if away > TOLERATED_ERRORS and difference_ns > 0 and isinstance(setup.facts.shape, AllToAll):
@@ -422,9 +424,9 @@ def _check_against_samples(setup: Setup, ledger: BlockLog, difference_ns: float,
     return Finding(away <= TOLERATED_ERRORS, f"{away:.1f} combined standard errors from the Monte-Carlo mean")
 
 
-def _why_not_comparable(setup: Setup, ledger: BlockLog) -> str:
+def _why_not_comparable(setup: Setup, block_log: BlockLog) -> str:
     """Return why the mean finality cannot be compared with the Monte-Carlo estimate of its bound, or ""."""
-    if ledger.view_changes_ns:
+    if block_log.view_changes_ns:
         return "there were view changes"
     if unsupported := setup.features.outside(MONTE_CARLO_SUPPORTS):
         return f"the Monte-Carlo bound does not model {unsupported[0]}"

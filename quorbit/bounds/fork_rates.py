@@ -147,11 +147,11 @@ def _mean_delay_of_run_s(setup: Setup, metrics: BlockMetrics) -> float | None:
 
 def _mean_fits_run(setup: Setup, metrics: BlockMetrics, interval_s: float) -> bool:
     """Apply `_mean_fits` to the times at which miners received the honest blocks that reached all of them."""
-    ledger, counted = metrics.ledger, metrics.base
+    block_log, counted = metrics.block_log, metrics.base
     # An attacker withholds its blocks, which says nothing about the network.
-    honest = np.isin([block.proposer for block in ledger.blocks], sorted(setup.honest))
-    complete = honest & (~counted | (ledger.held_ns != NOT_YET)).all(axis=1)
+    honest = np.isin([block.proposer for block in block_log.blocks], sorted(setup.honest))
+    complete = honest & (~counted | (block_log.held_ns != NOT_YET)).all(axis=1)
     if not complete.any():
         return not why_routes_defy_theory(setup, interval_s)
-    taken_ns = np.where(counted, ledger.held_ns - ledger.proposed_ns[:, None], 0)[complete]
+    taken_ns = np.where(counted, block_log.held_ns - block_log.proposed_ns[:, None], 0)[complete]
     return _mean_fits(taken_ns / SECOND_NS / interval_s, counted[complete] * np.array(setup.committee.weights))

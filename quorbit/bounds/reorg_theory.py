@@ -114,13 +114,13 @@ def fork_survival_probability(metrics: BlockMetrics, weights: FloatArray, interv
     """
     # In a fork, each miner extends the branch that it received first. The fork survives if both branches grow at nearly
     # the same time, before either side hears of the other side's new block.
-    ledger = metrics.ledger
-    reached_all = np.flatnonzero((ledger.held_ns >= 0).all(axis=1))
+    block_log = metrics.block_log
+    reached_all = np.flatnonzero((block_log.held_ns >= 0).all(axis=1))
     if not len(reached_all):
         return None
     rows = reached_all[np.linspace(0, len(reached_all) - 1, min(SAMPLED_BLOCKS, len(reached_all))).astype(np.int64)]
-    miners = np.array([ledger.blocks[row].proposer for row in rows.tolist()])
-    after_s = (ledger.held_ns[rows] - ledger.proposed_ns[rows][:, None]) / 1e9
+    miners = np.array([block_log.blocks[row].proposer for row in rows.tolist()])
+    after_s = (block_log.held_ns[rows] - block_log.proposed_ns[rows][:, None]) / 1e9
     one, other = np.nonzero(miners[:, None] != miners)
     # A rival block can be found until its miner receives the first block, so longer windows weigh more.
     window_s = after_s[one, miners[other]]
@@ -158,7 +158,7 @@ def add_reversals(
     weights = np.array(setup.committee.weights)
     honest = np.isin(np.arange(len(weights)), sorted(setup.honest))
     confirmations = getattr(protocol_parameters(setup.scenario, setup.protocol), "confirmations", 1)
-    rates: Sequence[ReversalRate] = reversal_rates(metrics.ledger, metrics.chain.rows, confirmations)
+    rates: Sequence[ReversalRate] = reversal_rates(metrics.block_log, metrics.chain.rows, confirmations)
     revenues: Sequence[MinerRevenue] = miner_revenues(metrics.proposers, weights, honest)
     if stale is not None:
         rates, revenues = _with_predictions(setup, metrics, stale, rates, revenues)

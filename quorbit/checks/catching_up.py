@@ -86,7 +86,7 @@ def catching_up_verdict(
         return not_applicable(CATCHING_UP, "advisory", reason)
     retry_ns = retry_ns_of(setup.scenario, setup.protocol) + _gossip_ns(setup)
     # The routes below are those of an idle network, but a burst of other messages can hold up a request or its answer.
-    judge = _Judge(setup, watch.ledger, work, retry_ns, _longest_queueing_ns(network, metrics.duration_ns))
+    judge = _Judge(setup, watch.block_log, work, retry_ns, _longest_queueing_ns(network, metrics.duration_ns))
     caught_up = set[int]()
     for backlog in _backlogs(setup, watch, metrics, retry_ns):
         if _up_since_ns(setup, backlog.host, backlog.until_ns) >= backlog.until_ns:
@@ -150,7 +150,7 @@ class _Judge:
     """Looks for what explains a backlog, other than the protocol."""
 
     setup: Setup
-    ledger: BlockLog
+    block_log: BlockLog
     work: Sequence[Work]
     retry_ns: int
     queued_ns: int
@@ -190,7 +190,7 @@ class _Judge:
             if not backlog.avoided:
                 return since_ns
         for block in (*backlog.blocks, *backlog.later):
-            proposed_ns = int(self.ledger.proposed_ns[self.ledger.row(block.id)])
+            proposed_ns = int(self.block_log.proposed_ns[self.block_log.row(block.id)])
             proposer = _voters(self.setup, epoch_of(block))[block.proposer]
             may_withhold = not self.setup.facts.has_leaders and proposer not in self.setup.honest
             if proposed_ns >= since_ns and proposer not in backlog.avoided and not may_withhold:
@@ -208,18 +208,18 @@ def _gossip_ns(setup: Setup) -> int:
 
 def _backlogs(setup: Setup, watch: Watch, metrics: BlockMetrics, retry_ns: int) -> Iterator[_Backlog]:
     """Yield the long backlogs of the honest followers, and of the honest voters of the last epoch."""
-    ledger, rows, end_ns = watch.ledger, metrics.chain.rows, metrics.duration_ns
+    block_log, rows, end_ns = watch.block_log, metrics.chain.rows, metrics.duration_ns
     if len(rows) < FEW_BLOCKS or end_ns <= RETRIES * retry_ns:
         return
-    committed_ns, blocks = ledger.committed_ns, [ledger.blocks[row] for row in rows.tolist()]
+    committed_ns, blocks = block_log.committed_ns, [block_log.blocks[row] for row in rows.tolist()]
     first_ns = committed_ns.min(axis=1, where=committed_ns != NOT_YET, initial=NEVER_NS)[rows]
     if isinstance(setup.facts.shape, Lottery):
-        first_ns = _next_honest_news_ns(setup, ledger, first_ns, end_ns)
+        first_ns = _next_honest_news_ns(setup, block_log, first_ns, end_ns)
     epoch = 0 if watch.router is None else watch.router.current
     begin = sum(epoch_of(block) < epoch for block in blocks) if epoch else 0
     tables = [(_voters(setup, epoch), True, begin, committed_ns, rows[begin:])]
     if watch.followers is not None and (membership := setup.config.membership) is not None:
-        theirs = watch.followers.ledger
+        theirs = watch.followers.block_log
         their_rows = np.array([theirs.row(block.id) for block in blocks])
         tables.append((membership.followers, False, 0, theirs.committed_ns, their_rows))
     for hosts, is_voter, begin, times_ns, chosen in tables:
@@ -235,13 +235,13 @@ def _backlogs(setup: Setup, watch: Watch, metrics: BlockMetrics, retry_ns: int) 
                     yield _Backlog(hosts[column], is_voter, missed, known_ns, own_ns[span], until_ns, lacking)
 
 
-def _next_honest_news_ns(setup: Setup, ledger: BlockLog, times_ns: IntArray, end_ns: int) -> IntArray:
+def _next_honest_news_ns(setup: Setup, block_log: BlockLog, times_ns: IntArray, end_ns: int) -> IntArray:
     """Return for each time when an honest miner next makes the longest chain longer, or `end_ns` if none does.
 
     Only such a block is sure to tell a host what it lacks, because a Byzantine miner can withhold its own.
     """
     news_ns, highest = [], 0
-    for block, proposed_ns in zip(ledger.blocks, ledger.proposed_ns.tolist(), strict=True):
+    for block, proposed_ns in zip(block_log.blocks, block_log.proposed_ns.tolist(), strict=True):
         if block.height > highest and block.proposer in setup.honest:
             published_ns = proposed_ns + _building_ns(setup, block.proposer)
             if _up_since_ns(setup, block.proposer, published_ns) <= proposed_ns:

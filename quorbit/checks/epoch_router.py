@@ -77,7 +77,7 @@ class _EpochPool:
 class _Epoch:
     """The observers that record and check the events of one epoch, the term of office of one committee."""
 
-    ledger: BlockLog
+    block_log: BlockLog
     """The times of the epoch's blocks, as the protocol numbers them."""
     measures: list[Observer]
     trace: Trace
@@ -85,9 +85,9 @@ class _Epoch:
 
 
 class EpochRouter(Observer):
-    """Forwards each replica's events to the checks of its epoch, and to the ledger that records the whole chain.
+    """Forwards each replica's events to the checks of its epoch, and to the block log that records the whole chain.
 
-    That ledger has one column per committee position. A column counts as down while the host in that position is down.
+    That log has one column per committee position. A column counts as down while the host in that position is down.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class EpochRouter(Observer):
     ) -> None:
         assert setup.config.membership is not None, "other runs need no router"
         self._membership: Membership = setup.config.membership
-        self._setup, self._chain, self._recorder, self._ledger = setup, chain, recorder, recorder.ledger
+        self._setup, self._chain, self._recorder, self._block_log = setup, chain, recorder, recorder.block_log
         self._pool, self._notary, self._make_checks = pool, notary, make_checks
         self._wrap = wrapper_type(setup.protocol.messages, self._membership.committees)
         self._stamps = self._membership.length_ns is not None
@@ -110,9 +110,9 @@ class EpochRouter(Observer):
         self._open(0)
 
     @property
-    def ledgers(self) -> dict[int, BlockLog]:
+    def block_logs(self) -> dict[int, BlockLog]:
         """Each epoch's record of block times, by epoch number. Epochs without events have none."""
-        return {number: epoch.ledger for number, epoch in sorted(self._epochs.items())}
+        return {number: epoch.block_log for number, epoch in sorted(self._epochs.items())}
 
     def honest_seats(self, epoch: int) -> frozenset[int]:
         """Return the committee positions that honest hosts hold in `epoch`."""
@@ -133,14 +133,16 @@ class EpochRouter(Observer):
         self.checks = self.checks or [InEachEpoch(check, numbered=self._stamps) for check in checks]
         for combined, check in zip(self.checks, checks, strict=True):
             combined.begin(number, check, voters)
-        ledger = BlockLog(len(voters)) if self._stamps else self._ledger
-        measures: list[Observer] = [ledger]
+        block_log = BlockLog(len(voters)) if self._stamps else self._block_log
+        measures: list[Observer] = [block_log]
         if self._stamps:
-            measures.append(EpochInChain(self._ledger, self._membership, number, self._chain.anchors))
-        trace = DagAsChain(ledger, checks) if isinstance(self._setup.facts.shape, Dag) else Trace([*measures, *checks])
+            measures.append(EpochInChain(self._block_log, self._membership, number, self._chain.anchors))
+        trace = (
+            DagAsChain(block_log, checks) if isinstance(self._setup.facts.shape, Dag) else Trace([*measures, *checks])
+        )
         for host in self._down.intersection(voters):
             trace.stopped(0, self._membership.seats[number][host])
-        self._epochs[number] = _Epoch(ledger, measures, trace, np.array(voters, dtype=np.int64))
+        self._epochs[number] = _Epoch(block_log, measures, trace, np.array(voters, dtype=np.int64))
         self._checked.append(number)
         while min(self._checked) + CHECKED_EPOCHS <= self.current:
             self._checked.remove(oldest := min(self._checked))
@@ -163,10 +165,10 @@ class EpochRouter(Observer):
         message = envelope.message
         found = self._route(message.epoch, envelope.sender) if isinstance(message, InEpoch) else None
         if found is None or not isinstance(message, InEpoch):
-            self._ledger.sent(now_ns, envelope, due_ns, taken_ns)
+            self._block_log.sent(now_ns, envelope, due_ns, taken_ns)
             if type(message) is SyncRequest and self._route(self._epoch_of_host[envelope.sender], envelope.sender):
                 # Like a fetch, it lets a voter commit without the messages that the lower bound assumes.
-                self._epochs[self._epoch_of_host[envelope.sender]].ledger.fetches_ns.append(now_ns)
+                self._epochs[self._epoch_of_host[envelope.sender]].block_log.fetches_ns.append(now_ns)
             return
         (trace, seat), seats = found, self._membership.seats[message.epoch]
         to = None if envelope.to is None else seats.get(envelope.to)
@@ -180,10 +182,10 @@ class EpochRouter(Observer):
     def carried(
         self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray
     ) -> None:
-        self._ledger.carried(now_ns, source, target, kind, size_bytes, due_ns)
+        self._block_log.carried(now_ns, source, target, kind, size_bytes, due_ns)
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
-        self._ledger.rejected(now_ns, replica, sender, reason)
+        self._block_log.rejected(now_ns, replica, sender, reason)
 
     # Blocks and views
 
@@ -214,7 +216,7 @@ class EpochRouter(Observer):
     ) -> None:
         if found := self._route(self._epoch_of_host[replica], replica):
             found[0].settled(now_ns, found[1], members, group, block)
-            self._ledger.groups_settled = True
+            self._block_log.groups_settled = True
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if replica not in self._membership.terms:
@@ -238,7 +240,7 @@ class EpochRouter(Observer):
         self.current += 1
         for seat, (before, after) in enumerate(zip(old, new, strict=True)):
             if (before in self._down) != (after in self._down):
-                (self._ledger.stopped if after in self._down else self._ledger.restarted)(now_ns, ReplicaId(seat))
+                (self._block_log.stopped if after in self._down else self._block_log.restarted)(now_ns, ReplicaId(seat))
 
     # Crashes
 
@@ -261,7 +263,7 @@ class EpochRouter(Observer):
             (self._epochs[e].trace, seats[e][host]) for e in terms if e in self._epochs
         ]
         if self._stamps and self.current in terms:
-            found.append((self._ledger, seats[self.current][host]))
+            found.append((self._block_log, seats[self.current][host]))
         return found
 
 

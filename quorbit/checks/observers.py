@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 class Watch:
     """All observers that are attached to one run, such as its safety checks and its record of block times."""
 
-    ledger: BlockLog
+    block_log: BlockLog
     digest: Digest
     recorder: Recorder
     checks: list[Check]
@@ -58,7 +58,7 @@ class Watch:
     executions: ExecutionCounter | None = None
     """The totals of the application's results; None without an application."""
     router: EpochRouter | None = None
-    """In a run with epochs or followers, the observer that feeds the ledger, the recorder and each epoch's checks."""
+    """With epochs or followers, the observer that feeds the block log, the recorder and each epoch's checks."""
     handovers: HandoverRecord | None = None
     followers: FollowerRecord | None = None
     stranded: StrandedTransactions | None = None
@@ -75,8 +75,8 @@ class Watch:
             optional = filter(None, (self.handovers, self.followers, self.stranded, self.signatures))
             return [*first, *across, *self.router.observers(), *optional]
         if self.in_one_order:
-            return [*first, DagAsChain(self.ledger, [self.recorder, *self.checks])]
-        return [*first, self.ledger, self.recorder, *self.checks, *filter(None, [self.head_votes, self.signatures])]
+            return [*first, DagAsChain(self.block_log, [self.recorder, *self.checks])]
+        return [*first, self.block_log, self.recorder, *self.checks, *filter(None, [self.head_votes, self.signatures])]
 
 
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
@@ -85,24 +85,24 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     The checks verify signatures with `notary`.
     """
     facts, honest, n = setup.facts, setup.honest, setup.committee.n
-    ledger = BlockLog(n)
+    block_log = BlockLog(n)
     if isinstance(mempool, BatchedLanes):
-        ledger.transaction_bytes = mempool.transaction_bytes
+        block_log.transaction_bytes = mempool.transaction_bytes
     # If arrival times are not known when a message is sent, the recorder must record each arrival.
     recorder = Recorder if setup.messaging.arrivals_known else ListeningRecorder
     watch = Watch(
-        ledger=ledger,
+        block_log=block_log,
         digest=Digest(f"{facts.name}/{n}".encode()),
-        recorder=recorder(ledger, mined=facts.forks),
+        recorder=recorder(block_log, mined=facts.forks),
         checks=_application_checks(setup),
         in_one_order=isinstance(facts.shape, Dag),
         executions=ExecutionCounter(honest) if setup.scenario.application else None,
         head_votes=HeadVotes(n, _voting_validators(setup)) if facts.forks_until_final else None,
-        signatures=_signatures(setup, ledger, notary),
+        signatures=_signatures(setup, block_log, notary),
     )
     membership, rules = setup.config.membership, setup.config.sync
     if membership is None or rules is None:
-        return replace(watch, checks=[*_protocol_checks(setup, ledger, 0, honest, mempool, notary), *watch.checks])
+        return replace(watch, checks=[*_protocol_checks(setup, block_log, 0, honest, mempool, notary), *watch.checks])
     from quorbit.checks.chain_of_epochs import EpochVoters, OneChain
     from quorbit.checks.epoch_router import EpochRouter
 
@@ -110,7 +110,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     if membership.length_ns is not None and isinstance(mempool, Lanes) and setup.submissions is not None:
         stranded = StrandedTransactions(membership, mempool, honest, setup.submissions.patience_ns)
     chain = OneChain(membership, mempool, stranded)
-    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, partial(_protocol_checks, setup, ledger))
+    router = EpochRouter(setup, chain, watch.recorder, mempool, notary, partial(_protocol_checks, setup, block_log))
     return replace(
         watch,
         checks=[*router.checks, chain, EpochVoters(membership, setup.committee, honest, chain), *watch.checks],
@@ -121,7 +121,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
     )
 
 
-def _signatures(setup: Setup, ledger: BlockLog, notary: Notary) -> Signatures | None:
+def _signatures(setup: Setup, block_log: BlockLog, notary: Notary) -> Signatures | None:
     """Create the observer of missed signatures, if several tables share one chain and one committee."""
     rule = setup.protocol.certificate_rule
     is_one_chain = setup.scenario.consensus.epochs is None and not isinstance(setup.facts.shape, Dag)
@@ -137,7 +137,7 @@ def _signatures(setup: Setup, ledger: BlockLog, notary: Notary) -> Signatures | 
     voters = Voters(setup.committee, setup.honest, notary, parameters_of, is_muted)
     # A sender learns only when the first of two copies arrives.
     known = setup.messaging.arrivals_known and Feature.DUPLICATES not in setup.features
-    return watch_signatures(rule, ledger, voters, arrivals_known=known)
+    return watch_signatures(rule, block_log, voters, arrivals_known=known)
 
 
 def _voting_validators(setup: Setup) -> VotingValidators:
@@ -154,7 +154,7 @@ def _application_checks(setup: Setup) -> list[Check]:
 
 
 def _protocol_checks(
-    setup: Setup, ledger: BlockLog, epoch: int, honest: frozenset[int], mempool: Pool, notary: Notary
+    setup: Setup, block_log: BlockLog, epoch: int, honest: frozenset[int], mempool: Pool, notary: Notary
 ) -> list[Check]:
     """Create the safety checks for the committee of `epoch`. `honest` has the numbers of its honest replicas."""
     facts, committee, proposers = setup.facts, setup.committee, proposer_rule(setup, epoch)
@@ -166,7 +166,7 @@ def _protocol_checks(
         order.append(CommitOrder(committee.n))
     checks = [
         *order,
-        Validity(facts, committee, notary, mempool, proposers, setup.view_name, ledger.discard_transactions),
+        Validity(facts, committee, notary, mempool, proposers, setup.view_name, block_log.discard_transactions),
         TransactionUniqueness(),
         NoDoubleVote(facts, honest, setup.view_name),
         CertificateSoundness(facts, committee, notary, honest, setup.view_name),

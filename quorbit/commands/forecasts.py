@@ -154,5 +154,5 @@ class StudyForecast:
 
 def _heights(progress: "Progress") -> int:
     """Return the length of the chain so far. A DAG has many blocks at each height."""
-    blocks = progress.watch.ledger.blocks
+    blocks = progress.watch.block_log.blocks
     return blocks[-1].height if blocks else progress.blocks

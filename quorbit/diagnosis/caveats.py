@@ -1,6 +1,6 @@
 """Finds the caveats of a run: the ways in which it left the range in which its model can be trusted.
 
-They are computed from the block ledger and the link counters, which all engines and protocols fill alike.
+They are computed from the block log and the link counters, which all engines and protocols fill alike.
 """
 
 from __future__ import annotations
@@ -119,7 +119,7 @@ def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
 
 
 def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> Iterator[RunCaveat]:
-    largest_bytes = max((block.payload.size_bytes for block in metrics.ledger.blocks), default=0)
+    largest_bytes = max((block.payload.size_bytes for block in metrics.block_log.blocks), default=0)
     found = most_overloaded_link(setup.world.network, carried.loads, metrics.duration_ns, largest_bytes)
     if found is not None:
         rate = Label("", "Mbit/s").value(float(f"{8e3 / found.ns_per_byte:.4g}"))
@@ -144,7 +144,7 @@ def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
 
     Without a transport they then use a link all at once. With one, a satellite has only one of its lasers.
     """
-    if not setup.world.network.can_exceed_rates or not uses_satellites(setup.scenario) or not metrics.ledger.blocks:
+    if not setup.world.network.can_exceed_rates or not uses_satellites(setup.scenario) or not metrics.block_log.blocks:
         return
     copies, size_bytes = _copies_of_block(setup, metrics)
     snapshot, senders = setup.world.delays.at(0), slice(0, None, 1 + setup.committee.n // MOST_SENDERS)
@@ -165,7 +165,7 @@ def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
 def _copies_of_block(setup: Setup, metrics: BlockMetrics) -> tuple[int, float]:
     """Return the number of copies of a block that a host sends, and their mean size in bytes."""
     scenario, network, compact = setup.scenario, setup.scenario.network, setup.scenario.network.compact
-    size_bytes = float(np.mean([block.payload.size_bytes for block in metrics.ledger.blocks]))
+    size_bytes = float(np.mean([block.payload.size_bytes for block in metrics.block_log.blocks]))
     if compact.enabled:
         references = compact.reference_bytes / scenario.workload.transaction_bytes
         size_bytes *= references + compact.misses * float(np.mean(compact.missing))
@@ -207,7 +207,7 @@ def _full_uplinks(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
 
     Fewer peers keep the number of hops, but real nodes have more peers to serve.
     """
-    scenario, network, blocks = setup.scenario, setup.scenario.network, metrics.ledger.blocks
+    scenario, network, blocks = setup.scenario, setup.scenario.network, metrics.block_log.blocks
     real = scenario.real_chain
     if real is None or setup.hosts >= real.nodes or Feature.GOSSIP not in setup.features or not blocks:
         return
@@ -232,22 +232,22 @@ def _missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCavea
     """Yield a caveat if, without a transport, messages that are sent for most blocks exceed TCP's initial window."""
     if any(feature in setup.features for feature in (Feature.TRANSPORT, *_SENT_OTHERWISE)):
         return
-    ledger, window_bytes = metrics.ledger, TransportRules().initial_window_bytes
-    blocks = len(ledger.blocks if setup.facts.forks else metrics.finality_ns[0])
-    regular = [kind for kind, count in ledger.messages.items() if 2 * count >= blocks * (ledger.n - 1) > 0]
-    if any(ledger.bytes[kind] > window_bytes * ledger.messages[kind] for kind in regular):
+    block_log, window_bytes = metrics.block_log, TransportRules().initial_window_bytes
+    blocks = len(block_log.blocks if setup.facts.forks else metrics.finality_ns[0])
+    regular = [kind for kind, count in block_log.messages.items() if 2 * count >= blocks * (block_log.n - 1) > 0]
+    if any(block_log.bytes[kind] > window_bytes * block_log.messages[kind] for kind in regular):
         yield NO_FULL_MODEL if allows_full_model(setup.scenario) else NO_TRANSPORT
 
 
 def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
     """Yield a caveat if most final blocks were the first on their connections, and were clearly slower for it."""
-    rules, ledger, final = setup.scenario.network.transport.rules, metrics.ledger, metrics.finality_ns[0]
+    rules, block_log, final = setup.scenario.network.transport.rules, metrics.block_log, metrics.finality_ns[0]
     if rules is None or rules.warm or not len(final):
         return
-    sizes = np.array([block.payload.size_bytes for block in ledger.blocks])
+    sizes = np.array([block.payload.size_bytes for block in block_log.blocks])
     size_bytes = int(np.quantile(sizes[final], 0.5, method="higher"))
     # Gossip sends every block over the same connections. A much smaller block does not open their windows.
-    senders = metrics.hosts[np.arange(len(sizes)), [block.proposer for block in ledger.blocks]]
+    senders = metrics.hosts[np.arange(len(sizes)), [block.proposer for block in block_log.blocks]]
     senders = senders * (setup.scenario.network.dissemination == "unicast")
     opening = np.flatnonzero(2 * sizes >= size_bytes * (size_bytes > rules.initial_window_bytes))
     final = np.intersect1d(opening, final)
@@ -265,7 +265,10 @@ def _cold_connections(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat
 
     def was_slow(row: int) -> bool:
         """Compare a block's times with those for its own size and routes, since blocks differ in both."""
-        taken_ns, routes_ns = ledger.held_ns[row] - ledger.proposed_ns[row], delay_ns[ledger.blocks[row].proposer]
+        taken_ns, routes_ns = (
+            block_log.held_ns[row] - block_log.proposed_ns[row],
+            delay_ns[block_log.blocks[row].proposer],
+        )
         known = (taken_ns > 0) & (routes_ns > 0)
         delays = float(np.median(taken_ns[known] / routes_ns[known])) if known.any() else 0.0
         return 2 * delays * one_way_ns > sum_in_order(cold_and_warm_ns(int(sizes[row])))
@@ -352,11 +355,11 @@ def _unreached_replicas(setup: Setup, metrics: BlockMetrics, *, unrouted: bool) 
 
     `unrouted` says that the run dropped messages for lack of a route.
     """
-    ledger, rows, until_ns = metrics.ledger, metrics.chain.rows, metrics.duration_ns
+    block_log, rows, until_ns = metrics.block_log, metrics.chain.rows, metrics.duration_ns
     if not len(rows):
         return
-    held_ns, proposed_ns = ledger.held_ns[rows], ledger.proposed_ns[rows]
-    live = metrics.base[rows] & ledger.up_within(until_ns, until_ns)
+    held_ns, proposed_ns = block_log.held_ns[rows], block_log.proposed_ns[rows]
+    live = metrics.base[rows] & block_log.up_within(until_ns, until_ns)
     lacking = live & (held_ns == NOT_YET)
     taken_ns = held_ns.max(axis=1, where=live, initial=0) - proposed_ns
     # A block at the end of the run may still be on its way.
@@ -387,8 +390,8 @@ def _unreached_replicas(setup: Setup, metrics: BlockMetrics, *, unrouted: bool) 
 
 def _describe_cut(setup: Setup, metrics: BlockMetrics, row: int, live: BoolArray) -> str:
     """Say which of the `live` replicas had no route from the proposer of the block `row`; "" if all had one."""
-    network, hosts, at_ns = setup.world.network, metrics.hosts[row], int(metrics.ledger.proposed_ns[row])
-    proposer = int(hosts[metrics.ledger.blocks[row].proposer])
+    network, hosts, at_ns = setup.world.network, metrics.hosts[row], int(metrics.block_log.proposed_ns[row])
+    proposer = int(hosts[metrics.block_log.blocks[row].proposer])
 
     def unreached(source: int, sent_ns: int) -> BoolArray:
         never: BoolArray = np.isinf(network.travel_ms(np.array([sent_ns]), np.array([source]))[0])

@@ -27,7 +27,7 @@ def resend_warning(setup: Setup, metrics: BlockMetrics, effects: Sequence[FaultE
     if not isinstance(own, TendermintParameters):
         return
     resend_ns = Timeouts(own, view_ns_of(setup.scenario, setup.facts), delta_ns).of(REPEAT, 0)
-    steps_ns = sorted([0, *metrics.final_ns[1].tolist(), *metrics.ledger.view_changes_ns.values()])
+    steps_ns = sorted([0, *metrics.final_ns[1].tolist(), *metrics.block_log.view_changes_ns.values()])
     ends = [*_ends_of_losses(effects), *_restarts_without_votes(setup, own, steps_ns)]
     for at_ns, kind in sorted(ends, reverse=True):
         step = bisect_left(steps_ns, at_ns)

@@ -35,21 +35,21 @@ def find_split(setup: Setup, metrics: BlockMetrics, stop: Stop | None) -> Split 
 
     Where a quorum makes blocks final, a `stop` of finality comes first.
     """
-    ledger, end_ns = metrics.ledger, metrics.duration_ns
+    block_log, end_ns = metrics.block_log, metrics.duration_ns
     has_stopped = stop is not None and stop.needed_s is None
     if not setup.facts.forks or (setup.facts.forks_until_final and has_stopped):
         return None
     inactive = inactive_hosts(setup, lasting_episodes(setup, end_ns - 1))
-    live = metrics.honest_at_end & ~np.isin(np.arange(ledger.n), list(inactive))
+    live = metrics.honest_at_end & ~np.isin(np.arange(block_log.n), list(inactive))
     power = np.array(setup.committee.weights) * live
-    if _fork_height(ledger, [ledger.tips[each] for each in np.flatnonzero(power)]) is None:
+    if _fork_height(block_log, [block_log.tips[each] for each in np.flatnonzero(power)]) is None:
         return None
 
-    informed = partial(_informed, ledger, end_ns - 2 * setup.config.delta_ns)
+    informed = partial(_informed, block_log, end_ns - 2 * setup.config.delta_ns)
 
     def fork_height(sides: Sides) -> int | None:
-        heads = [_head(ledger, side & (power > 0)) for side in _independent(sides, power, informed)]
-        return _fork_height(ledger, heads)
+        heads = [_head(block_log, side & (power > 0)) for side in _independent(sides, power, informed)]
+        return _fork_height(block_log, heads)
 
     def cut_since(since_ns: int) -> tuple[Cut, Sides] | None:
         return find_lasting_cut(setup, since_ns, end_ns, lambda sides: fork_height(sides) is not None)
@@ -59,7 +59,7 @@ def find_split(setup: Setup, metrics: BlockMetrics, stop: Stop | None) -> Split 
     cut, sides = found
     begins_ns = lasting_begins_ns(setup, end_ns - 1)
     first = bisect_left(begins_ns, True, key=lambda begin_ns: cut_since(begin_ns) is not None)
-    at_ns = begins_ns[first] if first < len(begins_ns) else _forked_ns(ledger, fork_height(sides) or 0)
+    at_ns = begins_ns[first] if first < len(begins_ns) else _forked_ns(block_log, fork_height(sides) or 0)
     return _describe(at_ns, cut, [side & live for side in _independent(sides, power, informed)], live)
 
 
@@ -84,31 +84,31 @@ def _independent(sides: Sides, power: FloatArray, informed: Callable[[BoolArray]
     return [main, *(side_of == side for side in np.unique(side_of[apart]))]
 
 
-def _informed(ledger: BlockLog, by_ns: int, side: BoolArray) -> BoolArray:
+def _informed(block_log: BlockLog, by_ns: int, side: BoolArray) -> BoolArray:
     """Mark the replicas that have the last block which `side` proposed by `by_ns`.
 
     A replica that cannot send may receive a block and yet lack it, because it cannot request a missing ancestor.
     """
-    rows = np.flatnonzero(side[[block.proposer for block in ledger.blocks]] & (ledger.proposed_ns <= by_ns))
-    informed: BoolArray = (ledger.held_ns[rows[-1:]] != NOT_YET).all(axis=0)
+    rows = np.flatnonzero(side[[block.proposer for block in block_log.blocks]] & (block_log.proposed_ns <= by_ns))
+    informed: BoolArray = (block_log.held_ns[rows[-1:]] != NOT_YET).all(axis=0)
     return informed
 
 
-def _head(ledger: BlockLog, replicas: BoolArray) -> Block:
-    return max((ledger.tips[each] for each in np.flatnonzero(replicas)), key=lambda tip: tip.height)
+def _head(block_log: BlockLog, replicas: BoolArray) -> Block:
+    return max((block_log.tips[each] for each in np.flatnonzero(replicas)), key=lambda tip: tip.height)
 
 
-def _fork_height(ledger: BlockLog, heads: Sequence[Block]) -> int | None:
+def _fork_height(block_log: BlockLog, heads: Sequence[Block]) -> int | None:
     """Return the height after which the branches of `heads` first differ, or None if they lie on one chain."""
     distinct = sorted({head.id: head for head in heads}.values(), key=lambda head: head.height)
-    common = ((ledger.fork_height(head, distinct[-1]), head) for head in distinct[:-1])
+    common = ((block_log.fork_height(head, distinct[-1]), head) for head in distinct[:-1])
     return min((height for height, head in common if height < head.height), default=None)
 
 
-def _forked_ns(ledger: BlockLog, height: int) -> int:
+def _forked_ns(block_log: BlockLog, height: int) -> int:
     """Return when a second block was proposed above `height`."""
-    rivals = [row for row, block in enumerate(ledger.blocks) if block.height == height + 1]
-    return int(ledger.proposed_ns[rivals[1]])
+    rivals = [row for row, block in enumerate(block_log.blocks) if block.height == height + 1]
+    return int(block_log.proposed_ns[rivals[1]])
 
 
 def _describe(at_ns: int, cut: Cut, sides: Sequence[BoolArray], live: BoolArray) -> Split:

@@ -105,7 +105,7 @@ def find_short_run(setup: Setup, metrics: BlockMetrics) -> tuple[str, int] | Non
     """Return a clause and a better duration if nothing was committed in a run of only a few block intervals."""
     scenario = setup.scenario
     votes_wait = setup.world.network.contacts is not None and not setup.facts.forks
-    if metrics.ledger.commits or not scenario.expect.progress or votes_wait or metrics.ledger.view_changes_ns:
+    if metrics.block_log.commits or not scenario.expect.progress or votes_wait or metrics.block_log.view_changes_ns:
         return None  # waits for passes and timeouts do not follow from the block interval
     if isinstance(setup.facts.shape, Checkpoints):
         epoch_s = setup.facts.shape.epoch_s(scenario.consensus.delta_ms)
@@ -135,14 +135,14 @@ def _describe_stall(metrics: BlockMetrics) -> str | None:
 
 def _slow_transport_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     """Yield a warning if TCP or QUIC slow start explains why views timed out or no block became final."""
-    if len(metrics.ledger.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None:
-        yield from blame_transport(setup, metrics.ledger)
+    if len(metrics.block_log.view_changes_ns) >= FEW_VIEW_CHANGES or metrics.finality_ms is None:
+        yield from blame_transport(setup, metrics.block_log)
 
 
-def blame_transport(setup: Setup, ledger: BlockLog) -> Iterator[str]:
+def blame_transport(setup: Setup, block_log: BlockLog) -> Iterator[str]:
     """Yield a warning if a run in which views timed out has a transport that is too slow for its timeouts."""
     if setup.facts.timeout_deltas is not None and setup.config.conditions.transport is not None:
-        yield from slow_transport(setup, ledger, _round_trip_ns(setup))
+        yield from slow_transport(setup, block_log, _round_trip_ns(setup))
 
 
 def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iterator[str]:
@@ -154,8 +154,8 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
 
     If honest replicas have rejected each other's messages often enough to explain that, the warning names this instead.
     """
-    ledger, nothing_final = metrics.ledger, metrics.finality_ms is None
-    if setup.facts.timeout_deltas is None or not (ledger.view_changes_ns or nothing_final):
+    block_log, nothing_final = metrics.block_log, metrics.finality_ms is None
+    if setup.facts.timeout_deltas is None or not (block_log.view_changes_ns or nothing_final):
         return
     changes, many = _count_needless_timeouts(setup, metrics, lossy=lossy)
     if (many or nothing_final) and (rejection := _rejection_warning(setup, metrics, at_least=changes)):
@@ -178,16 +178,16 @@ def _short_timeout_warning(setup: Setup, metrics: BlockMetrics, *, lossy: bool) 
         yield f"{timeout} does not cover {round_trip}; try a timeout of {ceil(2 * round_trip_ns / MS)} ms or more"
     elif many:
         yield f"{timeout} is too short: {changes:,} views timed out without a fault or a lost message; {needs}"
-    elif nothing_final and len(ledger.views) >= ENOUGH_VIEWS and timeout_ns < 2 * round_trip_ns:
+    elif nothing_final and len(block_log.views) >= ENOUGH_VIEWS and timeout_ns < 2 * round_trip_ns:
         # Some protocols, such as Simplex, go on without a view change, and only withhold the last vote.
-        yield f"{timeout} may be why no block became final in {len(ledger.views):,} views: {needs}"
+        yield f"{timeout} may be why no block became final in {len(block_log.views):,} views: {needs}"
 
 
 def _count_needless_timeouts(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> tuple[int, bool]:
     """Return how many views timed out without a fault or a lost message, and whether those are many."""
     calm_until_ns = min((seconds(fault.window_s[0]) for fault in setup.scenario.active_faults), default=NEVER_NS)
     changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in _own_view_changes_ns(setup, metrics))
-    proposed = int(np.sum(metrics.ledger.proposed_ns < calm_until_ns))
+    proposed = int(np.sum(metrics.block_log.proposed_ns < calm_until_ns))
     return changes, changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * proposed)
 
 
@@ -204,7 +204,7 @@ def timeout_caveats(setup: Setup, metrics: BlockMetrics, *, lossy: bool) -> Iter
 def _rejection_warning(setup: Setup, metrics: BlockMetrics, at_least: int) -> str:
     """Name the most frequent reason for which honest senders were rejected, if that happened `at_least` times."""
     counts = Counter[str]()
-    for (sender, reason), count in metrics.ledger.rejected_senders.items():
+    for (sender, reason), count in metrics.block_log.rejected_senders.items():
         # An honest replica may answer too late, or pass on the second block of a Byzantine one.
         if sender in setup.honest and reason.upper() not in (Reason.UNREQUESTED.name, Reason.EQUIVOCATION.name):
             counts[reason] += count
@@ -220,7 +220,7 @@ def _short_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     membership, epochs = setup.config.membership, setup.scenario.consensus.epochs
     if membership is None or epochs is None:
         return
-    blocks = [metrics.ledger.blocks[row] for row in metrics.chain.rows[-SINGLE_BLOCK_EPOCHS:].tolist()]
+    blocks = [metrics.block_log.blocks[row] for row in metrics.chain.rows[-SINGLE_BLOCK_EPOCHS:].tolist()]
     if len(blocks) < SINGLE_BLOCK_EPOCHS or not all(map(membership.closes_epoch, blocks)):
         return
     first_ns, last_ns = (timestamp_ns(each) - membership.begin_ns(epoch_of(each)) for each in (blocks[0], blocks[-1]))
@@ -252,13 +252,13 @@ def _late_epoch_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
 def _own_view_changes_ns(setup: Setup, metrics: BlockMetrics) -> Iterable[int]:
     """Return the times of a run's view changes, except those that happen while a new committee is still starting up."""
     # Until an epoch's first block is final, some of its voters may still be missing.
-    ledger, membership = metrics.ledger, setup.config.membership
+    block_log, membership = metrics.block_log, setup.config.membership
     if membership is None or membership.length_ns is None:
-        return ledger.view_changes_ns.values()
+        return block_log.view_changes_ns.values()
     running_ns = {0: 0}
     for block, _, final_ns in metrics.blocks(*metrics.final_ns):
         running_ns.setdefault(epoch_of(block), final_ns)
-    changes_ns = ledger.view_changes_ns.items()
+    changes_ns = block_log.view_changes_ns.items()
     return [at_ns for view, at_ns in changes_ns if at_ns >= running_ns.get(view >> VIEW_BITS, NEVER_NS)]
 
 
@@ -275,7 +275,7 @@ def _round_trip_ns(setup: Setup) -> int:
 
 def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[str]:
     """Yield a warning if, with store-and-forward, the largest block needs several passes to reach a replica."""
-    contacts, blocks = setup.world.network.contacts, metrics.ledger.blocks
+    contacts, blocks = setup.world.network.contacts, metrics.block_log.blocks
     if contacts is None or not blocks:
         return
     delays, block = contacts(setup.config.duration_ns), max(blocks, key=lambda block: block.payload.size_bytes)
@@ -296,7 +296,7 @@ def _oversized_block_warning(setup: Setup, metrics: BlockMetrics) -> Iterator[st
         )
 
 
-def slow_transport(setup: Setup, ledger: BlockLog, round_trip_ns: int) -> Iterator[str]:
+def slow_transport(setup: Setup, block_log: BlockLog, round_trip_ns: int) -> Iterator[str]:
     """Yield a warning if sending the run's largest block over a new connection takes longer than the timeouts allow.
 
     The connection has the round-trip time `round_trip_ns`. Call this only if views timed out or no block became final.
@@ -309,7 +309,7 @@ def slow_transport(setup: Setup, ledger: BlockLog, round_trip_ns: int) -> Iterat
     rules = network.transport.rules
     if rules is None or not round_trip_ns or network.loss == 1:
         return
-    size_bytes = max((block.payload.size_bytes for block in ledger.blocks), default=0)
+    size_bytes = max((block.payload.size_bytes for block in block_log.blocks), default=0)
     path = Path(round_trip_ns / 2, round_trip_ns, loss=network.loss, end_ns=10 * setup.config.duration_ns)
     takes_ns = median(Connection(rules, random.Random(seed)).send(0, size_bytes, path) for seed in range(_DRAWS))
     takes_ms = float(f"{min(takes_ns, path.end_ns) / MS:.2g}")

@@ -165,9 +165,9 @@ def _divided(setup: Setup, metrics: BlockMetrics, gone: Collection[int], since_n
 def _has_gone_on(setup: Setup, metrics: BlockMetrics, since_ns: int) -> bool:
     """Return True if the present committee has finalised a block that was proposed after `since_ns`."""
     rows = metrics.chain.rows
-    if not len(rows) or metrics.ledger.proposed_ns[rows[-1]] <= since_ns:
+    if not len(rows) or metrics.block_log.proposed_ns[rows[-1]] <= since_ns:
         return False
-    last = metrics.ledger.blocks[rows[-1]]
+    last = metrics.block_log.blocks[rows[-1]]
     return setup.scenario.consensus.epochs is None or epoch_of(last) == _last_epoch(setup, metrics)
 
 
@@ -196,7 +196,7 @@ def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) ->
     if not live_share or _count_votes(setup, voters, absent) is not None:
         return None
     interval_ns = 1e9 * setup.pace.interval_s
-    first_blocks = 0 if metrics.ledger.commits else STALL_FACTOR * setup.pace.finality_blocks
+    first_blocks = 0 if metrics.block_log.commits else STALL_FACTOR * setup.pace.finality_blocks
     # Timeouts may have grown during a fault, until they were as long as the fault itself.
     windows = (each.window for episodes in setup.world.episodes for each in episodes if each.window.begin_ns <= by_ns)
     ends_ns = (each.end_ns for each in windows if each.end_ns is not None and at_ns < each.end_ns < end_ns)
@@ -210,7 +210,7 @@ def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) ->
 def _timeouts_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, turns: int) -> int:
     """Return ample time for so many leaders' turns to time out. One failed leader can cost several views."""
     # Timeouts may grow from view to view. Later views do not count, or a livelock could pass for ever.
-    changes_ns = sorted(each for each in metrics.ledger.view_changes_ns.values() if each > at_ns)[: turns - 1]
+    changes_ns = sorted(each for each in metrics.block_log.view_changes_ns.values() if each > at_ns)[: turns - 1]
     hosts = {table: host for host, table in enumerate(setup.world.groups)}.values() or [0]  # one of each table
     own_s = max(own_waits_s(setup.protocol, setup.config.parameters_of(host, setup.protocol)) for host in hosts)
     view_ns = view_ns_of(setup.scenario, setup.facts) + 2 * setup.config.delta_ns + round(own_s * 1e9)
@@ -239,7 +239,7 @@ def _last_epoch(setup: Setup, metrics: BlockMetrics) -> int:
     membership, rows = setup.config.membership, metrics.chain.rows
     if membership is None or setup.scenario.consensus.epochs is None or not len(rows):
         return 0
-    last = metrics.ledger.blocks[rows[-1]]
+    last = metrics.block_log.blocks[rows[-1]]
     return min(epoch_of(last) + membership.closes_epoch(last), len(membership.committees) - 1)
 
 
@@ -273,7 +273,7 @@ def _too_few_leaders(setup: Setup, metrics: BlockMetrics, gone: Collection[int])
     needed = shape.chain + (not shape.returned) if isinstance(shape, Chained) else LOCKSTEP_LEADERS
     epoch = _last_epoch(setup, metrics)
     leader, voters = setup.terms(epoch).leaders, _committees(setup)[epoch]
-    entered = (view - (epoch << VIEW_BITS) for view in metrics.ledger.views if view >> VIEW_BITS == epoch)
+    entered = (view - (epoch << VIEW_BITS) for view in metrics.block_log.views if view >> VIEW_BITS == epoch)
     now, period = max(entered, default=1), committee.n * setup.facts.views_per_turn
     leaders = [voters[leader(committee, View(view))] for view in range(now, now + 3 * period)]
     if leaders[period:] != leaders[:-period]:  # drawn leaders may yet come in a better order
@@ -293,7 +293,7 @@ def _too_few_routes(setup: Setup, metrics: BlockMetrics) -> Cause | None:
     """Return a cause if nothing was committed, and no quorum was connected at the start."""
     world, committee = setup.world, setup.committee
     counted = committee.stakes is None and not committee.planes and not setup.facts.reverts
-    if metrics.ledger.commits or world.network.contacts is not None or not counted:
+    if metrics.block_log.commits or world.network.contacts is not None or not counted:
         return None
     if (together := largest_connected_group(world.delays.at(0).reachable)) >= committee.quorum:
         return None

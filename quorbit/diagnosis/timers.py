@@ -66,7 +66,7 @@ def _pacing(
         return
     # Without pacing, a block and the votes for it would take about twice the block's propagation time. If blocks are
     # further apart than the pace and that time together, something else holds them up.
-    each_ms = float(np.median(np.diff(np.sort(metrics.ledger.proposed_ns[rows] / MS))))
+    each_ms = float(np.median(np.diff(np.sort(metrics.block_log.proposed_ns[rows] / MS))))
     if 0 < (idle_ms := each_ms - 2 * spread_ms.p50) <= pace_ms:
         later = setup.pace.finality_blocks - 1 if isinstance(shape, Chained) else int(finality_ms // each_ms)
         what = f"{later} more {step}s" if later > 1 else f"the next {step}"
@@ -76,11 +76,11 @@ def _pacing(
 
 def _timeouts(setup: Setup, metrics: BlockMetrics) -> Iterator[TimerWait]:
     """Yield the time that the median block spends in pauses between proposals which only a timeout ended."""
-    (rows, final_ns), ledger = metrics.final_ns, metrics.ledger
-    if not ledger.view_changes_ns or setup.world.network.contacts is not None:  # a pause may be for a contact
+    (rows, final_ns), block_log = metrics.final_ns, metrics.block_log
+    if not block_log.view_changes_ns or setup.world.network.contacts is not None:  # a pause may be for a contact
         return
-    edges_ns = np.unique([*ledger.proposed_ns.tolist(), metrics.duration_ns])
-    changes_ns, proposed_ns = sorted(ledger.view_changes_ns.values()), ledger.proposed_ns[rows]
+    edges_ns = np.unique([*block_log.proposed_ns.tolist(), metrics.duration_ns])
+    changes_ns, proposed_ns = sorted(block_log.view_changes_ns.values()), block_log.proposed_ns[rows]
     gaps_ns, changes = np.diff(edges_ns), np.searchsorted(changes_ns, edges_ns, "right")
     timed_out = (np.diff(changes) > 0) & (gaps_ns >= view_ns_of(setup.scenario, setup.facts))
     # A pause lasts longer than its timeouts if the next leader's block is slow to come.

@@ -234,7 +234,7 @@ def replay(
             record.replay(trace, replica)
 
 
-def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> BlockLog:
+def block_log_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], TraceRecord]) -> BlockLog:
     """Build the `BlockLog` of a run in progress, from the encoded block events that each replica has reported."""
     # Nodes report at different times, so records about a block are skipped until its proposal has been reported.
     traces = {ReplicaId(replica): list(map(decode, tuple(records))) for replica, records in enumerate(blocks)}
@@ -247,9 +247,9 @@ def ledger_so_far(blocks: Sequence[Sequence[bytes]], decode: Callable[[bytes], T
         ]
         for replica, records in traces.items()
     }
-    ledger = BlockLog(len(blocks))
-    replay(known, Trace([ledger]))
-    return ledger
+    block_log = BlockLog(len(blocks))
+    replay(known, Trace([block_log]))
+    return block_log
 
 
 def _precedence(record: TraceRecord) -> tuple[int, int]:

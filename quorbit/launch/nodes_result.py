@@ -180,7 +180,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
                 *gathered.warnings,
                 *_late_starts(traces, gathered.windows_down),
                 *simulated_crashes(gathered.grouping),
-                *_slow_handlers(mqtt, counters, len(watch.ledger.blocks)),
+                *_slow_handlers(mqtt, counters, len(watch.block_log.blocks)),
                 *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
             ],
             records=list(_kept_records(traces)),

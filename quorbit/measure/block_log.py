@@ -156,8 +156,7 @@ class BlockLog(Observer):
 
     @property
     def branch_ends(self) -> list[int]:
-        """The last block of each branch that some replica followed, including abandoned ones, as row indices in this
-        ledger."""
+        """The row of the last block of each branch that some replica followed, including abandoned ones."""
         # Each was a replica's chain head when that replica switched to another branch, or when the run ended.
         return [self._row[tip] for tip in self._abandoned.union(tip.id for tip in self.tips) if tip != GENESIS.id]
 

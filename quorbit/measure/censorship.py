@@ -39,7 +39,7 @@ def censorship(metrics: BlockMetrics, pool: Pool, censored: Mapping[int, str]) -
     for block, _, at_ns in metrics.blocks(*metrics.final_ns):
         lanes = np.array(block.payload.lanes, dtype=np.int64).reshape(-1, 3)
         waited_ns.append(at_ns - np.array(pool.arrivals_ns(block.payload), dtype=np.int64))
-        theirs.append(np.repeat(np.isin(lanes[:, 0] // metrics.ledger.n, list(censored)), lanes[:, 2]))
+        theirs.append(np.repeat(np.isin(lanes[:, 0] // metrics.block_log.n, list(censored)), lanes[:, 2]))
     waits_ns, of_them = np.concatenate(waited_ns), np.concatenate(theirs)
     entered = sum(map(pool.taken_in, censored))
     return Censorship(

@@ -57,7 +57,7 @@ class Finished(NamedTuple):
 def final_transactions(metrics: BlockMetrics, lanes: Lanes) -> Iterator[Finished]:
     """Yield the transactions of each final block, whose wait ends with the commit by the median replica."""
     for row, at_ns in zip(*(each.tolist() for each in metrics.final_ns), strict=True):
-        submitted_ns = np.array(lanes.arrivals_ns(metrics.ledger.blocks[row].payload), dtype=np.int64)
+        submitted_ns = np.array(lanes.arrivals_ns(metrics.block_log.blocks[row].payload), dtype=np.int64)
         yield Finished(row, np.arange(len(submitted_ns)), at_ns - submitted_ns, at_ns, at_ns)
 
 
@@ -65,9 +65,9 @@ def confirmed_transactions(
     metrics: BlockMetrics, lanes: Lanes, network: NetworkModel, committee: Committee
 ) -> Iterator[Finished]:
     """Yield the transactions that were confirmed during the run, by block and client."""
-    ledger = metrics.ledger
+    block_log = metrics.block_log
     for row in metrics.chain.rows.tolist():
-        block, committed_ns = ledger.blocks[row], ledger.committed_ns[row]
+        block, committed_ns = block_log.blocks[row], block_log.committed_ns[row]
         senders = np.array(lanes.senders(block.payload))
         submitted_ns = np.array(lanes.arrivals_ns(block.payload), dtype=np.int64)
         repliers = np.flatnonzero(metrics.honest & (committed_ns != NOT_YET)).tolist()
@@ -127,8 +127,8 @@ def split_median(
 
 def _proposal(metrics: BlockMetrics, row: int) -> tuple[AnyPayload, int, int]:
     """Return a block's payload, the host that proposed it, and the time of that."""
-    block = metrics.ledger.blocks[row]
-    return block.payload, int(metrics.hosts[row, block.proposer]), int(metrics.ledger.proposed_ns[row])
+    block = metrics.block_log.blocks[row]
+    return block.payload, int(metrics.hosts[row, block.proposer]), int(metrics.block_log.proposed_ns[row])
 
 
 def _entry_hosts(payload: AnyPayload, lanes: Lanes) -> IntArray:

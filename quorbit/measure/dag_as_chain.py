@@ -17,26 +17,26 @@ class DagAsChain(Trace):
     until some replica commits it.
     """
 
-    def __init__(self, ledger: BlockLog, observers: Sequence[Observer]) -> None:
-        super().__init__([ledger, *observers])
-        self._ledger = ledger
-        self._last = [GENESIS] * ledger.n
+    def __init__(self, block_log: BlockLog, observers: Sequence[Observer]) -> None:
+        super().__init__([block_log, *observers])
+        self._block_log = block_log
+        self._last = [GENESIS] * block_log.n
         self._placed: dict[tuple[BlockId, BlockId], Block] = {}
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         super().proposed(now_ns, replica, block, message)
-        row = self._ledger.row(block.id)
-        if self._ledger.blocks[row] is block:
-            self._ledger.blocks[row] = reparent(block, GENESIS.parent, Height(0))
+        row = self._block_log.row(block.id)
+        if self._block_log.blocks[row] is block:
+            self._block_log.blocks[row] = reparent(block, GENESIS.parent, Height(0))
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         last = self._last[replica]
         placed = self._placed.get((last.id, block.id))
         if placed is None:
             placed = self._placed[last.id, block.id] = as_child_of(last, block)
-            row = self._ledger.row(block.id)
-            if not self._ledger.blocks[row].height:
-                self._ledger.blocks[row] = placed
+            row = self._block_log.row(block.id)
+            if not self._block_log.blocks[row].height:
+                self._block_log.blocks[row] = placed
         self._last[replica] = placed
         super().committed(now_ns, replica, placed)
 

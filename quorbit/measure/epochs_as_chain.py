@@ -27,13 +27,13 @@ class EpochInChain(Observer):
     # Blocks proposed beyond the epoch's end get height 0, so that they count as neither final nor stale.
 
     def __init__(
-        self, ledger: BlockLog, membership: Membership, epoch: int, anchors: Sequence[tuple[int, Block]]
+        self, block_log: BlockLog, membership: Membership, epoch: int, anchors: Sequence[tuple[int, Block]]
     ) -> None:
-        """Prepare to add the blocks of `epoch` to `ledger`, the record of the whole run.
+        """Prepare to add the blocks of `epoch` to `block_log`, the record of the whole run.
 
         `anchors` has one (height, block) pair per epoch: the last block before that epoch, on which it builds.
         """
-        self._ledger, self._membership, self._epoch, self._anchors = ledger, membership, epoch, anchors
+        self._block_log, self._membership, self._epoch, self._anchors = block_log, membership, epoch, anchors
         self._ending: set[BlockId] = set()
         """The blocks that would end the epoch, and their descendants."""
 
@@ -44,19 +44,19 @@ class EpochInChain(Observer):
             self._ending.add(block.id)
         parent = anchor.id if block.parent == GENESIS.id else block.parent
         linked = reparent(block, parent, Height(0 if discarded else base + block.height))
-        self._ledger.proposed(now_ns, replica, linked, message)
+        self._block_log.proposed(now_ns, replica, linked, message)
 
     def held(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._ledger.held(now_ns, replica, block)
+        self._block_log.held(now_ns, replica, block)
 
     def speculated(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._ledger.speculated(now_ns, replica, block)
+        self._block_log.speculated(now_ns, replica, block)
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        self._ledger.committed(now_ns, replica, block)
+        self._block_log.committed(now_ns, replica, block)
 
     def entered(self, now_ns: int, replica: ReplicaId, view: View, timed_out: bool) -> None:
-        self._ledger.entered(now_ns, replica, View(self._epoch << VIEW_BITS | view), timed_out)
+        self._block_log.entered(now_ns, replica, View(self._epoch << VIEW_BITS | view), timed_out)
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        self._ledger.sent(now_ns, envelope, due_ns, taken_ns)
+        self._block_log.sent(now_ns, envelope, due_ns, taken_ns)

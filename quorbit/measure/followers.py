@@ -46,52 +46,52 @@ class FollowerRecord(Observer):
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
         self._column = {host: ReplicaId(column) for column, host in enumerate(membership.followers)}
-        self.ledger = BlockLog(len(self._column))
+        self.block_log = BlockLog(len(self._column))
 
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
-        self.ledger.proposed(now_ns, ReplicaId(0), block, message)
+        self.block_log.proposed(now_ns, ReplicaId(0), block, message)
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if (column := self._column.get(replica)) is not None:
-            self.ledger.committed(now_ns, column, block)
+            self.block_log.committed(now_ns, column, block)
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         if (column := self._column.get(replica)) is not None:
-            self.ledger.stopped(now_ns, column)
+            self.block_log.stopped(now_ns, column)
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         if (column := self._column.get(replica)) is not None:
-            self.ledger.restarted(now_ns, column)
+            self.block_log.restarted(now_ns, column)
 
     def metrics(self, voters: BlockMetrics, honest: frozenset[int]) -> FollowerMetrics:
         """Compute how soon the non-voting hosts had each final block, as the `followers` part of a result.
 
         `voters` has the block metrics of the voting replicas. `honest` has the numbers of the honest hosts.
         """
-        ledger, followers, chain = self.ledger, self._membership.followers, voters.chain.rows
-        blocks = [voters.ledger.blocks[row] for row in chain.tolist()]
-        rows = np.array([ledger.row(block.id) for block in blocks], dtype=np.int64)
+        block_log, followers, chain = self.block_log, self._membership.followers, voters.chain.rows
+        blocks = [voters.block_log.blocks[row] for row in chain.tolist()]
+        rows = np.array([block_log.row(block.id) for block in blocks], dtype=np.int64)
         trusted = np.array([host in honest for host in followers])
         voting = np.array([np.isin(followers, committee) for committee in self._membership.committees])
-        base = np.zeros((0, ledger.n), dtype=np.bool_)
+        base = np.zeros((0, block_log.n), dtype=np.bool_)
         if blocks:
-            base = ledger.base[rows] & trusted & ~voting[[epoch_of(block) for block in blocks]]
-        committed_ns = ledger.committed_ns[rows]
+            base = block_log.base[rows] & trusted & ~voting[[epoch_of(block) for block in blocks]]
+        committed_ns = block_log.committed_ns[rows]
         times_ns = np.where(base & (committed_ns != NOT_YET), committed_ns, NEVER_NS)
         t50_ns, t90_ns, t100_ns = coverage_times_ns(times_ns, base, (0.5, 0.9, 1.0))
-        by_voters_ns = voters.ledger.committed_ns[chain]
+        by_voters_ns = voters.block_log.committed_ns[chain]
         first_ns = by_voters_ns.min(axis=1, where=by_voters_ns != NOT_YET, initial=NEVER_NS)
 
         def since(at_ns: IntArray, begin_ns: IntArray) -> Summary | None:
             return summarise_reached_ms(np.where(at_ns == NEVER_NS, NEVER_NS, at_ns - begin_ns))
 
-        up = trusted & ledger.up_within(voters.duration_ns, voters.duration_ns)
+        up = trusted & block_log.up_within(voters.duration_ns, voters.duration_ns)
         lacking = (committed_ns[:, up] == NOT_YET).sum(axis=0)
         measured = bool(blocks and up.any())
         return FollowerMetrics(
             count=len(followers),
-            finality_ms=since(t50_ns, ledger.proposed_ns[rows]),
-            finality_last_ms=since(t100_ns, ledger.proposed_ns[rows]),
+            finality_ms=since(t50_ns, block_log.proposed_ns[rows]),
+            finality_last_ms=since(t100_ns, block_log.proposed_ns[rows]),
             t50_ms=since(t50_ns, first_ns),
             t90_ms=since(t90_ns, first_ns),
             t100_ms=since(t100_ns, first_ns),

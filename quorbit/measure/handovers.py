@@ -165,9 +165,9 @@ class HandoverRecord(Observer):
 
         `endpoints` has the location of every host, and `honest` has the numbers of the honest hosts.
         """
-        ledger, membership = blocks.ledger, self._membership
-        final = Counter(epoch_of(ledger.blocks[row]) for row in blocks.chain.rows.tolist())
-        discarded = Counter(epoch_of(block) for block in ledger.blocks if not block.height)
+        block_log, membership = blocks.block_log, self._membership
+        final = Counter(epoch_of(block_log.blocks[row]) for row in blocks.chain.rows.tolist())
+        discarded = Counter(epoch_of(block) for block in block_log.blocks if not block.height)
         schedule = [
             CommitteeEpoch(
                 epoch=epoch,

@@ -60,27 +60,27 @@ class HeadVotes(Observer):
 
 def describe_main_chain(metrics: BlockMetrics) -> MainChain:
     rows = metrics.chain.main_rows
-    return MainChain(head=metrics.ledger.blocks[rows[-1]].id.hex() if len(rows) else "", height=len(rows))
+    return MainChain(head=metrics.block_log.blocks[rows[-1]].id.hex() if len(rows) else "", height=len(rows))
 
 
 def head_metrics(metrics: BlockMetrics, votes: HeadVotes, weights: FloatArray, hosts: BoolArray) -> HeadMetrics:
     """Measure the honest ones among `hosts`, which is a mask."""
-    ledger, hosts = metrics.ledger, hosts & metrics.honest
-    main = [GENESIS, *(ledger.blocks[row] for row in metrics.chain.main_rows.tolist())]
+    block_log, hosts = metrics.block_log, hosts & metrics.honest
+    main = [GENESIS, *(block_log.blocks[row] for row in metrics.chain.main_rows.tolist())]
     judged = list(_judge_votes(main, votes, hosts))
     cast, wrong = sum(count for count, _ in judged), sum(count for count, right in judged if not right)
-    up = hosts & ledger.up_within(metrics.duration_ns, metrics.duration_ns)
-    depths = np.array([tip.height - ledger.fork_height(tip, main[-1]) for tip in ledger.tips]) * up
+    up = hosts & block_log.up_within(metrics.duration_ns, metrics.duration_ns)
+    depths = np.array([tip.height - block_log.fork_height(tip, main[-1]) for tip in block_log.tips]) * up
     rows = metrics.chain.rows
-    committed_ns = ledger.committed_ns[rows]
-    since_ns = (committed_ns - ledger.proposed_ns[rows][:, None])[
+    committed_ns = block_log.committed_ns[rows]
+    since_ns = (committed_ns - block_log.proposed_ns[rows][:, None])[
         (committed_ns != NOT_YET) & metrics.base[rows] & hosts
     ]
     took_ns = [each for host in np.flatnonzero(hosts) for each in votes.took_ns[host].values()]
-    abandoned = [depth for replica, depth in ledger.reorganisations if hosts[replica]]
+    abandoned = [depth for replica, depth in block_log.reorganisations if hosts[replica]]
     # The last blocks may be known only to their proposer, with its own votes in them.
-    holders = (ledger.held_ns[metrics.chain.main_rows] != NOT_YET).sum(axis=1)
-    published = int((holders >= min(2, ledger.n)).sum())
+    holders = (block_log.held_ns[metrics.chain.main_rows] != NOT_YET).sum(axis=1)
+    published = int((holders >= min(2, block_log.n)).sum())
     return HeadMetrics(
         votes=cast,
         wrong_vote_share=wrong / cast if cast else None,

@@ -96,15 +96,15 @@ class Sent(NamedTuple):
 class Recorder(Observer):
     """An observer that records a sample of messages, and all view changes, crashes and restarts."""
 
-    def __init__(self, ledger: BlockLog, *, mined: bool) -> None:
-        """Create a recorder for the messages of the blocks in `ledger`.
+    def __init__(self, block_log: BlockLog, *, mined: bool) -> None:
+        """Create a recorder for the messages of the blocks in `block_log`.
 
         Recording for a block ends once all replicas have committed it. In a mining protocol (`mined`), it ends once all
         have received it.
         """
-        n = ledger.n
+        n = block_log.n
         self.disturbances: list[Disturbance] = []
-        self.ledger = ledger
+        self.block_log = block_log
         self._mined = mined
         self._directions = Directions(n)
         self._sent: list[Sent] = []
@@ -152,7 +152,7 @@ class Recorder(Observer):
     def messages(self) -> tuple[pyarrow.Table, IntArray]:
         """Return the sampled messages as a table with one row per message and receiver.
 
-        Also return the ledger rows of the blocks whose messages are all in that table.
+        Also return the block log rows of the blocks whose messages are all in that table.
         """
         import pyarrow as pa
 
@@ -190,18 +190,18 @@ class Recorder(Observer):
 
     def account(self, messages: int, blocks: int) -> KeptMessages:
         """Describe for the result a sample of `messages` messages that is complete for `blocks` blocks."""
-        lanes = self.ledger.n if self._lanes is None else MAX_RECORDED_REPLICAS
+        lanes = self.block_log.n if self._lanes is None else MAX_RECORDED_REPLICAS
         return KeptMessages(messages=messages, of=self._messages, blocks=blocks, replicas=lanes)
 
     def _view_and_block_row(self, message: Message) -> tuple[int, int]:
-        """Return a message's view and the ledger row of its block. Each is -1 if there is none."""
+        """Return a message's view and the block log row of its block. Each is -1 if there is none."""
         block = message.proposes()
         if block is not None:
-            return block.view, self.ledger.row(block.id)
+            return block.view, self.block_log.row(block.id)
         named = number_in(message, "view")
         view = -1 if named is None else named
         try:
-            return view, self.ledger.row(getattr(message, "block", GENESIS.id))
+            return view, self.block_log.row(getattr(message, "block", GENESIS.id))
         except (KeyError, TypeError):  # the block was never proposed, or `block` is not a block id
             return view, -1
 
@@ -256,12 +256,12 @@ class Recorder(Observer):
         blocks are mined.
         """
         # Recording starts at the proposal. The duration is `NEVER_NS` if the median replica never gets that far.
-        ledger = self.ledger
-        begin_ns = ledger.proposed_ns
-        times_ns = ledger.held_ns if self._mined else ledger.committed_ns
+        block_log = self.block_log
+        begin_ns = block_log.proposed_ns
+        times_ns = block_log.held_ns if self._mined else block_log.committed_ns
         took_ns = np.where(times_ns == NOT_YET, NEVER_NS, times_ns - begin_ns[:, None])
         took_ns.sort(axis=1)
-        median_ns = took_ns[:, (ledger.n - 1) // 2]
+        median_ns = took_ns[:, (block_log.n - 1) // 2]
         last_ns = took_ns.max(axis=1, initial=0, where=took_ns != NEVER_NS)
         return (
             begin_ns,
@@ -292,8 +292,8 @@ class Recorder(Observer):
 class ListeningRecorder(Recorder):
     """A message recorder that notes each arrival as it happens, for networks that cannot predict arrival times."""
 
-    def __init__(self, ledger: BlockLog, *, mined: bool) -> None:
-        super().__init__(ledger, mined=mined)
+    def __init__(self, block_log: BlockLog, *, mined: bool) -> None:
+        super().__init__(block_log, mined=mined)
         self._came_ns: dict[int, dict[int, int]] = {}
         """Arrival times, keyed by `id(envelope)` and then by replica."""
         self._noted_ns: dict[int, IntArray] = {}

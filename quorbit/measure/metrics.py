@@ -225,7 +225,7 @@ def is_stale(height: IntArray, final: BoolArray) -> BoolArray:
 
 
 class BlockMetrics:
-    """Computes a run's finality, fork and propagation metrics from the block times in `ledger`.
+    """Computes a run's finality, fork and propagation metrics from the block times in `block_log`.
 
     `honest` is a mask of the honest replicas, and `weights` has their stakes or hash power. `seating` is given only if
     the committee changes, and says who was on it for each block. With `by_head`, forks are counted beyond the final
@@ -236,7 +236,7 @@ class BlockMetrics:
 
     def __init__(
         self,
-        ledger: BlockLog,
+        block_log: BlockLog,
         honest: BoolArray,
         weights: FloatArray,
         duration_ns: int,
@@ -245,17 +245,19 @@ class BlockMetrics:
         by_head: bool = False,
         mined: bool = False,
     ) -> None:
-        self.ledger, self._by_head, self._mined = ledger, by_head, mined
+        self.block_log, self._by_head, self._mined = block_log, by_head, mined
         # Byzantine hosts report nothing, so with epochs every seat's reports count.
         self.honest = honest if seating is None else np.ones_like(honest)
         self.honest_at_end = honest
         self._seating = seating
-        self.hosts = np.broadcast_to(np.arange(ledger.n), ledger.held_ns.shape) if seating is None else seating.hosts
-        """The host of each of the ledger's columns, indexed [block, column]."""
+        self.hosts = (
+            np.broadcast_to(np.arange(block_log.n), block_log.held_ns.shape) if seating is None else seating.hosts
+        )
+        """The host of each of the block log's columns, indexed [block, column]."""
         honest = honest if seating is None else seating.honest[seating.hosts]
         self._weights = weights
         self.duration_ns = duration_ns
-        self._base: BoolArray = ledger.base & honest if ledger.blocks else np.zeros((0, ledger.n), dtype=bool)
+        self._base: BoolArray = block_log.base & honest if block_log.blocks else np.zeros((0, block_log.n), dtype=bool)
 
     @property
     def base(self) -> BoolArray:
@@ -269,16 +271,16 @@ class BlockMetrics:
         The returned object also counts the run's forks and stale blocks.
         """
         # Those counts go up to the height of the chain's last block.
-        ledger = self.ledger
-        committers = (ledger.committed_ns[:, self.honest] != NOT_YET).sum(axis=1)
-        heights = np.array([block.height for block in ledger.blocks], dtype=np.int64)
+        block_log = self.block_log
+        committers = (block_log.committed_ns[:, self.honest] != NOT_YET).sum(axis=1)
+        heights = np.array([block.height for block in block_log.blocks], dtype=np.int64)
         committed = np.flatnonzero(committers)
         # A longest chain can have several committed blocks at the top height. Take the one with the most commits.
         row = int(max(committed, key=lambda row: (heights[row], committers[row], -row), default=-1))
         rows = self._rows_down_from(row)
         main = self._follow_stake(rows[::-1]) if self._by_head else rows[::-1]
         beside = is_stale(heights, np.isin(np.arange(len(heights)), main))
-        forked = beside & ledger.published
+        forked = beside & block_log.published
         return FinalChain(
             rows=np.array(rows[::-1], dtype=np.int64),
             committed=len(committed),
@@ -298,16 +300,16 @@ class BlockMetrics:
         rows = []
         while row >= 0:
             rows.append(row)
-            row = self.ledger.row(self.ledger.blocks[row].parent)
+            row = self.block_log.row(self.block_log.blocks[row].parent)
         return rows
 
     def _follow_stake(self, final: list[int]) -> list[int]:
         """Extend the rows `final`, at each fork along the branch on which the heads of more honest stake lie."""
-        ledger = self.ledger
-        up = self.honest & ledger.up_within(self.duration_ns, self.duration_ns)
+        block_log = self.block_log
+        up = self.honest & block_log.up_within(self.duration_ns, self.duration_ns)
         stakes: defaultdict[int, float] = defaultdict(float)
         for replica in np.flatnonzero(up if up.any() else self.honest).tolist():
-            stakes[ledger.row(ledger.tips[replica].id)] += float(self._weights[replica])
+            stakes[block_log.row(block_log.tips[replica].id)] += float(self._weights[replica])
         children: defaultdict[int, defaultdict[int, float]] = defaultdict(lambda: defaultdict(float))
         for tip, stake in stakes.items():
             for child, parent in pairwise([*self._rows_down_from(tip), -1]):
@@ -319,7 +321,7 @@ class BlockMetrics:
 
     @cached_property
     def finality_ns(self) -> tuple[IntArray, IntArray]:
-        """The final blocks' indices in the ledger, and each one's time from proposal to finality.
+        """The final blocks' rows in the block log, and each one's time from proposal to finality.
 
         A block is final once half of the replicas have committed it.
         """
@@ -337,7 +339,7 @@ class BlockMetrics:
     @cached_property
     def pauses_ns(self) -> IntArray:
         """Lengths of the pauses between commits of new blocks, in order of time."""
-        return pauses_ns(self.ledger.committed_ns, self.honest, self.finality_ms, self.duration_ns)
+        return pauses_ns(self.block_log.committed_ns, self.honest, self.finality_ms, self.duration_ns)
 
     @cached_property
     def _commits_ns(self) -> IntArray:
@@ -346,7 +348,7 @@ class BlockMetrics:
         A replica that never committed the block has the time `NEVER_NS`.
         """
         # Replicas that were not honest and up at the block's proposal get `NEVER_NS` too.
-        return self._since_proposal(self.ledger.committed_ns)
+        return self._since_proposal(self.block_log.committed_ns)
 
     def _since_proposal(self, reached_ns: IntArray) -> IntArray:
         """Return, for each block of the final chain, a sorted row of how long after its proposal each replica had an
@@ -358,7 +360,7 @@ class BlockMetrics:
         rows = self.chain.rows
         reached, base = reached_ns[rows], self._base[rows]
         # Replicas that were not honest and up at the proposal get `NEVER_NS` too.
-        times = np.where(base & (reached != NOT_YET), reached - self.ledger.proposed_ns[rows][:, None], NEVER_NS)
+        times = np.where(base & (reached != NOT_YET), reached - self.block_log.proposed_ns[rows][:, None], NEVER_NS)
         times.sort(axis=1)
         return times
 
@@ -367,7 +369,7 @@ class BlockMetrics:
 
         Both are None if no honest replica treated any block as speculatively final.
         """
-        reached_ns = self.ledger.speculated_ns
+        reached_ns = self.block_log.speculated_ns
         reached = np.flatnonzero((reached_ns[:, self.honest] != NOT_YET).any(axis=1))
         if not len(reached):
             return None, None
@@ -375,34 +377,34 @@ class BlockMetrics:
         undone = np.setdiff1d(reached, self.chain.rows).tolist()
         return (
             summarise_reached_ms(median_ns),
-            sum(self.ledger.blocks[row].height <= self.chain.heights for row in undone),
+            sum(self.block_log.blocks[row].height <= self.chain.heights for row in undone),
         )
 
     def _never_committed(self) -> list[int]:
         """Return the honest replicas that are up at the end of the run and have committed nothing."""
-        up = self.honest_at_end & self.ledger.up_within(self.duration_ns, self.duration_ns)
-        return self.hosts[-1, up & (self.ledger.committed_ns == NOT_YET).all(axis=0)].tolist()  # type: ignore[no-any-return]
+        up = self.honest_at_end & self.block_log.up_within(self.duration_ns, self.duration_ns)
+        return self.hosts[-1, up & (self.block_log.committed_ns == NOT_YET).all(axis=0)].tolist()  # type: ignore[no-any-return]
 
     @property
     def final_ns(self) -> tuple[IntArray, IntArray]:
-        """The final blocks' indices in the ledger, and the time since the start of the run at which each became final.
+        """The final blocks' rows in the block log, and the time since the start of the run at which each became final.
 
         A block is final once half of the replicas have committed it.
         """
         rows, median_ns = self.finality_ns
-        return rows, self.ledger.proposed_ns[rows] + median_ns
+        return rows, self.block_log.proposed_ns[rows] + median_ns
 
     @cached_property
     def final_counts(self) -> IntArray:
         """The number of transactions in each final block, in order of height."""
         # A block counts as final once the median replica has committed it.
-        return np.array([self.ledger.blocks[row].payload.count for row in self.final_ns[0].tolist()], dtype=np.int64)
+        return np.array([self.block_log.blocks[row].payload.count for row in self.final_ns[0].tolist()], dtype=np.int64)
 
     @cached_property
     def proposers(self) -> IntArray:
         """The proposer of each block of the final chain, by height."""
         rows = self.chain.rows.tolist()
-        return np.array([self.ledger.blocks[row].proposer for row in rows], dtype=np.int64)
+        return np.array([self.block_log.blocks[row].proposer for row in rows], dtype=np.int64)
 
     @cached_property
     def proposing_hosts(self) -> IntArray:
@@ -413,13 +415,15 @@ class BlockMetrics:
     @property
     def payload_bytes(self) -> int:
         """Bytes of transactions on the final chain."""
-        return sum(self.ledger.transaction_bytes(self.ledger.blocks[row].payload) for row in self.chain.rows.tolist())
+        return sum(
+            self.block_log.transaction_bytes(self.block_log.blocks[row].payload) for row in self.chain.rows.tolist()
+        )
 
     def blocks(self, rows: IntArray, times_ns: IntArray) -> Iterator[tuple[Block, int, int]]:
-        """Yield (block, proposal time, `times_ns[i]`) for each block `rows[i]` of the ledger."""
-        proposed_ns = self.ledger.proposed_ns
+        """Yield (block, proposal time, `times_ns[i]`) for each block `rows[i]` of the block log."""
+        proposed_ns = self.block_log.proposed_ns
         for row, at_ns in zip(rows.tolist(), times_ns.tolist(), strict=True):
-            yield self.ledger.blocks[row], int(proposed_ns[row]), at_ns
+            yield self.block_log.blocks[row], int(proposed_ns[row]), at_ns
 
     def _quorum_ns(self, quorum: int, stakes: Sequence[int] | None) -> IntArray:
         """Return each final block's time from proposal until a quorum has committed it, or `NEVER_NS`."""
@@ -428,15 +432,15 @@ class BlockMetrics:
         base = self._base[rows]
         if stakes is None:
             return _at_rank(self._commits_ns, np.minimum(quorum, base.sum(axis=1)))
-        committed_ns = self.ledger.committed_ns[rows]
+        committed_ns = self.block_log.committed_ns[rows]
         reached = base & (committed_ns != NOT_YET)
-        since_ns = np.where(reached, committed_ns - self.ledger.proposed_ns[rows][:, None], NEVER_NS)
+        since_ns = np.where(reached, committed_ns - self.block_log.proposed_ns[rows][:, None], NEVER_NS)
         quorums = np.minimum(quorum, (base * np.array(stakes)).sum(axis=1)).tolist()
         at_ns = [int(reached_at(each, votes, stakes)) for each, votes in zip(since_ns, quorums, strict=True)]
         return np.array(at_ns, dtype=np.int64)
 
     def round_interval_ms(self) -> Summary | None:
-        proposed_ns, proposers = self.ledger.proposed_ns[self.chain.rows], self.proposing_hosts
+        proposed_ns, proposers = self.block_log.proposed_ns[self.chain.rows], self.proposing_hosts
         order = np.lexsort((proposed_ns, proposers))
         is_same_host = np.diff(proposers[order]) == 0
         return summary(np.diff(proposed_ns[order])[is_same_host] / MS)
@@ -456,11 +460,11 @@ class BlockMetrics:
         replica; without `stakes`, each replica has one vote.
         """
         # The values that theory predicts are added later.
-        ledger, chain = self.ledger, self.chain
+        block_log, chain = self.block_log, self.chain
         sizes = self._base[chain.rows].sum(axis=1)
         first_ns, last_ns = (_at_rank(self._commits_ns, ranks) for ranks in (np.ones_like(sizes), sizes))
         duration_s = self.duration_ns / 1e9
-        transactions = sum(ledger.blocks[row].payload.count for row in chain.rows.tolist())
+        transactions = sum(block_log.blocks[row].payload.count for row in chain.rows.tolist())
         speculative_ms, undone = self._speculation()
         ratios, inequality = fairness(self.proposers, self._weights)
         honest_hosts, host_weights = self.honest, self._weights
@@ -468,13 +472,13 @@ class BlockMetrics:
             honest_hosts = self._seating.honest
             host_weights = np.bincount(self.hosts[chain.rows].ravel(), minlength=len(endpoints)).astype(np.float64)
         return ConsensusMetrics(
-            proposed_blocks=len(ledger.blocks),
+            proposed_blocks=len(block_log.blocks),
             committed_blocks=chain.committed,
             pending_blocks=chain.committed - int((last_ns != NEVER_NS).sum()),
             stale_blocks=chain.stale,
             fork_rate=proportion(chain.conflicts, chain.heights),
             stale_rate=proportion(chain.stale, chain.stale + len(chain.main_rows)),
-            max_reorg_depth=ledger.max_reorg_depth,
+            max_reorg_depth=block_log.max_reorg_depth,
             finality_ms=self.finality_ms,
             finality_first_ms=summary(first_ns[np.isin(chain.rows, self.finality_ns[0])] / MS),
             finality_quorum_ms=summarise_reached_ms(self._quorum_ns(quorum, stakes)),
@@ -482,7 +486,7 @@ class BlockMetrics:
             never_committed=self._never_committed() if chain.committed else (),
             speculative_finality_ms=speculative_ms,
             speculations_undone=undone,
-            block_interval_ms=summary(np.diff(np.sort(ledger.proposed_ns[chain.rows]).astype(np.float64)) / MS),
+            block_interval_ms=summary(np.diff(np.sort(block_log.proposed_ns[chain.rows]).astype(np.float64)) / MS),
             chain_growth_per_s=len(chain.rows) / duration_s if duration_s else None,
             view_changes=timed_out,
             views_per_block=views / len(chain.rows) if views and len(chain.rows) else None,
@@ -500,12 +504,12 @@ class BlockMetrics:
 
         `places` gives each replica's location class. If there are several classes, each is also reported separately.
         """
-        ledger = self.ledger
-        held = ledger.held_ns
+        block_log = self.block_log
+        held = block_log.held_ns
         base = self._base
         reached = base & (held != NOT_YET)
-        times = np.where(reached, held - ledger.proposed_ns[:, None], NEVER_NS)
-        sizes = np.array([ledger.transaction_bytes(block.payload) for block in ledger.blocks], dtype=np.int64)
+        times = np.where(reached, held - block_log.proposed_ns[:, None], NEVER_NS)
+        sizes = np.array([block_log.transaction_bytes(block.payload) for block in block_log.blocks], dtype=np.int64)
         t50, t90, t99, t100 = coverage_times_ns(times, base, (0.5, 0.9, 0.99, 1.0))
         return PropagationMetrics(
             t50_ms=summarise_reached_ms(t50),
@@ -526,8 +530,8 @@ class BlockMetrics:
         """
         # A replica counts if it is honest, was up at the proposal, and is not cut off from all other proposers. A block
         # counts if it reached all such replicas.
-        proposers = np.array([block.proposer for block in self.ledger.blocks], dtype=np.int64)
-        others = self._base & (proposers[:, None] != np.arange(self.ledger.n))
+        proposers = np.array([block.proposer for block in self.block_log.blocks], dtype=np.int64)
+        others = self._base & (proposers[:, None] != np.arange(self.block_log.n))
         cut_off = others.any(axis=0) & ~(others & (times != NEVER_NS)).any(axis=0)
         base = self._base & ~cut_off
         reached_all = (~base | (times != NEVER_NS)).all(axis=1) & base.any(axis=1)

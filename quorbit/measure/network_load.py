@@ -269,7 +269,7 @@ class NetworkMetrics(ReportPart, frozen=True, kw_only=True):
 
 def network_metrics(
     carried: NetworkUsage,
-    ledger: BlockLog,
+    block_log: BlockLog,
     seconds: float,
     turns: Mapping[int, ReconfigurationCounts] | None,
     receiver_down: int = 0,
@@ -291,12 +291,12 @@ def network_metrics(
         drops["receiver_down"] = receiver_down
     counted, metered = carried.copies is not None, carried.copies is not None and seconds > 0
     return NetworkMetrics(
-        messages=ledger.messages.total(),
-        bytes=ledger.bytes.total(),
-        sent_bytes=ledger.bytes.total() if carried.total_sent_bytes is None else carried.total_sent_bytes,
+        messages=block_log.messages.total(),
+        bytes=block_log.bytes.total(),
+        sent_bytes=block_log.bytes.total() if carried.total_sent_bytes is None else carried.total_sent_bytes,
         by_kind={
-            kind: KindTraffic(messages=count, bytes=ledger.bytes[kind])
-            for kind, count in sorted(ledger.messages.items())
+            kind: KindTraffic(messages=count, bytes=block_log.bytes[kind])
+            for kind, count in sorted(block_log.messages.items())
         },
         link_transmissions=sum(use.messages for use in links.values()),
         link_bytes=sum(use.bytes for use in links.values()),
@@ -317,7 +317,7 @@ def network_metrics(
         storage=None if carried.waiting is None else _storage_metrics(carried.waiting),
         handovers=None if turns is None else sum(turn.handovers for turn in turns.values()),
         acquisitions=None if turns is None else sum(turn.acquisitions for turn in turns.values()),
-        rejected=dict(sorted(ledger.rejections.items())),
+        rejected=dict(sorted(block_log.rejections.items())),
     )
 
 

@@ -44,16 +44,16 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
     The fault lasted from `begin_ns` to `end_ns`, and must have ended before the run did. `honest` is a boolean mask of
     the honest replicas.
     """
-    ledger = metrics.ledger
-    proposed_ns = ledger.proposed_ns
-    committed_ns = np.where(ledger.committed_ns == NOT_YET, NEVER_NS, ledger.committed_ns)
+    block_log = metrics.block_log
+    proposed_ns = block_log.proposed_ns
+    committed_ns = np.where(block_log.committed_ns == NOT_YET, NEVER_NS, block_log.committed_ns)
     first_ns = committed_ns[:, honest].min(axis=1, initial=NEVER_NS)
     final = np.isin(np.arange(len(proposed_ns)), metrics.chain.rows)
     # A block was pending if it is newer than all blocks that were final when the fault began.
     settled_ns = proposed_ns[final & (first_ns < begin_ns)].max(initial=NOT_YET)
-    proposers = np.array([block.proposer for block in ledger.blocks], dtype=np.int64)
+    proposers = np.array([block.proposer for block in block_log.blocks], dtype=np.int64)
     struck = honest[proposers] & (proposed_ns > settled_ns) & (proposed_ns < end_ns)
-    up = honest & ledger.up_within(end_ns, end_ns)
+    up = honest & block_log.up_within(end_ns, end_ns)
     stale = np.isin(np.arange(len(proposed_ns)), metrics.chain.stale_rows)
     # After a partition, the losing side may still commit blocks of its own branch.
     since_ns = committed_ns[(proposed_ns >= end_ns) & ~stale][:, up].min(axis=0, initial=NEVER_NS)
@@ -71,17 +71,17 @@ def recovery(metrics: BlockMetrics, honest: BoolArray, begin_ns: int, end_ns: in
 def _missed_arrivals_ns(metrics: BlockMetrics, up: BoolArray, end_ns: int) -> IntArray:
     """Return when the last of the replicas `up` received each block that some of them lacked at `end_ns`."""
     # Nobody needs to fetch a stale block, so only the chain counts.
-    ledger, rows = metrics.ledger, metrics.rows_to_head
+    block_log, rows = metrics.block_log, metrics.rows_to_head
     # A protocol need not report the arrival of a block before it commits it.
-    held_ns = np.where(ledger.held_ns == NOT_YET, ledger.committed_ns, ledger.held_ns)[rows][:, up]
+    held_ns = np.where(block_log.held_ns == NOT_YET, block_log.committed_ns, block_log.held_ns)[rows][:, up]
     held_ns = np.where(held_ns == NOT_YET, NEVER_NS, held_ns)
     # A voter that leaves, or skips the rest of an epoch, never gets that epoch's last blocks. They count as received
     # when the holder of its seat gets a later block.
-    epochs = np.array([epoch_of(ledger.blocks[row]) for row in rows], dtype=np.int64)
+    epochs = np.array([epoch_of(block_log.blocks[row]) for row in rows], dtype=np.int64)
     skipped = (held_ns == NEVER_NS) & (epochs < epochs.max(initial=0))[:, np.newaxis]
     next_ns = np.minimum.accumulate(held_ns[::-1])[::-1]
     last_ns: IntArray = np.where(skipped, next_ns, held_ns).max(axis=1, initial=0)
-    return last_ns[(ledger.proposed_ns[rows] < end_ns) & (last_ns > end_ns)]
+    return last_ns[(block_log.proposed_ns[rows] < end_ns) & (last_ns > end_ns)]
 
 
 def _elapsed_ms(end_ns: int, at_ns: int) -> float | None:

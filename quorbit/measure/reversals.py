@@ -37,14 +37,14 @@ class MinerRevenue(ReportPart, frozen=True, kw_only=True):
     """The miner's share of the blocks on the final chain. It has a predicted value if a theory fits the scenario."""
 
 
-def reversal_rates(ledger: BlockLog, final: IntArray, deepest: int) -> list[ReversalRate]:
+def reversal_rates(block_log: BlockLog, final: IntArray, deepest: int) -> list[ReversalRate]:
     """Compute how often a block was reversed after it had k confirmations, for k = 1, 2, … `deepest`.
 
-    `final` has the ledger rows of the final chain, by height. The range of k is adjusted to the depths seen in the run.
+    `final` has the rows of the final chain, by height. The range of k is adjusted to the depths seen in the run.
     """
     # The list goes beyond `deepest` if a deeper block was reversed. It omits any k above `MAX_UNREACHED_DEPTH` that no
     # block reached.
-    reached, branch = _confirmations(ledger, final)
+    reached, branch = _confirmations(block_log, final)
     reversed_ = branch >= 0
     deepest = min(deepest, max(MAX_UNREACHED_DEPTH, int(reached.max(initial=0))))
     deepest = max(deepest, int(reached[reversed_].max(initial=0)))
@@ -66,27 +66,27 @@ def reversal_rates(ledger: BlockLog, final: IntArray, deepest: int) -> list[Reve
     return rates[::-1]
 
 
-def _confirmations(ledger: BlockLog, final: IntArray) -> tuple[IntArray, IntArray]:
+def _confirmations(block_log: BlockLog, final: IntArray) -> tuple[IntArray, IntArray]:
     """Return two arrays with an entry per block: its highest number of confirmations, and its abandoned branch, if any.
 
-    `final` has the indices in `ledger` of the blocks on the final chain.
+    `final` has the indices in `block_log` of the blocks on the final chain.
     """
-    # A branch is identified by the ledger row of its first block; -1 means none.
+    # A branch is identified by the block log row of its first block; -1 means none.
     # The number of confirmations is the highest at any replica, and 0 for a block that is higher than the final chain.
     # A block has no branch if it is on the final chain, or was never on any replica's chain.
-    blocks = ledger.blocks
+    blocks = block_log.blocks
     heights = np.array([block.height for block in blocks], dtype=np.int64)
     tips = np.zeros(len(blocks), dtype=np.int64)
-    for end in sorted(ledger.branch_ends, key=lambda row: -heights[row]):
+    for end in sorted(block_log.branch_ends, key=lambda row: -heights[row]):
         row = end
         while row >= 0 and not tips[row]:
             tips[row] = heights[end]
-            row = ledger.row(blocks[row].parent)
+            row = block_log.row(blocks[row].parent)
     branch = np.full(len(blocks) + 1, -1, dtype=np.int64)
     on_chain = np.zeros(len(blocks) + 1, dtype=bool)
     on_chain[final] = on_chain[-1] = True
     for row in np.flatnonzero((tips > 0) & ~on_chain[:-1]).tolist():
-        parent = ledger.row(blocks[row].parent)
+        parent = block_log.row(blocks[row].parent)
         branch[row] = row if on_chain[parent] else branch[parent]
     decided = (tips > 0) & (heights <= len(final))
     return np.where(decided, tips - heights + 1, 0), branch[:-1]

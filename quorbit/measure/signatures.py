@@ -59,8 +59,8 @@ class Voters:
 class Signatures(Observer):
     """The base of the observers that record, for each proposed block, who has signed its parent."""
 
-    def __init__(self, phase: str, ledger: BlockLog, voters: Voters) -> None:
-        self._phase, self._ledger, self._voters = phase, ledger, voters
+    def __init__(self, phase: str, block_log: BlockLog, voters: Voters) -> None:
+        self._phase, self._block_log, self._voters = phase, block_log, voters
         self._marks: dict[BlockId, bytes] = {}
         """By a block's id, whether each replica has `SIGNED` its parent, has `MISSED` that, or is `UNKNOWN`."""
 
@@ -79,8 +79,8 @@ class Signatures(Observer):
 
     def _successors(self, final_rows: IntArray) -> list[Block]:
         """Return the block after each final one. For the last, that is the latest proposal that builds on it."""
-        final = [self._ledger.blocks[row] for row in final_rows.tolist()]
-        after = [each for each in self._ledger.blocks if final and each.parent == final[-1].id]
+        final = [self._block_log.blocks[row] for row in final_rows.tolist()]
+        after = [each for each in self._block_log.blocks if final and each.parent == final[-1].id]
         return [*final[1:], *after[-1:]]
 
     def _certificates(self, message: Message) -> Iterator[QuorumCertificate]:
@@ -122,8 +122,8 @@ class CollectedSignatures(Signatures):
     It does not observe `received`, so that large committees keep their batched votes.
     """
 
-    def __init__(self, rule: CollectedVotes, ledger: BlockLog, voters: Voters) -> None:
-        super().__init__(rule.phase, ledger, voters)
+    def __init__(self, rule: CollectedVotes, block_log: BlockLog, voters: Voters) -> None:
+        super().__init__(rule.phase, block_log, voters)
         self._wait_ns = rule.wait_ns
         self._directions = Directions(voters.committee.n)
         self._sent: defaultdict[Height, list[_Sent]] = defaultdict(list)
@@ -215,9 +215,9 @@ class CollectedSignatures(Signatures):
 
     def _reached_ns(self, block: BlockId, replicas: list[int]) -> IntArray:
         """Return when each of `replicas` reached the height of `block`, by committing its parent."""
-        ledger = self._ledger
-        row = ledger.row(ledger.blocks[ledger.row(block)].parent)
-        committed_ns = ledger.committed_ns[row, replicas] if row >= 0 else np.zeros(len(replicas), np.int64)
+        block_log = self._block_log
+        row = block_log.row(block_log.blocks[block_log.row(block)].parent)
+        committed_ns = block_log.committed_ns[row, replicas] if row >= 0 else np.zeros(len(replicas), np.int64)
         return np.where(committed_ns == NOT_YET, NEVER_NS, committed_ns)
 
     def _estimate(
@@ -233,10 +233,12 @@ class CollectedSignatures(Signatures):
 
     def _stops_collecting_ns(self, block: Block, proposer: ReplicaId, decided_ns: int) -> int:
         """Return the end of the proposer's commit wait if `block` follows a view change, and else `NEVER_NS`."""
-        ledger = self._ledger
-        if self._wait_ns is None or block.view not in ledger.view_changes_ns:
+        block_log = self._block_log
+        if self._wait_ns is None or block.view not in block_log.view_changes_ns:
             return NEVER_NS
-        committed_ns = int(ledger.committed_ns[ledger.row(block.parent), proposer])  # a Byzantine one reports none
+        committed_ns = int(
+            block_log.committed_ns[block_log.row(block.parent), proposer]
+        )  # a Byzantine one reports none
         return max(committed_ns, decided_ns) + self._wait_ns(self._voters.parameters_of(proposer))
 
     def _quorum_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
@@ -260,8 +262,8 @@ class CollectedSignatures(Signatures):
 class ListeningSignatures(CollectedSignatures):
     """Also notes each arrival of a vote, for networks that do not know all arrival times when it is sent."""
 
-    def __init__(self, rule: CollectedVotes, ledger: BlockLog, voters: Voters) -> None:
-        super().__init__(rule, ledger, voters)
+    def __init__(self, rule: CollectedVotes, block_log: BlockLog, voters: Voters) -> None:
+        super().__init__(rule, block_log, voters)
         self._awaited: dict[Envelope, tuple[Height, IntArray]] = {}
 
     def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
@@ -281,11 +283,11 @@ class ListeningSignatures(CollectedSignatures):
         self._awaited = {envelope: each for envelope, each in self._awaited.items() if each[0] > height}
 
 
-def watch_signatures(rule: CertificateRule, ledger: BlockLog, voters: Voters, *, arrivals_known: bool) -> Signatures:
+def watch_signatures(rule: CertificateRule, block_log: BlockLog, voters: Voters, *, arrivals_known: bool) -> Signatures:
     """Create the observer for `rule`. `arrivals_known` is True if a sender knows when each copy arrives."""
     if isinstance(rule, CarriedCertificate):
-        return CarriedSignatures(rule.phase, ledger, voters)
-    return (CollectedSignatures if arrivals_known else ListeningSignatures)(rule, ledger, voters)
+        return CarriedSignatures(rule.phase, block_log, voters)
+    return (CollectedSignatures if arrivals_known else ListeningSignatures)(rule, block_log, voters)
 
 
 def _unwrapped(message: Message) -> Message:

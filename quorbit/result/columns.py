@@ -112,7 +112,7 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
     """
     import pyarrow as pa
 
-    ledger, blocks = metrics.ledger, metrics.ledger.blocks
+    block_log, blocks = metrics.block_log, metrics.block_log.blocks
     final = set(metrics.chain.rows.tolist())
     finality = dict(zip(*(each.tolist() for each in metrics.finality_ns), strict=True))
     known = bounds.bound_ns < FAR
@@ -128,8 +128,8 @@ def blocks_table(metrics: BlockMetrics, bounds: BlockBounds, recorded: IntArray)
         pa.array([block.view for block in blocks], pa.int64()),
         pa.array([int(hosts[block.proposer]) for block, hosts in zip(blocks, metrics.hosts, strict=True)], pa.int32()),
         pa.array([block.payload.count for block in blocks], pa.int64()),
-        pa.array([ledger.transaction_bytes(block.payload) for block in blocks], pa.int64()),
-        pa.array(ledger.proposed_ns.copy()),
+        pa.array([block_log.transaction_bytes(block.payload) for block in blocks], pa.int64()),
+        pa.array(block_log.proposed_ns.copy()),
         pa.array([row in final for row in every], pa.bool_()),
         pa.array([finality.get(row) for row in every], pa.int64()),
         pa.array([bound_ns.get(row) for row in every], pa.int64()),
@@ -143,9 +143,9 @@ def arrivals_table(metrics: BlockMetrics) -> Table:
     """Build the table `arrivals`: when each voter received and committed each block."""
     import pyarrow as pa
 
-    ledger = metrics.ledger
-    shape = ledger.held_ns.shape
-    held, committed = ledger.held_ns.reshape(-1), ledger.committed_ns.reshape(-1)
+    block_log = metrics.block_log
+    shape = block_log.held_ns.shape
+    held, committed = block_log.held_ns.reshape(-1), block_log.committed_ns.reshape(-1)
     return _table(
         "arrivals",
         np.repeat(np.arange(shape[0], dtype=np.int64), shape[1]),

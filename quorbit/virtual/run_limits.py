@@ -25,7 +25,7 @@ MAX_SHORT_TIMERS: Final = 10_000_000
 MIN_TIMERS_TO_EXTRAPOLATE: Final = 20_000
 
 
-def check_pace(setup: Setup, ledger: BlockLog, environment: Mapping[str, str] = os.environ) -> None:
+def check_pace(setup: Setup, block_log: BlockLog, environment: Mapping[str, str] = os.environ) -> None:
     """Raise `ScenarioError` if a run with one replica would make more than `MAX_BLOCKS` blocks at its rate so far.
 
     The check is skipped if the scenario sets a block interval, or if an environment variable switches resource limits
@@ -33,14 +33,14 @@ def check_pace(setup: Setup, ledger: BlockLog, environment: Mapping[str, str] = 
     """
     if (
         setup.committee.n > 1
-        or len(ledger.blocks) < MIN_BLOCKS_TO_EXTRAPOLATE
+        or len(block_log.blocks) < MIN_BLOCKS_TO_EXTRAPOLATE
         or environment.get(LIMITS_VARIABLE) == "off"
     ):
         return
     if setup.pace.interval_s:
         return
     scenario, duration_ns = setup.scenario, setup.config.duration_ns
-    blocks = duration_ns * len(ledger.blocks) / max(1, int(ledger.proposed_ns.max()))
+    blocks = duration_ns * len(block_log.blocks) / max(1, int(block_log.proposed_ns.max()))
     if blocks <= MAX_BLOCKS:
         return
     interval = f", or set consensus.parameters.{setup.pace.key}" if setup.pace.key else ""

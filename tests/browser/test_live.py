@@ -28,9 +28,9 @@ def test_the_globe_grows_while_the_run_goes_on(browser: Browser, monkeypatch: py
     with LiveView(world) as view:
 
         def show(progress: Progress) -> None:
-            while progress.watch.ledger.blocks and not seen.wait(0.01):  # the run waits until the page shows it
+            while progress.watch.block_log.blocks and not seen.wait(0.01):  # the run waits until the page shows it
                 if view.wants_scene():
-                    view.show(progress.watch.ledger, progress.watch.recorder.disturbances)
+                    view.show(progress.watch.block_log, progress.watch.recorder.disturbances)
 
         def run() -> None:
             result = simulate(world.scenario, sky=world, progress=show)
@@ -58,7 +58,7 @@ def test_a_served_chain_has_no_duration_and_is_played_at_its_latest_block(browse
     world, watches = build_world(load_scenario("smoke", ["duration_s=3"])), []
     simulate(world.scenario, sky=world, progress=lambda progress: watches.append(progress.watch))
     with LiveView(world, open_ended=True) as view, browser.new_context(reduced_motion="reduce") as context:
-        view.show(watches[-1].ledger)
+        view.show(watches[-1].block_log)
         page = context.new_page()
         page.goto(view.address, timeout=WAIT_MS)
         expect(page.locator("#notice")).to_contain_text("The run is at")

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorbit.launch import collect
-from quorbit.launch.collect import ReportAssembler, Undelivered, ledger_so_far, replay, undelivered, with_stops
+from quorbit.launch.collect import ReportAssembler, Undelivered, block_log_so_far, replay, undelivered, with_stops
 from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.node.process.frame_types import Piece
 from quorbit.node.process.hosted_replica import NodeReport
@@ -275,34 +275,35 @@ def run(request: pytest.FixtureRequest) -> Run:
     return result, logs, traces
 
 
-def summary(ledger: BlockLog) -> dict[str, Any]:
-    """All that a ledger knows, block by block."""
-    columns = (ledger.proposed_ns, ledger.held_ns, ledger.committed_ns, ledger.base)
+def summary(block_log: BlockLog) -> dict[str, Any]:
+    """All that a block log knows, block by block."""
+    columns = (block_log.proposed_ns, block_log.held_ns, block_log.committed_ns, block_log.base)
     return {
         "blocks": {
-            block.id: (block, *(column[row].tolist() for column in columns)) for row, block in enumerate(ledger.blocks)
+            block.id: (block, *(column[row].tolist() for column in columns))
+            for row, block in enumerate(block_log.blocks)
         },
-        "order": [ledger.proposed_ns[row] for row in range(len(ledger.blocks))],
-        "messages": ledger.messages,
-        "bytes": ledger.bytes,
-        "views": ledger.views,
-        "view changes": ledger.view_changes_ns,
-        "fetches": sorted(ledger.fetches_ns),
-        "reorganised": ledger.max_reorg_depth,
-        "commits": ledger.commits,
-        "rejections": ledger.rejections,
-        "up": [ledger.up_within(at_ns, at_ns + 10**7).tolist() for at_ns in range(0, 15 * 10**8, 10**7)],
+        "order": [block_log.proposed_ns[row] for row in range(len(block_log.blocks))],
+        "messages": block_log.messages,
+        "bytes": block_log.bytes,
+        "views": block_log.views,
+        "view changes": block_log.view_changes_ns,
+        "fetches": sorted(block_log.fetches_ns),
+        "reorganised": block_log.max_reorg_depth,
+        "commits": block_log.commits,
+        "rejections": block_log.rejections,
+        "up": [block_log.up_within(at_ns, at_ns + 10**7).tolist() for at_ns in range(0, 15 * 10**8, 10**7)],
     }
 
 
-def test_replayed_a_run_makes_the_same_ledger(run: Run) -> None:
+def test_replayed_a_run_makes_the_same_block_log(run: Run) -> None:
     _, logs, traces = run
-    ledger = BlockLog(4)
-    replay(traces, Trace([ledger]))
-    assert summary(ledger) == summary(logs.machine.watch.ledger)
-    assert ledger.commits > 10
-    assert (ledger.held_ns == NOT_YET).any()
-    assert ledger.rejections
+    block_log = BlockLog(4)
+    replay(traces, Trace([block_log]))
+    assert summary(block_log) == summary(logs.machine.watch.block_log)
+    assert block_log.commits > 10
+    assert (block_log.held_ns == NOT_YET).any()
+    assert block_log.rejections
 
 
 def test_replayed_each_replicas_events_and_their_times_are_the_same(run: Run) -> None:
@@ -443,9 +444,9 @@ def test_a_message_was_due_at_a_node_that_was_up_or_down_or_dying(
 
 def test_who_proposes_at_once_when_it_is_back_was_up_when_it_proposed() -> None:
     trace = [StoppedRecord(0), RestartedRecord(5), ProposedRecord(5, proposal(1))]
-    ledger = BlockLog(2)
-    replay({ReplicaId(0): trace, ReplicaId(1): []}, Trace([ledger]))
-    assert ledger.base.tolist() == [[True, True]]
+    block_log = BlockLog(2)
+    replay({ReplicaId(0): trace, ReplicaId(1): []}, Trace([block_log]))
+    assert block_log.base.tolist() == [[True, True]]
 
 
 def test_what_was_due_at_the_very_instant_of_a_death_is_counted_once() -> None:
@@ -465,11 +466,11 @@ def test_when_lateness_was_written_down_dates_nothing_else() -> None:
     assert read == [DeliveredRecord(0, (85,)), EnteredRecord(5, View(1), False)]
 
 
-def test_of_a_run_that_goes_on_there_is_a_ledger_of_what_nodes_have_told() -> None:
+def test_of_a_run_that_goes_on_there_is_a_block_log_of_what_nodes_have_told() -> None:
     """Replica 0 has not spoken yet: its blocks are unknown, whatever others say of them."""
     result, logs = logged("hotstuff")
     decode = record_decoder(load_protocol("hotstuff").messages)
-    whole, early = (ledger_so_far(records, decode) for records in (logs.records, [[], *logs.records[1:]]))
+    whole, early = (block_log_so_far(records, decode) for records in (logs.records, [[], *logs.records[1:]]))
     assert whole.held_ns.ravel().tolist() == result.arrivals["held_ns"].fill_null(NOT_YET).to_pylist()
     assert whole.committed_ns.ravel().tolist() == result.arrivals["committed_ns"].fill_null(NOT_YET).to_pylist()
     assert early.blocks == [block for block in whole.blocks if block.proposer != 0] != []

@@ -144,7 +144,7 @@ def test_replayed_as_one_the_traces_of_nodes_make_the_same_report(run: Run) -> N
     assert ours["network"].items() <= theirs["network"].items()
     for part in sorted(ours.keys() - {"digest", "engine", "safety", "network"}):
         assert ours[part] == theirs[part], part
-    assert logs.machine.watch.ledger.commits > 10
+    assert logs.machine.watch.block_log.commits > 10
     assert sum(theirs["network"]["rejected"].values()) > 0
     assert all(fault["effect"]["count"] > 0 for fault in theirs["faults"])
     for table in ("blocks", "links"):

@@ -1,4 +1,4 @@
-"""Metrics of blocks, on ledgers told by hand: every expected number can be checked with a pencil."""
+"""Metrics of blocks, on block logs told by hand: every expected number can be checked with a pencil."""
 
 from __future__ import annotations
 
@@ -24,43 +24,43 @@ ONE_SECOND_NS = 1_000 * MS
 
 
 class Story:
-    """A ledger and the milliseconds at which things happen to it."""
+    """A block log and the milliseconds at which things happen to it."""
 
     def __init__(self, n: int = 4) -> None:
         self.n = n
-        self.ledger = BlockLog(n)
+        self.block_log = BlockLog(n)
 
     def proposed(self, at_ms: int, by: int, parent: Block = GENESIS, payload: Payload | None = None) -> Block:
         """`by` proposes a child of `parent`, and sends it."""
         block = self.withheld(at_ms, by, parent, payload)
-        self.ledger.sent(at_ms * MS, Envelope(ReplicaId(by), Mined(block=block)), np.zeros(self.n - 1), at_ms * MS)
+        self.block_log.sent(at_ms * MS, Envelope(ReplicaId(by), Mined(block=block)), np.zeros(self.n - 1), at_ms * MS)
         return block
 
     def withheld(self, at_ms: int, by: int, parent: Block = GENESIS, payload: Payload | None = None) -> Block:
         """`by` proposes a child of `parent` only to itself."""
         payload = payload or Payload(parent.payload.end, 0, 0)
         block = Block(parent.id, Height(parent.height + 1), View(at_ms), ReplicaId(by), payload)
-        self.ledger.proposed(at_ms * MS, ReplicaId(by), block, Mined(block=block))
+        self.block_log.proposed(at_ms * MS, ReplicaId(by), block, Mined(block=block))
         return block
 
     def held(self, block: Block, at_ms: Mapping[int, int]) -> None:
         """Replica to time."""
         for replica, time_ms in at_ms.items():
-            self.ledger.held(time_ms * MS, ReplicaId(replica), block)
+            self.block_log.held(time_ms * MS, ReplicaId(replica), block)
 
     def committed(self, block: Block, at_ms: Mapping[int, int]) -> None:
         """Replica to time."""
         for replica, time_ms in at_ms.items():
-            self.ledger.committed(time_ms * MS, ReplicaId(replica), block)
+            self.block_log.committed(time_ms * MS, ReplicaId(replica), block)
 
     def adopted(self, replica: int, *blocks: Block) -> None:
         """The replica's tips, one after the other."""
         for block in blocks:
-            self.ledger.adopted(0, ReplicaId(replica), block)
+            self.block_log.adopted(0, ReplicaId(replica), block)
 
     def metrics(self, weights: Sequence[float] | None = None, honest: Sequence[int] | None = None) -> BlockMetrics:
         trusted = np.isin(np.arange(self.n), range(self.n) if honest is None else honest)
-        return BlockMetrics(self.ledger, trusted, np.array(weights or [1.0] * self.n), ONE_SECOND_NS)
+        return BlockMetrics(self.block_log, trusted, np.array(weights or [1.0] * self.n), ONE_SECOND_NS)
 
     def consensus(self, quorum: int = 3, mempool: Mempool = NOTHING_SUBMITTED, **of: Any) -> dict[str, Any]:
         return self.metrics(**of).consensus(quorum, 0, 0, mempool).to_dict()
@@ -130,13 +130,13 @@ def test_a_block_that_was_sent_to_nobody_is_no_fork(mined: bool, stale: list[int
     story.proposed(21, by=1, parent=a)
     story.held(story.withheld(31, by=1, parent=b), {2: 50})
     reported = Block(b.id, Height(3), View(32), ReplicaId(2), b.payload)
-    story.ledger.proposed(32 * MS, ReplicaId(2), reported, UnsentProposal(reported))
-    chain = BlockMetrics(story.ledger, np.ones(4, dtype=bool), np.ones(4), ONE_SECOND_NS, mined=mined).chain
+    story.block_log.proposed(32 * MS, ReplicaId(2), reported, UnsentProposal(reported))
+    chain = BlockMetrics(story.block_log, np.ones(4, dtype=bool), np.ones(4), ONE_SECOND_NS, mined=mined).chain
     assert (chain.conflicts, chain.heights) == (2, 3)
     assert chain.stale_rows.tolist() == stale
 
 
-def test_an_empty_ledger_reports_nothing() -> None:
+def test_an_empty_block_log_reports_nothing() -> None:
     """No blocks: counts of zero, and no statistics."""
     report = Story().consensus()
     nothing = proportion(0, 0).to_dict()
@@ -195,11 +195,11 @@ def test_only_the_first_commit_and_the_first_sight_count() -> None:
     """A restarted replica may say again what it said before; a second proposal keeps the first time."""
     story = Story(2)
     block = story.proposed(10, by=0)
-    story.ledger.proposed(99 * MS, ReplicaId(1), block, Mined(block=block))
+    story.block_log.proposed(99 * MS, ReplicaId(1), block, Mined(block=block))
     for times in ({0: 20, 1: 30}, {0: 70, 1: 80}):
         story.held(block, {1: times[1]})
         story.committed(block, times)
-    assert story.ledger.commits == 2
+    assert story.block_log.commits == 2
     assert story.consensus(quorum=2)["finality_last_ms"] == all_equal(20.0)
     assert story.metrics().propagation().to_dict()["t100_ms"] == all_equal(20.0)
 
@@ -207,9 +207,9 @@ def test_only_the_first_commit_and_the_first_sight_count() -> None:
 def test_the_base_is_who_was_up_at_the_proposal() -> None:
     """Replica 3 is down for the first block and back for the second, which it never commits."""
     story = Story()
-    story.ledger.stopped(5 * MS, ReplicaId(3))
+    story.block_log.stopped(5 * MS, ReplicaId(3))
     first = story.proposed(10, by=0)
-    story.ledger.restarted(20 * MS, ReplicaId(3))
+    story.block_log.restarted(20 * MS, ReplicaId(3))
     second = story.proposed(30, by=1, parent=first)
     story.held(first, {1: 20, 2: 30, 3: 500})
     story.held(second, {0: 40, 2: 50, 3: 600})
@@ -238,11 +238,11 @@ def test_a_replica_that_is_cut_off_hides_no_number() -> None:
 
 def test_who_was_up_within_a_time() -> None:
     """Both ends included: who stops or starts at the very instant was up at it."""
-    ledger = BlockLog(2)
-    ledger.stopped(10, ReplicaId(1))
-    ledger.restarted(20, ReplicaId(1))
+    block_log = BlockLog(2)
+    block_log.stopped(10, ReplicaId(1))
+    block_log.restarted(20, ReplicaId(1))
     spans = [(0, 5), (0, 10), (10, 15), (11, 19), (11, 20), (15, 30), (25, 30)]
-    assert [bool(ledger.up_within(begin, end)[1]) for begin, end in spans] == [
+    assert [bool(block_log.up_within(begin, end)[1]) for begin, end in spans] == [
         True,
         True,
         True,
@@ -354,7 +354,7 @@ def test_a_block_that_nobody_honest_was_up_for_is_left_out_of_the_mean() -> None
     story = Story(2)
     first = story.proposed(100, by=0)
     story.held(first, {1: 110})
-    story.ledger.stopped(150 * MS, ReplicaId(0))
+    story.block_log.stopped(150 * MS, ReplicaId(0))
     story.proposed(200, by=1, parent=first)
     assert story.metrics(honest=[0]).propagation().mean_weighted_ms == 0.0
     assert story.metrics(honest=[0, 1]).propagation().mean_weighted_ms == 2.5
@@ -383,7 +383,7 @@ def test_satellites_and_stations_have_a_block_at_different_times() -> None:
     """Among those of the base at each place: a satellite that is down, and a station that proposes, at 0."""
     story = Story(6)
     places = ["orbit", "ground", "orbit", "ground", "orbit", "orbit"]
-    story.ledger.stopped(5 * MS, ReplicaId(5))
+    story.block_log.stopped(5 * MS, ReplicaId(5))
     block = story.proposed(100, by=1)
     story.held(block, {0: 110, 2: 120, 3: 170, 4: 130, 5: 500})
     assert story.metrics().propagation(places).to_dict()["by_place"] == {

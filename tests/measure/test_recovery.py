@@ -1,4 +1,4 @@
-"""Progress during and after a fault, on a ledger told by hand and in a run with constant delays."""
+"""Progress during and after a fault, on a block log told by hand and in a run with constant delays."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_replica_3_is_cut_off_from_100_to_200_ms() -> None:
 
 def test_who_is_down_when_the_fault_ends_is_not_waited_for() -> None:
     story = Story()
-    story.ledger.stopped(150 * MS, ReplicaId(3))
+    story.block_log.stopped(150 * MS, ReplicaId(3))
     a = story.proposed(220, by=0)
     story.committed(a, {0: 250, 1: 250, 2: 260})
     assert recovered(story, 100, 200).level_ms == 60

@@ -25,7 +25,7 @@ def test_a_block_is_reversed_from_as_deep_as_it_was_on_any_chain() -> None:
     story.adopted(0, a1, a2, b3)
     story.adopted(1, b1, b2, b3, b4)
     story.committed(b3, {1: 50})
-    rates = reversal_rates(story.ledger, story.metrics().chain.rows, deepest=3)
+    rates = reversal_rates(story.block_log, story.metrics().chain.rows, deepest=3)
     assert [each.confirmations for each in rates] == [1, 2, 3]
     # The two of one branch went together: they tell as much as one.
     assert [each.rate for each in rates] == [proportion(2, 5, cluster_size=2), proportion(1, 4), proportion(0, 2)]
@@ -38,7 +38,7 @@ def test_depths_go_on_as_far_as_blocks_were_reversed() -> None:
     b1 = story.proposed(30, by=0)
     story.adopted(0, a1, a2, b1)
     story.committed(b1, {0: 40})
-    rates = reversal_rates(story.ledger, story.metrics().chain.rows, deepest=1)
+    rates = reversal_rates(story.block_log, story.metrics().chain.rows, deepest=1)
     assert [(each.rate.count, each.rate.of) for each in rates] == [(1, 2), (1, 1)]
 
 
@@ -50,8 +50,8 @@ def test_depths_end_with_the_deepest_block_where_more_confirmations_are_asked_fo
     story.adopted(0, *chain)
     story.committed(chain[-1], {0: 20_000})
     final = story.metrics().chain.rows
-    assert len(reversal_rates(story.ledger, final, deepest=MAX_UNREACHED_DEPTH)) == MAX_UNREACHED_DEPTH
-    rates = reversal_rates(story.ledger, final, deepest=10**12)
+    assert len(reversal_rates(story.block_log, final, deepest=MAX_UNREACHED_DEPTH)) == MAX_UNREACHED_DEPTH
+    rates = reversal_rates(story.block_log, final, deepest=10**12)
     assert [each.confirmations for each in rates] == [*range(1, len(chain) + 1)]
     assert [each.rate.of for each in rates] == [*range(len(chain), 0, -1)]
 

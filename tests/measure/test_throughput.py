@@ -1,4 +1,4 @@
-"""What becomes of transactions, on ledgers told by hand; and whether a backlog that is given grows."""
+"""What becomes of transactions, on block logs told by hand; and whether a backlog that is given grows."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ def told(
     counts: list[int], *, gap_ms: int, every_ms: int = 100, end_ms: int = 2000, takes_ms: int = 50
 ) -> WorkloadMetrics:
     """A transaction every `gap_ms`; a block of `counts[k]` at (k + 1) `every_ms`, final `takes_ms` later at both."""
-    ledger, parent = BlockLog(2), GENESIS
+    block_log, parent = BlockLog(2), GENESIS
     pool = Mempool(lambda count: [gap_ms * MS] * count, 100)
     for number, count in enumerate(counts, start=1):
         payload = Payload(parent.payload.end, count, 100 * count)
         parent = Block(parent.id, Height(number), View(number), ReplicaId(0), payload)
-        ledger.proposed(number * every_ms * MS, ReplicaId(0), parent, Mined(block=parent))
+        block_log.proposed(number * every_ms * MS, ReplicaId(0), parent, Mined(block=parent))
         for replica in (0, 1):
-            ledger.committed((number * every_ms + takes_ms) * MS, ReplicaId(replica), parent)
-    metrics = BlockMetrics(ledger, np.ones(2, dtype=bool), np.ones(2), end_ms * MS)
+            block_log.committed((number * every_ms + takes_ms) * MS, ReplicaId(replica), parent)
+    metrics = BlockMetrics(block_log, np.ones(2, dtype=bool), np.ones(2), end_ms * MS)
     return workload_metrics(metrics, pool, end_ms * MS, bytes_sent=100_000)
 
 

@@ -81,9 +81,9 @@ def test_it_shows_the_run_grow_and_the_run_does_not_notice(
 
     def show(progress: Progress) -> None:
         before = view.scenes
-        while progress.watch.ledger.blocks and view.scenes == before:  # the reader may be slow to ask for the next
+        while progress.watch.block_log.blocks and view.scenes == before:  # the reader may be slow to ask for the next
             if view.wants_scene():
-                view.show(progress.watch.ledger, progress.watch.recorder.disturbances)
+                view.show(progress.watch.block_log, progress.watch.recorder.disturbances)
 
     result = simulate(world.scenario, sky=world, progress=show)
     view.finish(result)
@@ -108,7 +108,7 @@ def test_a_snapshot_has_the_epochs_that_have_begun() -> None:
     world, reports = build_world(load_scenario("smoke", [*settings, "compute.signatures=modelled"])), []
     result = simulate(world.scenario, sky=world, progress=reports.append)
     with LiveView(world) as view:
-        seen = view._seen(reports[-1].watch.ledger, [])
+        seen = view._seen(reports[-1].watch.block_log, [])
     assert seen.epochs_s == [epoch.began_s for epoch in result.epochs.schedule]
 
 

@@ -45,7 +45,7 @@ def test_a_file_with_one_satellite_is_refused_as_well(tmp_path: Path) -> None:
 
 def run_until_it_tells(*changes: str) -> Machine:
     machine = assemble(build_world(load_scenario("smoke", [*ALONE, *changes])))
-    while len(machine.watch.ledger.blocks) < MIN_BLOCKS_TO_EXTRAPOLATE:
+    while len(machine.watch.block_log.blocks) < MIN_BLOCKS_TO_EXTRAPOLATE:
         assert machine.clock.run(10**9, 1)
     return machine
 
@@ -54,12 +54,12 @@ def run_until_it_tells(*changes: str) -> Machine:
 def test_the_limit_can_be_lifted() -> None:
     machine = run_until_it_tells()
     with pytest.raises(ScenarioError):
-        check_pace(machine.setup, machine.watch.ledger, {})
-    check_pace(machine.setup, machine.watch.ledger, {LIMITS_VARIABLE: "off"})
+        check_pace(machine.setup, machine.watch.block_log, {})
+    check_pace(machine.setup, machine.watch.block_log, {LIMITS_VARIABLE: "off"})
 
 
 @pytest.mark.validate
 def test_a_pace_that_the_scenario_sets_is_kept() -> None:
     """As in the first release, however many blocks that makes."""
     machine = run_until_it_tells("consensus.parameters.block_interval_ms=0.1")
-    check_pace(machine.setup, machine.watch.ledger, {})
+    check_pace(machine.setup, machine.watch.block_log, {})

@@ -434,7 +434,7 @@ def test_a_run_that_is_stopped_before_anything_spreads_has_no_blocks(tables: dic
     machine = assemble(build_world(scenario_of(tables)))
     machine.clock.stop()
     mining.mine(machine, lambda now_ns, blocks: None)
-    assert not machine.watch.ledger.blocks
+    assert not machine.watch.block_log.blocks
     assert machine.clock.delivered == machine.clock.flying == 0
 
 

@@ -211,16 +211,16 @@ class LiveView:
         self._began_s, self._next_s = now_s, inf
         return True
 
-    def show(self, ledger: BlockLog, disturbances: Sequence[Disturbance] = ()) -> None:
+    def show(self, block_log: BlockLog, disturbances: Sequence[Disturbance] = ()) -> None:
         """Update the live globe with the run so far, and schedule the next update.
 
-        `ledger` is the record of the run's blocks. `disturbances` are events such as view changes and crashes.
+        `block_log` is the record of the run's blocks. `disturbances` are events such as view changes and crashes.
         """
-        if ledger.blocks:
-            reached_s = float(ledger.proposed_ns.max()) / 1e9
+        if block_log.blocks:
+            reached_s = float(block_log.proposed_ns.max()) / 1e9
             if reached_s >= self._until_s and self._until_s < self._world.scenario.duration_s:
                 self._prepare_until(min(max(FIRST_PERIOD_S, 2 * reached_s), float(self._world.scenario.duration_s)))
-            scene = self._stage.scene(self._seen(ledger, disturbances))
+            scene = self._stage.scene(self._seen(block_log, disturbances))
             if self._open_ended:
                 scene = Scene(scene.manifest | {"open_ended": True}, scene.blob)
             self._server.publish(scene)
@@ -237,18 +237,18 @@ class LiveView:
         self._until_s = until_s
         self._stage = SceneBuilder(self._world, shown_s(self._world, until_s, np.zeros(0, dtype=np.int64)))
 
-    def _seen(self, ledger: BlockLog, disturbances: Sequence[Disturbance]) -> SceneRun:
+    def _seen(self, block_log: BlockLog, disturbances: Sequence[Disturbance]) -> SceneRun:
         """Return a snapshot of the blocks and events recorded so far, for drawing on the globe.
 
         The snapshot has no link loads or finality times, because those are computed only when the run ends.
         """
-        most = MOST_ARRIVALS // ledger.n
-        # Copy the arrays, because the ledger cannot grow while a view of them exists.
-        blocks, proposed_ns = ledger.blocks[:most], ledger.proposed_ns[:most].copy()
-        held_ns, committed_ns = ledger.held_ns[:most].copy(), ledger.committed_ns[:most].copy()
+        most = MOST_ARRIVALS // block_log.n
+        # Copy the arrays, because the block log cannot grow while a view of them exists.
+        blocks, proposed_ns = block_log.blocks[:most], block_log.proposed_ns[:most].copy()
+        held_ns, committed_ns = block_log.held_ns[:most].copy(), block_log.committed_ns[:most].copy()
         columns = {name: [getattr(block, name) for block in blocks] for name in ("height", "view")}
         membership = self._world.membership
-        committees = np.array([range(ledger.n)] if membership is None else membership.committees)
+        committees = np.array([range(block_log.n)] if membership is None else membership.committees)
         voters = committees[[min(epoch_of(block), len(committees) - 1) for block in blocks]]
         columns["proposer"] = [int(hosts[block.proposer]) for block, hosts in zip(blocks, voters, strict=True)]
         first_commit_s = np.where(committed_ns == NOT_YET, np.inf, committed_ns).min(axis=1) / SECOND_NS

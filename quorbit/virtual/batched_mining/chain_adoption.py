@@ -3,7 +3,7 @@
 A miner adopts a block when the block becomes the head of its chain. Observers get the same information, in the same
 order, as in an event-by-event simulation. There are two shortcuts:
 
-- Arrivals are passed to the ledger and the trace hash as whole arrays.
+- Arrivals are passed to the block log and the trace hash as whole arrays.
 - The safety checks see only enough replicas to cover every step from one chain head to the next.
 """
 
@@ -191,10 +191,10 @@ class Replay:
         held_ns = self.held_ns.copy()
         for row, mined_block in enumerate(mined_blocks):  # a proposer has a block before it has signed it
             held_ns[row, mined_block.envelope.sender] = mined_block.proposed_ns
-        watch.ledger.set_all_times(*(np.where(each < FAR_NS, each, NOT_YET) for each in (held_ns, committed_ns)))
+        watch.block_log.set_all_times(*(np.where(each < FAR_NS, each, NOT_YET) for each in (held_ns, committed_ns)))
         self._report_to_checks(watch)
         heads = self._adopted[(self._adopted >= 0).sum(axis=0), np.arange(self._n)].tolist()
-        watch.ledger.tips = [GENESIS if row < 0 else self._known.blocks[row] for row in heads]
+        watch.block_log.tips = [GENESIS if row < 0 else self._known.blocks[row] for row in heads]
         if isinstance(watch.recorder, ListeningRecorder):
             for came_ns, mined_block in zip(self._known.came_ns, mined_blocks, strict=True):
                 watch.recorder.received_by_all(
@@ -257,7 +257,7 @@ class Replay:
             if self._adopted[self._height[row], replica] != row:
                 continue
             at_ns = int(self.held_ns[row, replica])
-            for observer in (watch.ledger, *watch.checks):
+            for observer in (watch.block_log, *watch.checks):
                 observer.adopted(at_ns, replica, self._known.blocks[row])
             for committed in commits.row[begin:end].tolist():
                 for check in watch.checks:

@@ -79,7 +79,7 @@ class _Sample(NamedTuple):
 
     def number(self, metric: str) -> float | None:
         """Return a number of the result, whose `running` part has only the later half of the blocks."""
-        warm_up_s = float(self.run.ledger.proposed_ns[len(self.times_ns)]) / SECOND_NS
+        warm_up_s = float(self.run.block_log.proposed_ns[len(self.times_ns)]) / SECOND_NS
         with _measuring():
             return dict(flat_numbers(self.run.result(warm_up_s).to_dict())).get(metric)
 
@@ -206,27 +206,27 @@ class _Reruns:
             raise _SkippedError("the first blocks did not arrive")
         return sample
 
-    def _has_more_timeouts(self, ledger: BlockLog) -> bool:
+    def _has_more_timeouts(self, block_log: BlockLog) -> bool:
         """Return True if more views have timed out than under the scenario's own model. One more may be random."""
-        own = self._own.run.ledger
-        expected = len(own.view_changes_ns) / len(own.blocks) * max(len(ledger.blocks), self._plan.blocks)
-        return not self._plan.forks and len(ledger.view_changes_ns) > expected + 1
+        own = self._own.run.block_log
+        expected = len(own.view_changes_ns) / len(own.blocks) * max(len(block_log.blocks), self._plan.blocks)
+        return not self._plan.forks and len(block_log.view_changes_ns) > expected + 1
 
     def _is_delta_short(self, run: FirstBlocks) -> bool:
         """Return True also if a whole run would blame the transport for the timeouts that a fault causes."""
-        has_own_timeouts = bool(self._own.run.ledger.view_changes_ns) and not self._plan.forks
-        is_blamed = has_own_timeouts and any(blame_transport(run.machine.setup, run.ledger))
-        return is_blamed or self._has_more_timeouts(run.ledger)
+        has_own_timeouts = bool(self._own.run.block_log.view_changes_ns) and not self._plan.forks
+        is_blamed = has_own_timeouts and any(blame_transport(run.machine.setup, run.block_log))
+        return is_blamed or self._has_more_timeouts(run.block_log)
 
     def _sample(self, settings: Sequence[str], give_up: Callable[[BlockLog], bool] = lambda _: False) -> _Sample | None:
         """Rerun the first blocks with `settings`; None if too few of them finish. Raises `_SkippedError`."""
         blocks, metric = self._plan.blocks, self._plan.block_metric
 
-        def is_over(ledger: BlockLog) -> bool:
-            proposed = len(ledger.blocks)
-            if give_up(ledger) or proposed >= 4 * blocks:
+        def is_over(block_log: BlockLog) -> bool:
+            proposed = len(block_log.blocks)
+            if give_up(block_log) or proposed >= 4 * blocks:
                 return True
-            return proposed >= blocks and len(_block_times_ns(ledger, metric)) >= blocks
+            return proposed >= blocks and len(_block_times_ns(block_log, metric)) >= blocks
 
         try:
             changed = changed_scenario(self._scenario, settings) if settings else self._scenario
@@ -238,7 +238,7 @@ class _Reruns:
         except Exception as error:  # whatever it is, it must not cost the user a finished run
             raise _SkippedError(f"the rerun failed with {type(error).__name__}") from None
         self._events_left -= run.events
-        times_ns = _block_times_ns(run.ledger, metric)
+        times_ns = _block_times_ns(run.block_log, metric)
         if len(times_ns) >= blocks:
             return _Sample(settings, run, times_ns[blocks // 2 : blocks])
         if self._events_left < 0:
@@ -270,21 +270,21 @@ class _Reruns:
     def _longer_duration(self, other: _Sample) -> Iterator[str]:
         """Yield a setting if a slower chain would make so few blocks that its first ones decide the median."""
         plan = self._plan
-        other_s, own_s = (each.run.ledger.proposed_ns[plan.blocks - 1] / SECOND_NS for each in (other, self._own))
+        other_s, own_s = (each.run.block_log.proposed_ns[plan.blocks - 1] / SECOND_NS for each in (other, self._own))
         needed_s = 1.5 * other_s
         if not plan.forks and other_s > own_s and needed_s > self._scenario.duration_s:
             step_s = 10 ** math.floor(math.log10(needed_s))
             yield f"duration_s={step_s * math.ceil(needed_s / step_s):.10g}"
 
 
-def _block_times_ns(ledger: BlockLog, metric: str) -> FloatArray:
+def _block_times_ns(block_log: BlockLog, metric: str) -> FloatArray:
     """Return the finality or propagation time of each block that has one so far, in the order of their proposals."""
     share, is_final = REPLICA_SHARES[metric]
-    times_ns = ledger.committed_ns if is_final else ledger.held_ns
+    times_ns = block_log.committed_ns if is_final else block_log.held_ns
     done = times_ns != NOT_YET
     live = 2 * done.sum(axis=0) >= done.sum(axis=0).max(initial=1)  # a miner that is cut off still has its own blocks
     if not live.any():
         return np.empty(0)
-    taken_ns = np.where(done, times_ns - ledger.proposed_ns[:, None], np.inf)[:, live]
+    taken_ns = np.where(done, times_ns - block_log.proposed_ns[:, None], np.inf)[:, live]
     reached_ns: FloatArray = np.sort(taken_ns)[:, math.ceil(share * live.sum()) - 1]
     return reached_ns[np.isfinite(reached_ns)]

@@ -192,8 +192,8 @@ def _share_saved(result: Result, free: World) -> float:
     return float(np.clip(1 - (rerun_ns - least_ns).sum() / measured_ns, 0.0, 1.0)) if measured_ns > 0 else 0.0
 
 
-def _has_enough_blocks(ledger: BlockLog) -> bool:
-    return len(ledger.blocks) >= RERUN_BLOCKS
+def _has_enough_blocks(block_log: BlockLog) -> bool:
+    return len(block_log.blocks) >= RERUN_BLOCKS
 
 
 def _share_of_queues(result: Result) -> float:

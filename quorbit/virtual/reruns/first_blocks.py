@@ -28,8 +28,8 @@ class FirstBlocks(NamedTuple):
     report: EngineReport
 
     @property
-    def ledger(self) -> BlockLog:
-        return self.machine.watch.ledger
+    def block_log(self) -> BlockLog:
+        return self.machine.watch.block_log
 
     @property
     def events(self) -> int:
@@ -42,13 +42,13 @@ class FirstBlocks(NamedTuple):
 
 
 def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: float = inf) -> FirstBlocks:
-    """Run a world's scenario until `enough(ledger)`, for `most_events`, or to its end.
+    """Run a world's scenario until `enough(block_log)`, for `most_events`, or to its end.
 
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
     """
     machine = assemble(world)
 
     def is_over() -> bool:
-        return machine.clock.scheduled > most_events or enough(machine.watch.ledger)
+        return machine.clock.scheduled > most_events or enough(machine.watch.block_log)
 
     return FirstBlocks(machine, run_events(machine, None, is_over, HANDLER_TIMEOUT_S, None, EVENTS_PER_CHECK))

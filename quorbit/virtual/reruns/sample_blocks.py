@@ -236,12 +236,12 @@ def _send_samples(
     machine, end_ns = assemble(world, _sender_of(times_ns)), world.network.duration_ns
     while machine.clock.run(end_ns, 10_000):
         pass
-    ledger = machine.watch.ledger
+    block_log = machine.watch.block_log
     at_ns, miner, power = map(np.array, zip(*planned, strict=True))
-    missing = ledger.held_ns == NOT_YET
+    missing = block_log.held_ns == NOT_YET
     if missing[~intermittent[miner]][:, mines & ~intermittent].any():
         return None
-    delay_s = np.where(missing, NEVER_S, (ledger.held_ns - ledger.proposed_ns[:, None]) / SECOND_NS)
+    delay_s = np.where(missing, NEVER_S, (block_log.held_ns - block_log.proposed_ns[:, None]) / SECOND_NS)
     if intermittent.any() and (mesh := machine.messaging.mesh) is not None:
         # Sample blocks form no chain, so no tip announces them when their miner reconnects.
         usual_s = np.median(delay_s[~intermittent[miner]], axis=0)
