@@ -3,10 +3,14 @@
 import json
 from pathlib import Path
 
+import msgspec
 import pytest
 
 import quorbit
 from quorbit.cli import main
+from quorbit.study.analysis import reanalyse
+from quorbit.study.findings import Findings
+from quorbit.study.output.stored_study import STUDY
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
@@ -131,7 +135,12 @@ def test_a_slow_start_lengthens_the_runs_and_marks_points_that_still_drain(lost_
 
     plan = plan_study(Path("lab.toml"), {"saturate": True, "settings": ["duration_s=20"]}).with_loads(run)
     assert {each.duration_s for each in plan.sweep.variants.values()} == {60 if lost_s else 20}
-    findings = plan.analyse(run(plan.sweep.jobs(1)))
-    assert [name for each in findings.caveats if each.kind == "draining" for name in each.variants] == marked
+    rows = run(plan.sweep.jobs(1))
+    findings = plan.analyse(rows)
+    of_1_3_0 = json.loads(json.dumps(findings.to_dict()).replace('"per_metric"', '"unknown"'))
+    stored = msgspec.convert(STUDY.current(of_1_3_0 | {"schema": "quorbit/study/6"}, Path()), Findings)
+    for shown in (findings, reanalyse(findings, rows, [LATENCY]), reanalyse(stored, rows, [THROUGHPUT])):
+        assert [name for each in shown.caveats if each.kind == "draining" for name in each.variants] == marked
+        assert len(shown.caveats) == len(findings.caveats)
     assert not findings.describe_warnings()  # loads with one digest but different latencies do have an effect
     assert "†" not in as_markdown(findings)  # the table of knees has no marked point, so it needs no footnote

@@ -96,20 +96,36 @@ def _with_directions(found: dict[str, Any]) -> dict[str, Any]:
     return {**directed(found), "columns": columns, "x": found.get("x") and directed(found["x"])}
 
 
+def _with_lasting_caveats(found: dict[str, Any]) -> dict[str, Any]:
+    """Upgrade a study of release 1.3.0, in which only a caveat's kind tells whether it holds for all metrics."""
+    lasting = (
+        *("programs", "model", "paces", "knee", "draining", "unbracketed"),
+        *("traded_rates", "move", "still", "ideal_ground_links", "estimated_fibre"),
+    )
+
+    def marked(measure: dict[str, Any]) -> dict[str, Any]:
+        caveats = [{**each, "per_metric": each["kind"] not in lasting} for each in measure.get("caveats", [])]
+        return {**measure, "caveats": caveats}
+
+    columns = {name: marked(column) for name, column in found.get("columns", {}).items()}
+    return {**marked(found), "columns": columns, "x": found.get("x") and marked(found["x"])}
+
+
 STUDY: Final = StoredFormat(
     "study",
-    6,
+    7,
     {
         1: _with_ends,
         2: lambda found: {**found, "quorbit": "0.1.0", "asked": "", "runs": ""},
         3: _with_design,
         4: _with_directions,
         5: unchanged,
+        6: _with_lasting_caveats,
     },
     unnamed=lambda found: 1 if any("half" in variant for variant in found["variants"]) else 2,
 )
 """The format of `study.json`. Version 1 is that of 18 December 2026, 2 that of release 0.1.0, 3 that of 0.2.0, 4
-that of 0.3.0 and 1.0.0, and 5 that of 1.1.0 and 1.2.0."""
+that of 0.3.0 and 1.0.0, 5 that of 1.1.0 and 1.2.0, and 6 that of 1.3.0."""
 
 
 def read_stored_study(folder: Path) -> Findings | None:

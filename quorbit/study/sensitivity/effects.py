@@ -12,7 +12,7 @@ import msgspec
 from quorbit.report.number_format import counted
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNSAFE
 from quorbit.study.design.factors import MOST_NAMED, join_words
-from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity
+from quorbit.study.findings import Caveat, Change, Effect, Findings, Sensitivity, of_one_metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR, Contender, Verdict
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.answer import (
@@ -47,9 +47,10 @@ def add_sensitivity(findings: Findings, changes: Sequence[Change], rows: Sequenc
     analyst = _Analyst(comparison, changes)
     found = [analyst.analyse(grid) for grid in analyst.lay_out()]
     # Here it is an answer, and no mistake, that a change has no effect. Open comparisons are other ones.
-    caveats = [*(each for each in findings.caveats if each.kind not in ("no_effect", "wide")), *analyst.find_caveats()]
+    caveats = [each for each in findings.caveats if each.kind not in ("no_effect", "wide")]
+    caveats += of_one_metric(analyst.find_caveats())
     described = [list(analyst.describe(each)) for each in found]
-    caveats += analyst.writer.find_wide_intervals()
+    caveats += of_one_metric(analyst.writer.find_wide_intervals())
     first, *further = described[0] if len(found) == 1 else [some[0] for some in described]
     offered = [
         *_describe_written(comparison),
