@@ -12,8 +12,13 @@ from pyarrow import parquet
 from quorbit import Result
 from quorbit.emulate.emulation_result import EmulationResult
 from quorbit.stored_format import NewerFormatError
-from quorbit.study.output.stored_study import read_stored_study, write_study
-from quorbit.study.runs.row import append_rows, read_row
+
+try:
+    from quorbit.study.output.stored_study import read_stored_study, write_study
+    from quorbit.study.runs.row import append_rows, read_row
+except ModuleNotFoundError:  # up to 1.3.0
+    from quorbit.study.row import append_rows, read_row
+    from quorbit.study.stored_study import read_stored_study, write_study
 
 
 def copy_study(folder, copy):
