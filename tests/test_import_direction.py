@@ -46,7 +46,9 @@ DOWNWARDS = (
 """What stands in `quorbit/`, the highest first: nobody imports what stands higher."""
 STUDY_DOWNWARDS = (
     *("study_result", "demo", "plan", "analysis", "published"),
-    *("output", "sensitivity", "saturation", "verdict", "worlds", "runs", "findings", "design", "metrics"),
+    *("output", "sensitivity", "saturation", "verdict", "worlds", "runs", "findings", "design"),
+    "published_statistics",  # released study files name a metric in this module, so it cannot move
+    "metrics",
 )
 """The same for `quorbit/study/`."""
 NO_IO = {

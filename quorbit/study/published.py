@@ -20,8 +20,8 @@ from quorbit.scenario import load_scenario
 from quorbit.scenario.labels import PERCENT
 from quorbit.study.design.study_file import Study, read_study
 from quorbit.study.metrics.metric import Metric
-from quorbit.study.metrics.published_statistics import Probe, Statistic
 from quorbit.study.metrics.ranking import Estimate, estimate
+from quorbit.study.published_statistics import Probe, Statistic
 from quorbit.study.runs.row import Job, Row
 from quorbit.study.runs.run_key import run_key
 from quorbit.study.runs.sweep import Sweep

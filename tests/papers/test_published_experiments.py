@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from quorbit import example_menu
 from quorbit.cli import main
 from quorbit.scenario import load_scenario
-from quorbit.study.metrics.published_statistics import Probe, bucket_median
 from quorbit.study.published import Experiment
+from quorbit.study.published_statistics import Probe, bucket_median
 from quorbit.study.runs.row import PROCESS_DIED, append_rows, error_row, run_jobs
 from quorbit.world.build import build_world
 from tests.cases import SHARE

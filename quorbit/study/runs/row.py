@@ -24,8 +24,8 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.stored_format import StoredFormat, installed_version, unchanged
 from quorbit.study.metrics.functions import MetricFunction
 from quorbit.study.metrics.metric import SUCCESS, Metric, Numbers
-from quorbit.study.metrics.published_statistics import Probe
 from quorbit.study.metrics.success import judge_success
+from quorbit.study.published_statistics import Probe
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import user_code
 from quorbit.virtual.reruns.cross_check import run_cross_check
