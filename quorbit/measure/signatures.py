@@ -236,9 +236,8 @@ class CollectedSignatures(Signatures):
         block_log = self._block_log
         if self._wait_ns is None or block.view not in block_log.view_changes_ns:
             return NEVER_NS
-        committed_ns = int(
-            block_log.committed_ns[block_log.row(block.parent), proposer]
-        )  # a Byzantine one reports none
+        row = block_log.row(block.parent)
+        committed_ns = int(block_log.committed_ns[row, proposer])  # a Byzantine one reports none
         return max(committed_ns, decided_ns) + self._wait_ns(self._voters.parameters_of(proposer))
 
     def _quorum_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:

@@ -1,1 +1,1 @@
-"""Checks of a scenario that involve several keys or tables. `crosscheck` runs them all."""
+"""Checks of a scenario that involve several keys or tables. `across_keys` runs them all."""
