@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -166,6 +166,7 @@ class MessageInFlight:
 
     __slots__ = (
         "actions",
+        "ahead",
         "begin_ns",
         "branches",
         "delay_ns",
@@ -210,6 +211,8 @@ class MessageInFlight:
         self.branches = branches
         self.link: Link | None = None
         """The link that the copy is on or has crossed last; None before the first link."""
+        self.ahead: Iterator[Link] | None = None
+        """The links of the route after `link`, while `link_skipping` knows that they cannot change."""
         self.begin_ns = now_ns
         """Time at which the copy's transmission on its current link begins."""
         self.delay_ns = 0

@@ -36,10 +36,10 @@ class LinkSkipping:
         """The links that have a blackhole at some time before the horizon."""
         self._claimed: dict[tuple[int, int], Sequence[Link]] = {}
 
-    def claim(self, source: int, target: int) -> None:
-        """Note that data is under way from the endpoint `source` to `target`, until `release`."""
-        if (source, target) in self._claimed:
-            return
+    def claim(self, source: int, target: int) -> Sequence[Link]:
+        """Note that data is under way from the endpoint `source` to `target`, until `release`. Return its route."""
+        if (route := self._claimed.get((source, target))) is not None:
+            return route
         before = None
         route = self._claimed[source, target] = self._wiring.route(source, target).links
         for link in route:
@@ -50,6 +50,7 @@ class LinkSkipping:
                 claims[before] = 1
                 _find_feeder(link)
             before = link
+        return route
 
     def release(self, source: int, target: int) -> None:
         before = None
@@ -92,23 +93,25 @@ class LinkSkipping:
         if now_ns >= self._horizon_ns:
             self._horizon_ns = self._horizon(now_ns)
             self._blackholes = self.hazards.between(now_ns, max(now_ns, self._horizon_ns - 1))
-        next_hops, blackholes = self._wiring.towards(target), self._blackholes
         latest_ns = self._horizon_ns - rest_ns - 2  # leaves room for rounding
-        skips = flight.begin_ns - now_ns <= LONGEST_WAIT_NS
-        while (onward := next_hops[link.head]) is not None and head_ns <= latest_ns:
-            if blackholes and (link.tail, link.head) in blackholes:
-                break
-            # A link may still have a queue from the time when others fed it too.
-            if onward.fed_by is link and skips and self._free_ns[onward.number] <= head_ns:
-                across_ns = head_ns + packet_bytes * onward.ns_per_byte + onward.delay_ns
-                if across_ns <= latest_ns:
-                    onward.messages += 1
-                    onward.bytes += size
-                    link, head_ns = onward, across_ns
-                    continue
-            flight.link = onward
-            return round(head_ns), True
-        flight.link = link
+        if head_ns <= latest_ns:
+            blackholes, free_ns = self._blackholes, self._free_ns
+            skips = flight.begin_ns - now_ns <= LONGEST_WAIT_NS
+            ahead = flight.ahead or self._wiring.follow(link.head, target)
+            for onward in ahead:
+                if blackholes and (link.tail, link.head) in blackholes:
+                    break
+                # A link may still have a queue from the time when others fed it too.
+                if onward.fed_by is link and skips and free_ns[onward.number] <= head_ns:
+                    across_ns = head_ns + packet_bytes * onward.ns_per_byte + onward.delay_ns
+                    if across_ns <= latest_ns:
+                        onward.messages += 1
+                        onward.bytes += size
+                        link, head_ns = onward, across_ns
+                        continue
+                flight.link, flight.ahead = onward, ahead
+                return round(head_ns), True
+        flight.link, flight.ahead = link, None  # the routes may have changed by the time it arrives
         return round(head_ns + rest_ns if link.head == target else head_ns), False
 
 

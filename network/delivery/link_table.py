@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from typing import Final
 
@@ -103,16 +103,19 @@ class LinkTable:
             next_hops = self._towards[target] = [None if edge == NOWHERE else present[edge] for edge in edges]
         return next_hops
 
+    def follow(self, node: int, target: int) -> Iterator[Link]:
+        """Yield the links from `node` to the node `target`; none if no route leads there."""
+        next_hops = self.towards(target)
+        while (link := next_hops[node]) is not None:
+            yield link
+            node = link.head
+
     def route(self, source: int, target: int) -> Route:
         """Return the route between two endpoints. It has no links if they share a node, or if none leads there."""
         found = self._routes.get((source, target))
         if found is None:
-            node, links = self.senders[source], []
-            if node != self.senders[target]:
-                next_hops = self.towards(self.receivers[target])
-                while (link := next_hops[node]) is not None:
-                    links.append(link)
-                    node = link.head
+            node = self.senders[source]
+            links = [] if node == self.senders[target] else list(self.follow(node, self.receivers[target]))
             found = self._routes.put((source, target), Route(links))
         return found
 

@@ -75,7 +75,7 @@ class Fabric:
 
         `vanished` says what happens to messages on a link that disappears. The callback `lost(message, reason, time)`
         is told of every message that is dropped in flight. Each of `blackholes` is a `Blackhole.drops`. With
-        `hazards`, routed messages skip the links that cannot queue them, and the times in the counters are incomplete.
+        `hazards`, routed messages skip the links that cannot queue them, and the counters have no times.
         """
         # After `until_ns`, the links stop changing.
         self._lost = lost
@@ -153,10 +153,11 @@ class Fabric:
         )
         if node == self.wiring.senders[target]:
             self._deliver_locally(flight, source, now_ns)
-            return
-        if self.skipping is not None:
-            self.skipping.claim(source, target)
-        self._route(flight, node, now_ns)
+        elif self.skipping is not None and (route := self.skipping.claim(source, target)):
+            flight.ahead = iter(route)
+            self._cross(flight, next(flight.ahead), now_ns)
+        else:
+            self._route(flight, node, now_ns)
 
     def spread(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
@@ -343,7 +344,10 @@ class Fabric:
             self._meter.came[flight.member] += flight.size
         if flight.message is not None and not flight.message.completed_by(flight.member):
             return
-        self.counters.deliver(flight, flight.hops * self.processing_ns_per_hop, now_ns)
+        if self.skipping is None:
+            self.counters.deliver(flight, flight.hops * self.processing_ns_per_hop, now_ns)
+        else:
+            self.counters.delivered += 1
         self._clock.delivered += 1
         flight.actions[flight.member](flight.parcel, now_ns)
 
