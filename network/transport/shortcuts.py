@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 import random
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 
 import numpy as np
@@ -59,7 +60,7 @@ class ShortcutTransport(LinkTransport):
         light_drops = Traffic(delays)
         self.drops = light_drops.drops
         self._direct = direct(self._channel, light_drops.count_drops)
-        self._bursting: dict[tuple[int, int], dict[int, Stream]] = {}
+        self._bursting: dict[tuple[int, int], dict[int, Stream]] = defaultdict(dict)
         """By sender and lane, and then by receiver, the connections that have messages under way in bursts."""
 
     def copies(self) -> tuple[int, int, int]:
@@ -101,17 +102,22 @@ class ShortcutTransport(LinkTransport):
     def _send_many(
         self, source: int, targets: IntArray, size_bytes: int, parcel: Cargo, actions: Actions[Cargo], now_ns: int
     ) -> IntArray:
-        heavy, leaves_ns = np.ones(len(targets), np.bool_), self._leaves_ns(source, targets, size_bytes, now_ns)
-        if leaves_ns is not None:
+        leaves_ns = self._leaves_ns(source, targets, size_bytes, now_ns)
+        held_up = self._held_up(source, targets, now_ns)
+        if leaves_ns is None or len(held_up) == len(targets):
+            heavy = np.ones(len(targets), np.bool_)
+        else:
             heavy = self._light.refuse(source, targets, size_bytes, leaves_ns)
-            heavy[self._held_up(source, targets, now_ns)] = True
-        if not heavy.any():
+            if held_up:
+                heavy[held_up] = True
+        in_bursts = targets[heavy]
+        if not len(in_bursts):
             return self._direct.carry(source, targets, size_bytes, parcel, actions, now_ns)
         due_ns = np.full(len(targets), UNDER_WAY, np.int64)
-        if not heavy.all():
+        if len(in_bursts) < len(targets):
             due_ns[~heavy] = self._direct.carry(source, targets[~heavy], size_bytes, parcel, actions, now_ns)
-        self._direct.note_unforeseen(parcel, int(heavy.sum()))
-        super().carry(source, targets[heavy], size_bytes, parcel, actions, now_ns)
+        self._direct.note_unforeseen(parcel, len(in_bursts))
+        super().carry(source, in_bursts, size_bytes, parcel, actions, now_ns)
         return due_ns
 
     def _send_few(
@@ -159,8 +165,11 @@ class ShortcutTransport(LinkTransport):
 
     def _stream(self, source: int, target: int, now_ns: int) -> Stream:
         """Also take the connection over from the channel, until its messages have arrived."""
-        bursting = self._bursting.setdefault((source, self._connections.lane), {})
-        if target not in bursting:
+        bursting = self._bursting[source, self._connections.lane]
+        stream = bursting.get(target)
+        if stream is not None and stream.connection is self._connections.between(source, target, now_ns):
+            return stream
+        if stream is None:
             self._channel.lend(source, target, now_ns)
             self._skipping.claim(source, target)  # before any burst leaves, so that simultaneous senders meet
         stream = bursting[target] = super()._stream(source, target, now_ns)
