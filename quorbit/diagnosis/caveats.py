@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -22,6 +22,7 @@ from quorbit.measure.link_overload import most_overloaded_link
 from quorbit.measure.result_structs import ReportPart
 from quorbit.network.arrays import NO_PLANE, SECOND_NS, BoolArray, IntArray
 from quorbit.network.spreading.gossip import GossipRules
+from quorbit.network.spreading.shreds import ShredRules
 from quorbit.network.transport.connection import Connection, Path
 from quorbit.network.transport.rules import TransportRules
 from quorbit.scenario.access_presets import STARLINK_CROSSING_MS
@@ -43,6 +44,9 @@ if TYPE_CHECKING:
 CLUSTERED: Final = "clustered"
 UNREACHABLE_REPLICA: Final = "unreachable"
 UNDELIVERED: Final = "undelivered"
+NETWORK_KINDS: Final = ("no_transport", "overloaded_link")
+"""The kinds of the caveats that a transport and queues remove."""
+OVER_ITS_RATE: Final = "a link carries more than its rate"
 QUEUED_COPIES: Final = "the copies of a block take longer to send than to travel"
 COLD_FACTOR: Final = 1.25
 """Cold connections are reported if a block takes this many times as long over them as over warm ones."""
@@ -58,11 +62,8 @@ NOTABLE_UNDELIVERED: Final = 0.05
 """Smallest share of the final blocks that is reported if they never reached some replica."""
 LATE_FACTOR, LATE_NS, MOST_LATE = 3, SECOND_NS, 4
 """Routes are looked up for blocks that took this many times as long as the fastest, and this long, up to this many."""
-_SENT_OTHERWISE: Final = (
-    *(Feature.STORE_AND_FORWARD, Feature.MULTICAST, Feature.FLOODING),
-    *(Feature.SHREDS, Feature.COMPACT_BLOCKS),
-)
-"""Features with which a block does not cross a connection in one piece."""
+_SENT_OTHERWISE: Final = (Feature.STORE_AND_FORWARD, Feature.MULTICAST, Feature.FLOODING, Feature.COMPACT_BLOCKS)
+"""Features with which a block's bytes do not cross a connection."""
 
 
 class RunCaveat(ReportPart, frozen=True, kw_only=True):
@@ -97,9 +98,24 @@ NO_TRANSPORT: Final = RunCaveat(
     " network.transport.warm = true for a steady state",
 )
 NO_FULL_MODEL: Final = msgspec.structs.replace(
-    NO_TRANSPORT, remedy='a real network may be several times slower, so set network.model = "full"'
+    NO_TRANSPORT,
+    remedy='a real network has TCP and queues, and may be several times slower, so set network.model = "full"',
 )
 """The same caveat for a scenario that can run in that model."""
+
+
+def as_notes(caveats: Iterable[RunCaveat]) -> list[RunCaveat]:
+    """Join the caveats that have the same remedy, because a reader has only one problem then."""
+    problems: dict[str, list[RunCaveat]] = {}
+    for caveat in caveats:
+        problems.setdefault(caveat.remedy, []).append(caveat)
+    notes = []
+    for remedy, found in problems.items():
+        found.sort(key=lambda each: bool(each.detail))  # the details then follow their own summary
+        summary = "; ".join(dict.fromkeys(each.summary for each in found))
+        detail = "; ".join(each.detail for each in found if each.detail)
+        notes.append(RunCaveat(kind=found[0].kind, summary=summary, detail=detail, remedy=remedy))
+    return notes
 
 
 def find_run_caveats(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage) -> list[RunCaveat]:
@@ -123,20 +139,25 @@ def _overloaded_link(setup: Setup, metrics: BlockMetrics, carried: NetworkUsage)
     found = most_overloaded_link(setup.world.network, carried.loads, metrics.duration_ns, largest_bytes)
     if found is not None:
         rate = Label("", "Mbit/s").value(float(f"{8e3 / found.ns_per_byte:.4g}"))
-        key = keys_for_waiting(setup.scenario) if setup.scenario.network.laboratory else _key_for_queues(setup)
         period = f" for {_format_time(found.used_ns)}" if found.used_ns < metrics.duration_ns else ""
         yield RunCaveat(
             kind="overloaded_link",
-            summary="a link carries more than its rate",
+            summary=OVER_ITS_RATE,
             detail=f"{found.source} to {found.target} carries {100 * found.load:,.0f} % of its {rate}{period}",
-            remedy="messages do not queue at links in this model" + (key and f", so set {key}"),
+            remedy=_remedy_for_queues(setup),
         )
     else:
         yield from _queued_copies(setup, metrics)
 
 
-def _key_for_queues(setup: Setup) -> str:
-    return 'network.model = "full"' if allows_full_model(setup.scenario) else 'network.model = "links"'
+def _remedy_for_queues(setup: Setup) -> str:
+    scenario = setup.scenario
+    if allows_full_model(scenario) and Feature.TRANSPORT not in setup.features:
+        return NO_FULL_MODEL.remedy
+    key = f'network.model = "{"full" if allows_full_model(scenario) else "links"}"'
+    if scenario.network.laboratory:
+        key = keys_for_waiting(scenario)
+    return "messages do not queue at links in this model" + (key and f", so set {key}")
 
 
 def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
@@ -158,7 +179,7 @@ def _queued_copies(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCaveat]:
             kind="overloaded_link",
             summary=QUEUED_COPIES,
             detail=f"{copies:,} copies take {_format_time(sending_ns)} on one link, against {_format_time(travel_ns)}",
-            remedy=f"messages do not queue at links in this model, so set {_key_for_queues(setup)}",
+            remedy=_remedy_for_queues(setup),
         )
 
 
@@ -233,6 +254,8 @@ def _missing_transport(setup: Setup, metrics: BlockMetrics) -> Iterator[RunCavea
     if any(feature in setup.features for feature in (Feature.TRANSPORT, *_SENT_OTHERWISE)):
         return
     block_log, window_bytes = metrics.block_log, TransportRules().initial_window_bytes
+    if Feature.SHREDS in setup.features:  # a connection carries one shred
+        window_bytes *= setup.scenario.network.rules(ShredRules).data
     blocks = len(block_log.blocks if setup.facts.forks else metrics.finality_ns[0])
     regular = [kind for kind, count in block_log.messages.items() if 2 * count >= blocks * (block_log.n - 1) > 0]
     if any(block_log.bytes[kind] > window_bytes * block_log.messages[kind] for kind in regular):

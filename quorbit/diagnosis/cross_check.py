@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Annotated, Final
 
-from quorbit.diagnosis.caveats import QUEUED_COPIES, RunCaveat
+import msgspec
+
+from quorbit.diagnosis.caveats import NETWORK_KINDS, QUEUED_COPIES, RunCaveat
 from quorbit.escaping import command_line
 from quorbit.measure.result_structs import NEITHER, ReportPart, Unit
 from quorbit.measure.stale_shares import MOST_STALE
@@ -121,6 +123,16 @@ class Rerun(ReportPart, frozen=True, kw_only=True):
         return self.moves_delays or bool(self.moved_losses)
 
     @property
+    def factor(self) -> float:
+        """The largest factor by which a compared figure has risen or fallen."""
+        ratios = [self.mean_delay_ratio, *(each.ratio for each in self.times), *(each.ratio for each in self.losses)]
+        return max(max(ratio, 1 / ratio) for ratio in ratios if ratio)
+
+    @property
+    def remedy(self) -> str:
+        return f"for a whole run, add {self.option}"
+
+    @property
     def option(self) -> str:
         return command_line("--set", *self.settings)
 
@@ -146,6 +158,12 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
     """The effect of one antenna per station, on the scenario's own model. Only if the scenario chooses no antennas."""
     skipped: str | None = None
     """Reason why a rerun is missing, such as its cost; only if one is."""
+    too_costly: bool = False
+    """True if a rerun is missing for its cost, so that `--cross-check` would make it."""
+    untested: str | None = None
+    """The figures of the run that `full` could not compare, such as "the clients' wait"; only if there are any."""
+    repetition: Annotated[int | None, NEITHER] = None
+    """In a study, the repetition that was checked."""
 
     @property
     def notable(self) -> list[Rerun]:
@@ -161,22 +179,32 @@ class CrossCheck(ReportPart, frozen=True, kw_only=True):
             elif rerun is self.full:
                 kind, cause = "overloaded_link", "the lack of queues changes"
             changed = "times" if rerun.moves_delays else "a committee table's losses"
-            summary, remedy = f"{cause} {changed} by over a quarter", f"for a whole run, add {rerun.option}"
-            yield RunCaveat(kind=kind, summary=summary, detail=rerun.describe(), remedy=remedy)
+            summary = f"{cause} {changed} by over a quarter"
+            yield RunCaveat(kind=kind, summary=summary, detail=rerun.describe(), remedy=rerun.remedy)
 
-    def without_guesses(
-        self, caveats: Sequence[RunCaveat], warnings: Sequence[str]
-    ) -> tuple[list[RunCaveat], list[str]]:
-        """Return a run's caveats and warnings without those whose subject a rerun has measured."""
-        guesses = [each for each in caveats if self._replaces(each)]
-        guessed = {each.warning for each in guesses}
-        return [each for each in caveats if each not in guesses], [each for each in warnings if each not in guessed]
+    def revise(self, caveats: Iterable[RunCaveat]) -> list[RunCaveat]:
+        """Return a run's caveats with the measured ones in place of the guesses that the reruns have tested."""
+        kept = [each for each in caveats if not self.replaces(each)]
+        return [*self.caveats(), *(self.with_outcome(each) if each.kind in NETWORK_KINDS else each for each in kept)]
 
-    def _replaces(self, caveat: RunCaveat) -> bool:
+    def replaces(self, caveat: RunCaveat) -> bool:
         if caveat.kind == "unlimited_antennas":
             return self.one_antenna is not None
+        if self.full is None or (self.untested and not self.full.moves):
+            return False
         # An overload over the whole run stays: it may delay only a follower, or show long after the first blocks.
-        return self.full is not None and (caveat.kind == "no_transport" or caveat.summary == QUEUED_COPIES)
+        return caveat.kind == "no_transport" or caveat.summary == QUEUED_COPIES
+
+    def with_outcome(self, guess: RunCaveat) -> RunCaveat:
+        """Add to a guess why this check has not settled it, or make it a part of the measured note."""
+        remedy = guess.remedy
+        if self.full is None:
+            remedy += f"; the cross-check was skipped, because {self.skipped}"
+        elif self.full.moves:
+            remedy = self.full.remedy
+        elif self.untested:
+            remedy += f"; the cross-check found similar times, but could not compare {self.untested}"
+        return msgspec.structs.replace(guess, remedy=remedy)
 
 
 def is_notable(ratio: float) -> bool:

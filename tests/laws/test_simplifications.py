@@ -47,6 +47,27 @@ def draw_plain(seed):
     return tables
 
 
+def draw_large(seed):
+    """Return a scenario of a paper's size: 40 to 150 replicas, and blocks of 0.1 to 2 MB."""
+    rng = random.Random(seed)
+    protocol = rng.choice(["pbft", "hotstuff", "tendermint", "simplex", "jolteon", "longest_chain"])
+    tables = {
+        "seed": seed,
+        "duration_s": 4,
+        "constellation": rng.choice(["starlink_shell1", "kuiper_shell1"]),
+        "consensus": {"protocol": protocol},
+        "committee": [{"on": "orbit", "count": rng.randint(40, 150), "select": "random"}],
+        "network": {"isl_rate_gbps": rng.choice([0.1, 1, 1, 10, 100])},
+        "workload": {"block_bytes": rng.choice([100_000, 250_000, 500_000, 1_000_000, 2_000_000])},
+        "compute": {"signatures": "modelled"},
+    }
+    if protocol == "longest_chain":
+        tables["consensus"]["parameters"] = {"block_interval_s": 30}
+        tables["duration_s"] = 750
+        tables["network"] |= {"update_interval_s": 150, "reconfiguration_interval_s": 150}
+    return tables
+
+
 def small(seed):
     """Return a scenario of seven satellites, with a Δ that suits only the ideal network."""
     tables = draw_plain(seed)

@@ -1,11 +1,15 @@
 """A study's table has one footnote for each thing that a reader must know, and no more."""
 
+from pathlib import Path
+
+import msgspec
 import pytest
 
 from quorbit.diagnosis.caveats import NO_TRANSPORT
 from quorbit.diagnosis.cross_check import FINALITY, PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.study.analysis import analyse
 from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
 
@@ -85,12 +89,12 @@ def test_the_lead_in_forks_changes_only_if_that_in_propagation_does(fast_ms, cha
         checks[name] = CrossCheck(full=Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block))
     verdict = analyse(rows, "consensus.fork_rate.value", (), checks=checks).verdict
     assert ("But with queues" in verdict) == changes
-    assert ("slow may be ahead: in a few blocks of the first repetition, fast then takes 2 times" in verdict) == changes
+    assert ("slow may be ahead: in a few blocks, fast then takes 2 times" in verdict) == changes
 
 
 @pytest.mark.parametrize(
     ("first_ms", "clause"),
-    [(112, ""), (150, "b may be ahead: in a few blocks of the first repetition, a then takes 1.4 ")],
+    [(112, ""), (150, "b may be ahead: in a few blocks, a then takes 1.4 ")],
 )
 def test_a_new_leader_must_lead_in_the_reruns_themselves(first_ms, clause):
     """The model doubles a's first repetition. If that was a fast one, twice a's mean overstates what was seen."""
@@ -167,22 +171,22 @@ def test_a_footnote_names_the_mean_if_only_that_moves_and_counts_unchecked_varia
     checks = {"a": CrossCheck(full=rerun), "b": CrossCheck(skipped="too long")}
     study = analyse(mining_rows({"a": (3, 4), "b": (30, 31)}), "consensus.fork_rate.value", (), checks=checks)
     assert study.footnotes()[0].startswith(
-        "† In a few blocks of the first repetition with queues, mean delays, which forks depend on, change by a factor"
-        " of 0.33 (1 variant not checked);"
+        "† In a few blocks of one repetition with queues, mean delays, which forks depend on, are 0.33 times as high;"
+        " 1 more variant may be affected;"
     )
 
 
 @pytest.mark.parametrize(
     ("time_ratio", "losses", "changes"),
     [
-        (1, [("mine", 2.4, 0.02), ("pools", 1, 0.001)], 'the losses of "mine" change by a factor of 2.4'),
-        (3, [("mine", 1, 0.02)], "times change by a factor of 3"),
-        (3, [("mine", 3, 0.18)], 'times change by a factor of 3, and the losses of "mine" exceed 10 %'),
-        (1, [("a", 3, 0.18), ("b", 2, 0.02)], 'the losses of "a" and "b" change by a factor of 2, or exceed 10 %'),
+        (1, [("mine", 2.4, 0.02), ("pools", 1, 0.001)], 'the losses of "mine" are 2.4 times as high'),
+        (3, [("mine", 1, 0.02)], "latencies are 3 times as high"),
+        (3, [("mine", 3, 0.18)], 'latencies are 3 times as high, and the losses of "mine" exceed 10 %'),
+        (1, [("a", 3, 0.18), ("b", 2, 0.02)], 'the losses of "a" and "b" are 2 times as high, or exceed 10 %'),
         (
             1,
             [(name, ratio, 0.02) for ratio, name in enumerate("abcd", 2)],
-            'the losses of "a", "b", "c" and 1 other table change by a factor of 2 to 5',
+            'the losses of "a", "b", "c" and 1 other table are 2 to 5 times as high',
         ),
     ],
 )
@@ -191,7 +195,7 @@ def test_a_footnote_names_a_loss_that_no_delay_of_the_chain_shows(time_ratio, lo
     found = [ScaledLoss(table=table, ratio=ratio, estimate=estimate) for table, ratio, estimate in losses]
     rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, losses=found)
     study = analyse(mining_rows({"a": (3, 4)}), "consensus.fork_rate.value", (), checks={"a": CrossCheck(full=rerun)})
-    assert study.footnotes()[0].startswith(f"† In a few blocks of the first repetition with queues, {changes};")
+    assert study.footnotes()[0].startswith(f"† In a few blocks of one repetition with queues, {changes};")
 
 
 @pytest.mark.parametrize("rates", [(0.01, 0.01), (0.01, 0.02)])
@@ -226,3 +230,41 @@ def test_a_trend_that_few_repetitions_cannot_show_asks_for_more():
     study = analyse(mining_rows(forks), "consensus.fork_rate.value", (), design_of(variants))
     assert "but 2 repetitions are too few to show a trend" in study.verdict
     assert "--until" in study.describe_warnings()[0]
+
+
+@pytest.mark.parametrize(("ratio", "leads"), [(1.9, False), (2.1, True), (0.4, True)])
+def test_a_large_measured_factor_follows_the_result_and_precedes_advice_on_repetitions(ratio, leads):
+    rows = mining_rows({"a": (3, 9), "b": (8, 5)})
+    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=ratio, estimate_ms=100)
+    check = CrossCheck(full=Rerun(name="queues", settings=["network.model=full"], blocks=6, block=block))
+    study = analyse(rows, "consensus.fork_rate.value", (), checks={"a": check, "b": check})
+    (footnote,) = (each for each in study.footnotes() if "with queues" in each)
+    assert (study.marked_sentences[1:], study.footnotes(unmarked=False)) == (
+        ([footnote], []) if leads else ([], [footnote])
+    )
+    before, after = ("--until" in " ".join(each) for each in (study.describe_warnings(), study.remarks()))
+    assert (before, after) == (not leads, leads)
+
+
+def test_a_check_does_not_clear_a_run_that_stopped():
+    block = ScaledTime(metric=FINALITY, ratio=1, estimate_ms=100)
+    checks = {"a": CrossCheck(full=Rerun(name="queues", settings=[], blocks=6, block=block))}
+    for outcomes, kept in (("hh", False), ("hs", True)):
+        rows = [msgspec.structs.replace(row, caveats=[NO_TRANSPORT]) for row in success_rows({"a": outcomes})]
+        assert bool(analyse(rows, "network.bytes", (), checks=checks).describe_network()) == kept
+
+
+@pytest.mark.parametrize(
+    ("workload", "carried", "marked"),
+    [("block_bytes=500000", 12, ["mysticeti"]), ("block_bytes=500000", 2, []), ("transactions_per_s=9", 12, [])],
+)
+def test_a_protocol_that_fills_far_more_blocks_has_a_footnote(workload, carried, marked):
+    given = {"vary": ("consensus.protocol=tendermint,mysticeti",), "settings": (f"workload.{workload}",)}
+    plan = plan_study(Path("smoke"), given)
+    rows = [
+        Row(key="", variant=name, repetition=1, ok=True, numbers=HEALTHY | {"workload.goodput_bytes_per_s": 1e6 * load})
+        for name, load in (("tendermint", 1), ("mysticeti", carried))
+    ]
+    notes = [each for each in plan.analyse(rows).caveats if each.kind == "loads"]
+    assert [name for each in notes for name in each.variants] == marked
+    assert all("carries 12 times the bytes" in each.text for each in notes)

@@ -287,14 +287,45 @@ def test_a_fault_in_the_first_blocks_does_not_hide_the_effect():
     assert struck.ratio == pytest.approx(plain.ratio, rel=0.01)
 
 
-def test_a_costly_check_is_not_begun_unless_it_is_forced(command, monkeypatch):
-    monkeypatch.setattr(cross_check_plan, "SHORT_EVENTS", 1000)
+def test_a_costly_check_is_not_begun_unless_it_is_forced_and_one_warning_says_so(command, monkeypatch):
+    monkeypatch.setattr(cross_check_plan, "SUSPECT_EVENTS", 1000)
     with monkeypatch.context() as patch:
         patch.delattr(cross_check, "rerun_blocks")
-        _, out, (warning,) = command("run", MINERS, "--verbose")
-    assert "may be several times slower" in warning
-    assert "skipped: the reruns would take too long" in out
+        _, _, (warning,) = command("run", MINERS, "--set", "network.isl_rate_gbps=0.01", "--out", "run")
+    assert warning.count("may be several times slower") == 1
+    assert re.search("skipped, because the reruns would take about .*; --cross-check makes them anyway$", warning)
+    assert kinds(Result.read("run")) == ["overloaded_link", "no_transport"]
     assert "That is on an ideal network" in command("run", MINERS, "--cross-check")[1]
+
+
+def test_only_a_suspect_run_gets_the_larger_limit(command, monkeypatch):
+    monkeypatch.setattr(cross_check_plan, "SHORT_EVENTS", 1000)
+    assert checked(MINERS).cross_check.full.moves
+    _, _, warnings = command("run", MINERS, "--set", "workload.block_bytes=1000", "--out", "harmless")
+    assert (warnings, Result.read("harmless").cross_check.too_costly) == ([], True)
+
+
+def test_a_guess_stays_if_the_tables_losses_were_not_compared():
+    tables = one_small_miner(1000) | {"workload": {"block_bytes": 20_000}}
+    tuned = (*TCP, "network.transport.restart_after_idle=false", "network.isl_rate_gbps=0.005")
+    slow = {"fault": [{"kind": "slow", "target": "replica/0", "delay_ms": 1}]}
+    compared, struck = (checked(each, *tuned) for each in (tables, tables | slow))
+    assert (compared.cross_check.full.moves, struck.cross_check.full.moves) == (False, False)
+    assert (kinds(compared), kinds(struck)) == ([], ["overloaded_link"])
+    assert struck.warnings[-1].endswith("could not compare the committee tables' losses")
+
+
+def test_an_overloaded_link_is_a_part_of_the_measured_note(command):
+    _, out, warnings = command("run", SIMPLEX, "--set", "network.isl_rate_gbps=0.002", "--out", "run")
+    result = Result.read("run")
+    assert (warnings, len(result.warnings), kinds(result)) == ([], 1, ["no_transport", "overloaded_link"])
+    assert "In this run, a link carries more than its rate: sat/" in " ".join(out.split())
+
+
+@pytest.mark.parametrize(("block_bytes", "found"), [(200_000, []), (2_000_000, ["no_transport"])])
+def test_shreds_are_suspect_if_each_exceeds_the_initial_window(block_bytes, found):
+    settings = ["network.dissemination=shreds", f"workload.block_bytes={block_bytes}", "duration_s=1"]
+    assert kinds(simulate(make_scenario(SIMPLEX, settings))) == found
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, OverflowError])
@@ -327,27 +358,55 @@ def test_a_dag_is_compared_over_rounds():
     assert rerun.blocks >= 4 * 6
 
 
-def test_a_study_checks_each_variant_once_and_names_a_new_leader(command):
+def test_a_study_checks_a_cleared_variant_again_and_names_a_new_leader(command):
+    """Minimmit's connections restart after idling only in the faster of its repetitions."""
     words = ("--vary", "consensus.protocol=pbft,minimmit", "--repeat", "2", "--workers", "1", "--out", "study")
     tables = SIMPLEX | {"committee": [{"on": "s1", "count": 7}], "consensus": {"delta_ms": 1000}}
     tables["workload"] = {"block_bytes": 400_000}
     code, out, warnings = command("sweep", tables, *words)
     verdict = json.loads(Path("study/study.json").read_text())["verdict"]
     assert (code, warnings) == (0, [])
-    assert "PBFT may be ahead: in a few blocks of the first repetition, Minimmit then takes" in verdict
+    assert "PBFT may be ahead: in a few blocks, Minimmit then takes" in verdict
     assert "may be several times slower" not in out
-    assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 2
+    assert Path("study/runs.jsonl").read_text().count('"adds_transport"') == 4
     assert len(load_study("study").runs) == 4
     option = re.search(r"add (--set .*?)\.( |$)", " ".join(out.split()))[1]
     assert command("sweep", tables, *words, *shlex.split(option), "--repeat", "1")[1].startswith("PBFT")
 
 
-def test_run_study_checks_only_when_asked(tmp_path):
-    plain, asked = (
-        run_study(make_scenario(MINERS), repeat=1, out=tmp_path, cross_check=each) for each in (False, True)
-    )
-    assert "no transport" in plain.table()["caveats"][0].as_py()
-    assert "with Linux's TCP and queues" in asked.table("propagation.t50_ms.p50")["caveats"][0].as_py()
+def test_a_study_checks_its_slowest_repetition_and_marks_only_the_variant_that_moves(command):
+    shell = {"planes": 12, "satellites_per_plane": 12, "altitude_km": 1200, "inclination_deg": 55}
+    tables = {"duration_s": 2, "shell": [shell], "committee": [{"on": "s1", "count": 4, "select": "stratified"}]}
+    words = ("--vary", "consensus.protocol=pbft,hotstuff", "--repeat", "3", "--workers", "1", "--out", "study")
+    _, out, warnings = command("sweep", tables | {"network": {"isl_rate_gbps": 1}}, *words)
+    study, runs = json.loads(Path("study/study.json").read_text()), load_study("study").runs.to_pylist()
+    slowest = max((run for run in runs if run["variant"] == "hotstuff"), key=lambda run: run["running.finality_ms.p50"])
+    assert study["cross_checks"]["hotstuff"]["repetition"] == slowest["repetition"] != 1
+    assert [(each["kind"], each["variants"]) for each in study["caveats"]] == [("no_transport", ["hotstuff"])]
+    assert study["sentences"][2] == study["caveats"][0]["text"]
+    assert (warnings, " ".join(out.split()).count("Linux's TCP")) == ([], 1)
+
+
+def test_a_study_that_cannot_check_all_variants_takes_the_most_suspect(command, monkeypatch):
+    monkeypatch.setattr(cross_check_plan, "SUSPECT_EVENTS", 9000)
+    words = ("--vary", "workload.block_bytes=100000,400000", "--repeat", "1", "--workers", "1", "--out", "study")
+    _, out, warnings = command("sweep", MINERS, *words, "--metric", PROPAGATION_TO_90)
+    study = json.loads(Path("study/study.json").read_text())
+    assert [check["too_costly"] for check in study["cross_checks"].values()] == [True, False]
+    assert [len(each["variants"]) for each in study["caveats"]] == [2]
+    assert "1 more variant may be affected (see --cross-check)" in " ".join(out.split())
+    assert warnings == []
+
+
+def test_run_study_checks_only_when_asked_and_warns_either_way(tmp_path):
+    scenario = make_scenario(MINERS, ["network.isl_rate_gbps=0.01"])
+    plain, asked = (run_study(scenario, repeat=1, out=tmp_path / str(each), cross_check=each) for each in (False, True))
+    (guess,), (measured,) = plain.warnings, asked.warnings
+    assert guess.startswith("There is no transport, and messages exceed TCP's initial window of 14 kB; the copies")
+    assert "with Linux's TCP and queues" in measured
+    assert [each.table("propagation.t50_ms.p50")["caveats"][0].as_py() for each in (plain, asked)] == [guess, measured]
+    stored = json.loads((plain.folder / "study.json").read_text())["caveats"]
+    assert [each["kind"] for each in stored] == ["overloaded_link", "no_transport"]
 
 
 def test_a_scenario_without_satellites_has_no_check():

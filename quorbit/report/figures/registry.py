@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import numpy as np
 
 from quorbit.bounds.run_setup import SHORT_RUN_NS
+from quorbit.diagnosis.caveats import as_notes
 from quorbit.report.figures.block_times import is_mined
 from quorbit.report.figures.canvas import FULL_IN, HALF_IN, add_footnotes
 from quorbit.report.figures.contact_timeline import timeline, timeline_summary
@@ -120,7 +121,7 @@ def standalone_figure(result: Result, name: str, **options: Any) -> Figure:
     """Draw the figure `name` for use outside the report, with the run's caveats below it."""
     entry = FIGURES[name]
     figure = entry.draw(result, **{"width_in": entry.width_in, **options})
-    add_footnotes(figure, [caveat.footnote for caveat in result.caveats or ()])
+    add_footnotes(figure, [note.footnote for note in as_notes(result.caveats or ())])
     return figure
 
 

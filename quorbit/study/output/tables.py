@@ -259,7 +259,8 @@ def as_csv(findings: Findings) -> str:
         points = measure.points
         order = [one for group in design.groups() for one in group] if design.axis.numeric else list(points)
         for variant in order:
-            caveats = " ".join(caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
+            texts = (caveat.text for caveat in measure.caveats if variant in (caveat.variants or [variant]))
+            caveats = " ".join(dict.fromkeys(texts))
             values = {key: text.strip('"') for key, text in design.values.get(variant, {}).items()}
             shown = {"shown": name} if findings.shown_columns else {}
             about = {"caveats": caveats, "metric": measure.metric, "better": measure.better}

@@ -132,7 +132,9 @@ def add_knees(findings: Findings, knees: Mapping[str, Knee], rows: Sequence[Row]
 
     # A run beyond the knee may stall, which the footnotes say. Only a violation outweighs the capacities.
     unsafe = findings.sentences[:1] if any(row.outcome == UNSAFE for row in rows) else []
-    sentences = [*unsafe, *_describe(design, capacities), _OF_THE_MODEL][:MOST_SENTENCES]
+    first, *others = _describe(design, capacities)
+    measured = [each for each in findings.sentences if each in findings.marks]
+    sentences = [*unsafe, first, *measured, *others, _OF_THE_MODEL][:MOST_SENTENCES]
     return msgspec.structs.replace(
         findings,
         caveats=[*findings.caveats, *notes],

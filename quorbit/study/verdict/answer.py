@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from quorbit.diagnosis.caveats import CLUSTERED
+from quorbit.diagnosis.caveats import CLUSTERED, NETWORK_KINDS
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED, UNEVEN, UNSAFE
 from quorbit.study.design.factors import PROTOCOL, join_words
 from quorbit.study.design.repetition import CAN_VARY
@@ -34,6 +34,7 @@ CONFIRMATION: Final = "workload.confirmation_ms.p50"
 MINING_INTERVAL: Final = "consensus.mining_interval_ms"
 LONGER: Final = 1.1
 """Finality misleads if it is within this factor of the best, while transactions take longer by more than this."""
+_TOLD_ONCE: Final = (*WARNED, *NETWORK_KINDS, "unlimited_antennas")
 _ONLY_SHIFTED: Final = 'the placement (but select = "spread" keeps nearly the same distances)'
 
 
@@ -50,11 +51,11 @@ class Sentence(NamedTuple):
 
 
 def write_answer(
-    comparison: Comparison, notes: Sequence[Caveat] = (), new_leaders: Sequence[str] = ()
+    comparison: Comparison, notes: Sequence[Caveat] = (), measured: Sequence[str] = ()
 ) -> tuple[list[str], list[Caveat]]:
     """Return the sentences of a verdict, and a caveat wherever the repetitions are too few for them.
 
-    `notes` are the caveats that do not come from the runs. `new_leaders` are the sentences of the cross-checks.
+    `notes` are the caveats that do not come from the runs. `measured` are the sentences of the cross-checks.
     """
     writer = Writer(comparison)
     opening, following = describe_outcomes(writer)
@@ -63,11 +64,17 @@ def write_answer(
     results = _with_move(writer, moved, find_worlds(comparison.design, notes)) if moved else _describe_results(writer)
     main, *further = results
     main = main if moved else with_traded_rates(main, notes, comparison.runs)
+    on_factors = [text for text in further if results[text] is not None]
     offered = [
         *opening,
         Sentence(Importance.ESSENTIAL, main),
-        *(Sentence(Importance.ESSENTIAL if text in moved else Importance.COMPARISON, text) for text in further),
-        *(Sentence(Importance.ESSENTIAL, text) for text in new_leaders),
+        *(
+            Sentence(Importance.ESSENTIAL if text in moved else Importance.COMPARISON, text)
+            for text in further
+            if text not in on_factors
+        ),
+        *(Sentence(Importance.ESSENTIAL, text) for text in measured),
+        *(Sentence(Importance.COMPARISON, text) for text in on_factors),
         *following,
         *_mention_timers(writer),
         *(Sentence(Importance.ESSENTIAL, note.text) for note in notes if note.kind == PACES),
@@ -249,7 +256,7 @@ def _mention_caveats(writer: Writer) -> Iterator[Sentence]:
     """Yield a sentence for each cause of a footnote that no other sentence names."""
     design, unranked = writer.design, writer.comparison.caveats.unranked.keys()
     for caveat in writer.caveats:
-        if caveat.kind in WARNED or any(each.summary == caveat.summary for each in writer.named):
+        if caveat.kind in _TOLD_ONCE or any(each.summary == caveat.summary for each in writer.named):
             continue
         writer.named.append(caveat)
         if not caveat.marked:

@@ -284,13 +284,13 @@ def _collect_run_caveats(metric: Metric, runs: Runs) -> Iterator[Caveat]:
     """
     may_be_time = metric.label.unit == "ms" or metric.is_own
     irrelevant = () if may_be_time else (UNREACHABLE_REPLICA, UNDELIVERED)
-    found: dict[str, tuple[RunCaveat, dict[str, None]]] = {}
+    found: dict[tuple[str, str], tuple[RunCaveat, dict[str, None]]] = {}
     for name, rows in runs.items():
         for row in rows:
             settled = OPTIMISTIC if metric.is_success and row.outcome == STOPPED else ()
             for caveat in (each for each in row.caveats if each.kind not in (*irrelevant, *settled)):
-                found.setdefault(caveat.footnote, (caveat, {}))[1][name] = None
-    for text, (caveat, names) in found.items():
+                found.setdefault((caveat.footnote, caveat.kind), (caveat, {}))[1][name] = None
+    for (text, _), (caveat, names) in found.items():
         yield Caveat(caveat.kind, list(names), caveat.summary, text, comparable=caveat.kind != CLUSTERED)
 
 

@@ -1,14 +1,14 @@
-"""Cross-checks each variant of a study once, and says what that does to the comparison."""
+"""Says in one note what a study's network leaves out, and what its cross-checks do to the comparison."""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+from typing import Final
 
 import msgspec
 
-from quorbit.consensus.float_sums import sum_in_order
-from quorbit.diagnosis.caveats import RunCaveat
+from quorbit.diagnosis.caveats import NETWORK_KINDS, OVER_ITS_RATE, RunCaveat, as_notes
 from quorbit.diagnosis.cross_check import (
     MOST_LOSSES,
     NOTABLE_RATIO,
@@ -21,89 +21,76 @@ from quorbit.diagnosis.cross_check import (
 from quorbit.escaping import command_line
 from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.report.number_format import counted
-from quorbit.result.outcome import HEALTHY, UNEVEN
 from quorbit.study.design.factors import join_words
-from quorbit.study.runs.row import Job, Row
-from quorbit.study.runs.run_key import digest_of
+from quorbit.study.runs.checked_runs import CrossChecks, is_sound
+from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
-from quorbit.virtual.reruns.cross_check_plan import TOO_COSTLY, allowed_events, plan_cross_check, spent_events
 
-CrossChecks = Mapping[str, CrossCheck]
-"""The cross-check of each variant that has one."""
-
-
-def check_variants(
-    jobs: Sequence[Job], rows: Sequence[Row], run: Callable[[Sequence[Job]], Sequence[Row]], *, forced: bool
-) -> dict[str, CrossCheck]:
-    """Cross-check the `jobs` of the first repetition, cheapest first. `rows` are all runs, and `run` executes jobs."""
-    spent = sum_in_order(spent_events(row.numbers.get("engine.deliveries", 0), batched=row.batched) for row in rows)
-    allowed = left = math.inf if forced else allowed_events(spent)
-    sound = {row.key: row.numbers for row in rows if row.ok and row.outcome in (HEALTHY, UNEVEN)}
-    plans = [
-        (job, plan)
-        for job in jobs
-        if (plan := plan_cross_check(job.scenario, sound.get(job.key, {}), allowed, tuned=False))
-    ]
-    found, checks = {}, []
-    for job, plan in sorted(plans, key=lambda each: each[1].events):
-        left -= plan.events
-        if not plan.parts or left < 0:
-            found[job.variant] = CrossCheck(skipped=plan.skipped or TOO_COSTLY)
-        else:
-            key = digest_of([job.key, "cross-check", plan.parts, plan.blocks, str(plan.most_events)])
-            checks.append(msgspec.structs.replace(job, key=key, cross_check=plan))
-    for row in run(checks) if checks else ():
-        found[row.variant] = row.cross_check or CrossCheck(skipped=row.error)
-    return {job.variant: _for_all(found[job.variant], jobs) for job in jobs if job.variant in found}
+Doubts = Mapping[str, Sequence[RunCaveat]]
+"""By variant, the caveats on a missing transport or missing queues that no check has settled."""
+LEADING_FACTOR: Final = 2.0
+"""A note with a larger measured factor is a part of the verdict."""
 
 
-def _for_all(check: CrossCheck, jobs: Sequence[Job]) -> CrossCheck:
-    """Keep a check's settings from changing a time in which the variants differ, since that is the study's subject."""
-    timeouts = {(job.scenario.consensus.delta_ms, job.scenario.consensus.timeout_ms) for job in jobs}
-    has_one_duration = len({job.scenario.duration_s for job in jobs}) == 1
+def with_network_notes(rows: Sequence[Row], checks: CrossChecks) -> list[Row]:
+    """Give all caveats of one problem with the network the same text, measured where the `checks` have measured it.
 
-    def shared(rerun: Rerun | None) -> Rerun | None:
-        if rerun is None or (len(timeouts) > 1 and any(each.startswith("consensus.") for each in rerun.settings)):
-            return None
-        settings = [each for each in rerun.settings if has_one_duration or not each.startswith("duration_s=")]
-        return msgspec.structs.replace(rerun, settings=settings)
+    The caveats keep their kinds. They leave the runs' warnings, since the study's note says it all.
+    """
+    guesses = [_untested_caveats(row, checks.get(row.variant)) for row in rows]
+    doubts: dict[str, list[RunCaveat]] = {}
+    for row, caveats in zip(rows, guesses, strict=True):
+        for caveat in (each for each in caveats if each.kind in NETWORK_KINDS):
+            doubts.setdefault(row.variant, []).append(caveat)
+    measured, guessed = _measured_notes(checks, doubts), _guessed_notes(checks, doubts)
+    absorbing = next((note for note in measured.values() if note.kind in NETWORK_KINDS), None)
 
-    changed = msgspec.structs.replace(check, full=shared(check.full), one_antenna=shared(check.one_antenna))
-    if (changed.full is None, changed.one_antenna is None) == (check.full is None, check.one_antenna is None):
-        return changed
-    return msgspec.structs.replace(changed, skipped="under the fuller model, a variant needs a longer Δ than its own")
+    def noted(caveat: RunCaveat) -> RunCaveat:
+        if caveat.kind not in NETWORK_KINDS:
+            return caveat
+        return msgspec.structs.replace(absorbing or guessed[caveat.remedy], kind=caveat.kind, detail="")
 
-
-def with_measured_caveats(rows: Sequence[Row], checks: CrossChecks) -> list[Row]:
-    """Replace the guessed caveats of all runs by those that their variants' cross-checks have measured."""
-    measured = _shared_caveats(checks)
-
-    def measure(row: Row) -> Row:
-        check = checks[row.variant]
-        caveats, warnings = check.without_guesses(row.caveats, row.warnings)
-        caveats = [*caveats, *(measured[rerun.name] for rerun in check.notable)]
+    def revise(row: Row, kept: Sequence[RunCaveat]) -> Row:
+        notable = checks[row.variant].notable if row.variant in checks else []
+        caveats = [*(measured[rerun.name] for rerun in notable), *map(noted, kept)]
+        gone = {each.warning for each in (*row.caveats, *as_notes(row.caveats)) if each not in caveats}
+        warnings = [each for each in row.warnings if each not in gone]
         return msgspec.structs.replace(row, caveats=caveats, warnings=warnings)
 
-    return [measure(row) if row.variant in checks else row for row in rows]
+    return list(map(revise, rows, guesses))
 
 
-def _shared_caveats(checks: CrossChecks) -> dict[str, RunCaveat]:
-    """Return one caveat for each fuller model, with an option that suits all variants."""
-    groups: dict[str, list[tuple[Rerun, RunCaveat]]] = {}
-    for check in checks.values():
+def _untested_caveats(row: Row, check: CrossCheck | None) -> list[RunCaveat]:
+    """Return the caveats of a run that its variant's check leaves standing. That covers only runs that went on."""
+    return [each for each in row.caveats if check is None or not is_sound(row) or not check.replaces(each)]
+
+
+def _guessed_notes(checks: CrossChecks, doubts: Doubts) -> dict[str, RunCaveat]:
+    """Return a note for each remedy of the `doubts`, with the reason why no check has settled it."""
+    open_checks = (checks[name] for name in doubts if name in checks)
+    check = max(open_checks, key=lambda each: (each.too_costly, each.full is None, bool(each.untested)), default=None)
+    notes = as_notes(chain.from_iterable(doubts.values()))
+    return {note.remedy: note if check is None else check.with_outcome(note) for note in notes}
+
+
+def _measured_notes(checks: CrossChecks, doubts: Doubts) -> dict[str, RunCaveat]:
+    """Return a note for each fuller model that has moved a figure, with an option that suits all variants."""
+    groups: dict[tuple[str, str], dict[str, Rerun]] = {}
+    for variant, check in checks.items():
         for rerun, caveat in zip(check.notable, check.caveats(), strict=True):
-            groups.setdefault(rerun.name, []).append((rerun, caveat))
+            groups.setdefault((rerun.name, caveat.kind), {})[variant] = rerun
     found = {}
-    for name, group in groups.items():
-        reruns = [rerun for rerun, _ in group]
-        changes = ", and ".join(_describe_changes(reruns))
-        summary = f"in a few blocks of the first repetition with {name}, {changes}"
-        if unchecked := sum(_lacks(check, name) for check in checks.values()):
-            summary += f" ({counted(unchecked, 'variant')} not checked)"
-        option = command_line("--set", *_longest_settings(reruns))
-        found[name] = RunCaveat(
-            kind=group[0][1].kind, summary=summary, detail="", remedy=f"for whole runs, add {option}"
-        )
+    for (name, kind), moved in groups.items():
+        reruns, own = list(moved.values()), doubts if kind in NETWORK_KINDS else {}
+        clauses = [f"in a few blocks of one repetition with {name}, {', and '.join(_describe_changes(reruns))}"]
+        if any(each.summary == OVER_ITS_RATE for some in own.values() for each in some):
+            clauses.append(f"without queues, {OVER_ITS_RATE}")
+        lacking = [variant for variant, check in checks.items() if _lacks(check, name)]
+        if others := {*lacking, *own} - moved.keys():
+            option = " (see --cross-check)" * any(checks[variant].too_costly for variant in lacking)
+            clauses.append(f"{counted(len(others), 'more variant')} may be affected{option}")
+        remedy = f"for whole runs, add {command_line('--set', *_longest_settings(reruns))}"
+        found[name] = RunCaveat(kind=kind, summary="; ".join(clauses), detail="", remedy=remedy)
     return found
 
 
@@ -113,7 +100,7 @@ def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
     if not all(rerun.moves_median for rerun in delayed):
         yield f"mean delays, which forks depend on, {_change_by([_delay_ratio(each) for each in delayed])}"
     elif delayed:
-        yield f"times {_change_by([each.ratio for rerun in delayed for each in rerun.times if each.moves])}"
+        yield f"latencies {_change_by([each.ratio for rerun in delayed for each in rerun.times if each.moves])}"
     if losses := [each for rerun in reruns for each in rerun.moved_losses]:
         ratios = [each.ratio for each in losses if each.in_range]
         changes = [_change_by(ratios)] if ratios else []
@@ -124,7 +111,7 @@ def _describe_changes(reruns: Sequence[Rerun]) -> Iterator[str]:
 
 def _change_by(ratios: Sequence[float]) -> str:
     factor = " to ".join(dict.fromkeys(map(format_factor, (min(ratios), max(ratios)))))
-    return f"change by a factor of {factor}"
+    return f"are {factor} times as high"
 
 
 def _losses_of(losses: Sequence[ScaledLoss]) -> str:
@@ -154,6 +141,19 @@ def _longest_settings(reruns: Sequence[Rerun]) -> list[str]:
     return [f"{key}={max(each, key=float) if len(each) > 1 else each.pop()}" for key, each in values.items()]
 
 
+def find_leading_note(comparison: Comparison, checks: CrossChecks) -> str:
+    """Return the footnote with the largest measured factor, if that exceeds `LEADING_FACTOR`; otherwise ""."""
+    notes = [
+        (rerun.factor, note.text)
+        for variant, check in checks.items()
+        for rerun, caveat in zip(check.notable, check.caveats(), strict=True)
+        for note in comparison.caveats.found
+        if note.kind == caveat.kind and variant in note.variants
+    ]
+    factor, text = max(notes, default=(1.0, ""))
+    return text if factor > LEADING_FACTOR else ""
+
+
 def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterator[str]:
     """Yield a sentence for each fuller model under which another variant may be ahead of the study's leader."""
     for reruns in (
@@ -164,7 +164,7 @@ def describe_new_leaders(comparison: Comparison, checks: CrossChecks) -> Iterato
             factor, new, old = max(changes)
             label = comparison.design.label
             yield (
-                f"But with {reruns[new].name}, {label(new)} may be ahead: in a few blocks of the first repetition,"
+                f"But with {reruns[new].name}, {label(new)} may be ahead: in a few blocks,"
                 f" {label(old)} then takes {format_factor(factor)} times as long."
             )
 
@@ -187,7 +187,7 @@ def _find_new_leaders(comparison: Comparison, reruns: Mapping[str, Rerun]) -> It
             alike = [name for name in alike if means[name] >= means[old]]
         scaled = {name: means[name] * times[name].ratio for name in alike}
         new = min(scaled, key=scaled.__getitem__)
-        # The first repetition's ratio need not hold for the others, so the reruns themselves must show the lead too.
+        # One repetition's ratio need not hold for the others, so the reruns themselves must show the lead too.
         seen = times[old].estimate_ms / times[new].estimate_ms
         if scaled[old] > NOTABLE_RATIO * scaled[new] > 0 and seen > NOTABLE_RATIO:
             yield seen, new, old

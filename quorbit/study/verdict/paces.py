@@ -1,21 +1,28 @@
-"""Tells whether the protocols of a study make their blocks at the same pace and limit, without which it is unfair."""
+"""Tells whether the protocols of a study have the same pace, limit and load, without which it is unfair."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
+from itertools import permutations
+from statistics import fmean
 from typing import Final
 
 from quorbit.consensus.replica import Dag
+from quorbit.diagnosis.cross_check import format_factor
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.merge.protocol_swap import advise_no_pace
 from quorbit.scenario.models import label_of
-from quorbit.study.design.factors import join_words
+from quorbit.study.design.factors import Design, join_words
 from quorbit.study.findings import Caveat
+from quorbit.study.runs.row import Row
 from quorbit.time_units import format_duration
 from quorbit.world.run_settings import scenario_pace
 
 PACES: Final = "paces"
+LOADS_DIFFER: Final = 3.0
+"""Protocols fill blocks of one size at their own pace. A footnote says so if their loads differ by this factor."""
+_CARRIED: Final = "workload.goodput_bytes_per_s"
 
 
 def note_capacities(scenarios: Collection[Scenario]) -> list[Caveat]:
@@ -59,3 +66,27 @@ def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) ->
         return []
     clause = f"all keep the chain's pace of {next(iter(names_by_pace))}"
     return [Caveat(PACES, [], clause, f"A{clause[1:]}; {advise_no_pace(keys)}.", marked=False)]
+
+
+def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence[Row]) -> list[Caveat]:
+    """Return a footnote for the protocols that carry far more bytes than a rival, because every block is filled."""
+    loads: dict[str, list[float]] = {}
+    for row in rows:
+        if scenarios[row.variant].workload.block_bytes and not row.mined and row.numbers.get(_CARRIED):
+            loads.setdefault(row.variant, []).append(row.numbers[_CARRIED])
+    ratios: dict[str, float] = {}
+    for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
+        for one, other in permutations([name for name in group if name in loads], 2):
+            own, its = scenarios[one], scenarios[other]
+            ratio = fmean(loads[one]) / fmean(loads[other])
+            are_rivals = own.consensus.protocol != its.consensus.protocol and own.workload == its.workload
+            if are_rivals and ratio > LOADS_DIFFER:
+                ratios[one] = max(ratio, ratios.get(one, 0.0))
+    if not ratios:
+        return []
+    factor = " to ".join(dict.fromkeys(map(format_factor, (min(ratios.values()), max(ratios.values())))))
+    text = (
+        f"The loads differ: every block is filled, so this protocol carries {factor} times the bytes per second of"
+        " another; for one load, use workload.transactions_per_s instead of block_bytes."
+    )
+    return [Caveat("loads", list(ratios), "the loads differ", text, comparable=True)]

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 import numpy as np
 
+from quorbit.diagnosis.caveats import as_notes
 from quorbit.diagnosis.cross_check import MEAN_DELAY, NOTABLE_RATIO, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.diagnosis.stall_warnings import blame_transport
 from quorbit.measure.block_log import NOT_YET, BlockLog
@@ -36,6 +37,7 @@ from quorbit.virtual.reruns.cross_check_plan import (
     Part,
     allowed_events,
     blocks_per_s,
+    is_suspect,
     plan_cross_check,
     spent_events,
 )
@@ -59,6 +61,10 @@ SLOWEST: Final = 100
 
 class _SkippedError(Exception):
     """A rerun cannot give a figure. The message says why."""
+
+
+class _TooCostlyError(_SkippedError):
+    """The reruns have used up their limit."""
 
 
 @contextmanager
@@ -94,24 +100,28 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
     numbers, engine = dict(flat_numbers(result.to_dict())), result.engine
     spent = spent_events(engine.deliveries, batched=engine.is_batched)
     is_sound = result.ok and not (result.partial or result.invalid or result.outcome.is_interrupted)
-    plan = plan_cross_check(result.scenario, numbers if is_sound else {}, math.inf if forced else allowed_events(spent))
+    guesses = result.caveats or ()
+    suspect = is_suspect(guesses)
+    allowed = math.inf if forced else allowed_events(spent, suspect=suspect)
+    plan = plan_cross_check(result.scenario, numbers if is_sound else {}, allowed, suspect=suspect)
     if plan is None:
         return result
     check = run_cross_check(result.scenario, plan)
-    caveats, warnings = check.without_guesses(result.caveats or (), result.warnings)
-    caveats += check.caveats()
-    warnings += (each.warning for each in check.caveats())
+    caveats = check.revise(guesses)
+    before, after = ([note.warning for note in as_notes(each)] for each in (guesses, caveats))
+    warnings = [each for each in result.warnings if each in after or each not in before]
+    warnings += (each for each in after if each not in before)
     return msgspec.structs.replace(result, cross_check=check, caveats=caveats, warnings=warnings)
 
 
 def run_cross_check(scenario: Scenario, plan: CrossCheckPlan) -> CrossCheck:
     """Make the planned reruns. One that fails is reported as skipped, because the run itself is still right."""
     if not plan.parts:
-        return CrossCheck(skipped=plan.skipped)
+        return plan.without_reruns()
     try:
         reruns = _Reruns(scenario, plan)
     except _SkippedError as error:
-        return CrossCheck(skipped=str(error))
+        return CrossCheck(skipped=str(error), too_costly=isinstance(error, _TooCostlyError))
     skipped = [plan.skipped] if plan.skipped else []
 
     def measure(part: Part, name: str, settings: Sequence[str]) -> Rerun | None:
@@ -129,8 +139,21 @@ def run_cross_check(scenario: Scenario, plan: CrossCheckPlan) -> CrossCheck:
     settings, adds_transport = full_model_settings(scenario), scenario.network.transport.kind == "none"
     full = measure("full", TCP_AND_QUEUES if adds_transport else "queues", settings)
     tuned = measure("tuned", "tuned TCP and queues", [*settings, NO_RESTART]) if full and full.moves else None
-    why = next(iter(skipped), None)
-    return CrossCheck(adds_transport=adds_transport, full=full, tuned=tuned, one_antenna=one_antenna, skipped=why)
+    return CrossCheck(
+        adds_transport=adds_transport,
+        full=full,
+        tuned=tuned,
+        one_antenna=one_antenna,
+        skipped=next(iter(skipped), None),
+        too_costly=plan.too_costly or reruns.events_left < 0,
+        untested=None if full is None else _untested(plan, full),
+    )
+
+
+def _untested(plan: CrossCheckPlan, rerun: Rerun) -> str | None:
+    if plan.has_losses and not rerun.losses:
+        return "the committee tables' losses"
+    return "the clients' wait" if plan.client_metric and rerun.client is None else None
 
 
 class _Reruns:
@@ -140,7 +163,7 @@ class _Reruns:
         """Rerun the first blocks under the scenario's own model. Raises `_SkippedError`."""
         self._scenario = scenario
         self._plan = plan
-        self._events_left = plan.most_events
+        self.events_left = plan.most_events
         self._world: World | None = None
         own, run_ns = self._sample(()), 1e6 * plan.numbers[plan.block_metric]
         if own is None or not run_ns / TYPICAL_RATIO <= np.median(own.times_ns) <= run_ns * TYPICAL_RATIO:
@@ -232,17 +255,17 @@ class _Reruns:
             changed = changed_scenario(self._scenario, settings) if settings else self._scenario
             self._world = build_world(self._shortened(changed), before=self._world, to_run=False, warn=False)
             with redirect_stdout(StringIO()):  # the run itself has shown what a protocol prints
-                run = rerun_blocks(self._world, is_over, self._events_left)
+                run = rerun_blocks(self._world, is_over, self.events_left)
         except ScenarioError:
             raise _SkippedError("the scenario is refused") from None
         except Exception as error:  # whatever it is, it must not cost the user a finished run
             raise _SkippedError(f"the rerun failed with {type(error).__name__}") from None
-        self._events_left -= run.events
+        self.events_left -= run.events
         times_ns = _block_times_ns(run.block_log, metric)
         if len(times_ns) >= blocks:
             return _Sample(settings, run, times_ns[blocks // 2 : blocks])
-        if self._events_left < 0:
-            raise _SkippedError(TOO_COSTLY)
+        if self.events_left < 0:
+            raise _TooCostlyError(TOO_COSTLY)
         return None
 
     def _shortened(self, scenario: Scenario) -> Scenario:

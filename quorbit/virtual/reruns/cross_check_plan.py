@@ -5,18 +5,20 @@ Costs are estimated in events of the simulation, and not measured in seconds, so
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from quorbit.consensus.float_sums import sum_in_order
+from quorbit.diagnosis.caveats import NETWORK_KINDS, RunCaveat
 from quorbit.diagnosis.cross_check import (
     CONFIRMATION,
     FINALITY,
     PROPAGATION_TO_50,
     PROPAGATION_TO_90,
     TRANSACTION_LATENCY,
+    CrossCheck,
 )
 from quorbit.node.external.command import command_of
 from quorbit.scenario import Scenario
@@ -29,6 +31,7 @@ from quorbit.scenario.assumptions.alternatives import (
 )
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.scenario.name_lookup import Places
+from quorbit.time_units import format_duration
 
 Part = Literal["full", "tuned", "one_antenna"]
 """An attribute of `CrossCheck` that a rerun measures."""
@@ -37,6 +40,11 @@ SHORT_EVENTS: Final = 300_000
 """The events that any run or study may spend: a few seconds."""
 SHARE_OF_RUN: Final = 0.2
 """The share of its own cost that a longer one may spend."""
+SUSPECT_EVENTS: Final = 6_000_000
+SUSPECT_SHARE: Final = 0.5
+"""The same limits where a rule of thumb suspects the network."""
+SUSPECT_S: Final = 20
+"""The CPU time that `SUSPECT_EVENTS` take on a 2 GHz Xeon. It only tells users what a skipped check would cost."""
 OVERRUN: Final = 2.0
 """The reruns are given up at this multiple of their limit, since an estimate can be wrong."""
 LENGTHS: Final = (24, 18, 12)
@@ -51,8 +59,11 @@ REPLICA_SHARES: Final = {FINALITY: (0.5, True), PROPAGATION_TO_50: (0.5, False),
 # Costs, as multiples of the event with which a message crosses a link
 _CROSSING: Final = 1.3  # with the events at the ends of the route
 _DELIVERY: Final = 3.0
+_LIGHT_MESSAGE: Final = 3.0  # its one step over the links of the full model
+_SHRED_CROSSING: Final = 4.0  # in several flights, over links that it shares with other shreds
 _BATCHED_DELIVERY: Final = 0.3
 _PROGRAM_DELIVERY: Final = 30.0
+_SCHEDULED: Final = 4.0  # an average event in the clock of a large rerun
 _SATELLITE: Final = 3.0
 _ROUTE_PER_SATELLITE: Final = 0.05
 
@@ -67,12 +78,15 @@ class CrossCheckPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     parts: Sequence[Part] = ()
     skipped: str | None = None
+    too_costly: bool = False
     numbers: Mapping[str, float] = {}
     """The numbers of the run's result, by dotted key."""
     block_metric: str = FINALITY
     client_metric: str | None = None
     forks: bool = False
     blocks: int = 0
+    has_losses: bool = False
+    """True if the run reports what each of several committee tables loses."""
     compares_tables: bool = False
     """True if each rerun also sends `TABLE_SAMPLES`."""
     width: int = 1
@@ -80,6 +94,10 @@ class CrossCheckPlan(msgspec.Struct, frozen=True, kw_only=True):
     events: float = 0.0
     """The estimated cost."""
     most_events: float = 0.0
+    """The number of events in the clock at which the reruns are given up."""
+
+    def without_reruns(self) -> CrossCheck:
+        return CrossCheck(skipped=self.skipped, too_costly=self.too_costly)
 
 
 class _Costs(NamedTuple):
@@ -99,9 +117,27 @@ def spent_events(deliveries: float, *, batched: bool) -> float:
     return deliveries * (_BATCHED_DELIVERY if batched else _DELIVERY)
 
 
-def allowed_events(spent: float) -> float:
+def is_suspect(caveats: Iterable[RunCaveat]) -> bool:
+    """Return True if a rule of thumb suspects that the lack of a transport or of queues has decided a run."""
+    return any(each.kind in NETWORK_KINDS for each in caveats)
+
+
+def allowed_events(spent: float, *, suspect: bool) -> float:
     """Return what cross-checks may cost after runs that have cost `spent` events."""
-    return max(SHORT_EVENTS, SHARE_OF_RUN * spent)
+    return max(SUSPECT_EVENTS, SUSPECT_SHARE * spent) if suspect else max(SHORT_EVENTS, SHARE_OF_RUN * spent)
+
+
+def block_metric_of(scenario: Scenario) -> str:
+    """Return the key of the time that reruns compare."""
+    if not load_scenario_protocol(scenario).facts.forks:
+        return FINALITY
+    return PROPAGATION_TO_90 if scenario.real_chain is None else PROPAGATION_TO_50
+
+
+def too_costly(events: float) -> CrossCheckPlan:
+    """Return the plan that skips reruns which would cost `events`."""
+    cost = format_duration(float(f"{max(1, SUSPECT_S * events / SUSPECT_EVENTS):.1g}"))
+    return CrossCheckPlan(skipped=TOO_COSTLY.replace("too long", f"about {cost}"), too_costly=True, events=events)
 
 
 def blocks_per_s(numbers: Mapping[str, float]) -> float:
@@ -109,7 +145,7 @@ def blocks_per_s(numbers: Mapping[str, float]) -> float:
 
 
 def plan_cross_check(
-    scenario: Scenario, numbers: Mapping[str, float], allowed: float, *, tuned: bool = True
+    scenario: Scenario, numbers: Mapping[str, float], allowed: float, *, suspect: bool = False, tuned: bool = True
 ) -> CrossCheckPlan | None:
     """Plan reruns that cost at most `allowed` events; None if the scenario has no simplification to check.
 
@@ -119,36 +155,39 @@ def plan_cross_check(
     parts = [each for each in _simplifications(scenario) if tuned or each != "tuned"]
     if not parts:
         return None
-    forks = load_scenario_protocol(scenario).facts.forks
-    metric = FINALITY if not forks else PROPAGATION_TO_90 if scenario.real_chain is None else PROPAGATION_TO_50
+    forks, metric = load_scenario_protocol(scenario).facts.forks, block_metric_of(scenario)
     if not numbers.get(metric):
         return CrossCheckPlan(skipped="the run has no steady time to compare")
     if any(client.trace for client in scenario.client) or scenario.network.bookings:
         return CrossCheckPlan(skipped="a few blocks cannot stand for a trace of transactions or of passes")
     width = 1 if forks else max(1, round(numbers[metric] / 1e3 * blocks_per_s(numbers) / _PIPELINE))
-    costs = _estimate_costs(scenario, numbers)
+    costs = _estimate_costs(scenario, numbers, suspect=suspect)
     choices = ([each for each in parts if each not in left_out] for left_out in ((), ("tuned",), ("tuned", "full")))
     affordable = next((each for each in choices if costs.total(width * LENGTHS[-1], each) <= allowed), [])
-    if not affordable:
-        return CrossCheckPlan(skipped=TOO_COSTLY)
     wanted = TABLE_SAMPLES * _count_predicted_tables(scenario, numbers)
+    skipping = too_costly(costs.total(width * LENGTHS[-1] + wanted, parts))
+    if not affordable:
+        return skipping
     samples = wanted if costs.total(width * LENGTHS[-1] + wanted, affordable) <= allowed else 0
     cheap = min(allowed, CHEAP_EVENTS)
     fitting = (each for each in LENGTHS if costs.total(width * each + samples, affordable) <= cheap)
     blocks = width * next(fitting, LENGTHS[-1])
     of_clients = (CONFIRMATION, TRANSACTION_LATENCY) if scenario.client and not forks else ()
+    is_cut = samples < wanted or ("full" in parts and "full" not in affordable)
     return CrossCheckPlan(
         parts=affordable,
-        skipped=TOO_COSTLY if samples < wanted or ("full" in parts and "full" not in affordable) else None,
+        skipped=skipping.skipped if is_cut else None,
+        too_costly=is_cut,
         numbers=numbers,
         block_metric=metric,
         client_metric=next((each for each in of_clients if each in numbers), None),
         forks=forks,
         blocks=blocks,
+        has_losses=_has_losses(numbers, forks=forks),
         compares_tables=samples > 0,
         width=width,
         events=costs.total(blocks + samples, affordable),
-        most_events=OVERRUN * allowed,
+        most_events=OVERRUN * max(SHORT_EVENTS, allowed / _SCHEDULED),
     )
 
 
@@ -167,6 +206,11 @@ def _simplifications(scenario: Scenario) -> list[Part]:
     return found
 
 
+def _has_losses(numbers: Mapping[str, float], *, forks: bool) -> bool:
+    loss = ".stale_rate.of" if forks else ".missed_signatures.of"
+    return sum(key.startswith("consensus.by_committee.") and key.endswith(loss) for key in numbers) > 1
+
+
 def _count_predicted_tables(scenario: Scenario, numbers: Mapping[str, float]) -> int:
     """Return the number of committee tables whose predicted stale rates a rerun should compare.
 
@@ -178,7 +222,8 @@ def _count_predicted_tables(scenario: Scenario, numbers: Mapping[str, float]) ->
     return count if count > 1 and is_steady else 0
 
 
-def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float]) -> _Costs:
+def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float], *, suspect: bool) -> _Costs:
+    """Estimate what reruns cost. A run that is not `suspect` must not get slow, so no message counts as light there."""
     satellites = sum(map(Places(scenario).satellites, scenario.shell))
     hosts = sum(table.count or len(scenario.ground_station) for table in scenario.committee)
     delivery = _DELIVERY if command_of(scenario.consensus.protocol) is None else _PROGRAM_DELIVERY
@@ -186,7 +231,13 @@ def _estimate_costs(scenario: Scenario, numbers: Mapping[str, float]) -> _Costs:
     if not (crossings and size_bytes):  # large runs do not count them
         hops = satellites**0.5 / 3  # a shell resembles a square grid
         crossings, size_bytes = hops * numbers["engine.deliveries"], hops * numbers["network.bytes"]
-    handlers = delivery * numbers["engine.deliveries"] / numbers["consensus.proposed_blocks"]
-    full = handlers + _CROSSING * (crossings + size_bytes / _PIECE_BYTES) / numbers["consensus.proposed_blocks"]
-    own = full if has_queues(scenario) else handlers
+    blocks, deliveries = numbers["consensus.proposed_blocks"], numbers["engine.deliveries"]
+    handlers = delivery * deliveries / blocks
+    bursts = handlers + _CROSSING * size_bytes / _PIECE_BYTES / blocks
+    exact = full = bursts + _CROSSING * crossings / blocks
+    if suspect and scenario.network.dissemination == "shreds":
+        full = bursts + _SHRED_CROSSING * crossings / blocks
+    elif suspect:
+        full = bursts + _LIGHT_MESSAGE * deliveries / blocks
+    own = exact if has_queues(scenario) else handlers
     return _Costs(satellites * (_SATELLITE + _ROUTE_PER_SATELLITE * hosts), own, full)

@@ -1,0 +1,141 @@
+"""Chooses the runs of a study that get a cross-check, and has them checked."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
+from typing import NamedTuple
+
+import msgspec
+
+from quorbit.consensus.float_sums import sum_in_order
+from quorbit.diagnosis.caveats import NETWORK_KINDS
+from quorbit.diagnosis.cross_check import CrossCheck, Rerun
+from quorbit.result.outcome import HEALTHY, UNEVEN
+from quorbit.scenario.assumptions.alternatives import has_hosts_on_stations
+from quorbit.study.runs.row import Job, Row
+from quorbit.study.runs.run_key import digest_of
+from quorbit.virtual.reruns.cross_check_plan import (
+    CrossCheckPlan,
+    allowed_events,
+    block_metric_of,
+    is_suspect,
+    plan_cross_check,
+    spent_events,
+    too_costly,
+)
+
+CrossChecks = Mapping[str, CrossCheck]
+"""The cross-check of each variant that has one."""
+
+
+class _Candidate(NamedTuple):
+    job: Job
+    plan: CrossCheckPlan
+    suspicion: tuple[int, float] = (0, 0.0)
+    """The number of rules of thumb that suspect the run, and then the time in which a link sends a block's messages."""
+
+
+def check_variants(
+    jobs_of: Callable[[int], Sequence[Job]],
+    rows: Sequence[Row],
+    run: Callable[[Sequence[Job]], Sequence[Row]],
+    *,
+    forced: bool,
+) -> dict[str, CrossCheck]:
+    """Cross-check each variant among `rows`. `jobs_of` returns a repetition's jobs, and `run` executes jobs.
+
+    The slowest run has the longest routes, over which a transport costs most. If that clears a suspect variant, its
+    fastest run is checked too: a connection with a short round trip is the first to restart after idling.
+    """
+    checker = _Checker(jobs_of, rows, run, forced=forced)
+    firsts, runs = checker.jobs_of(1), {}
+    for job in firsts:
+        metric = block_metric_of(job.scenario)
+        sound = [row for row in rows if row.variant == job.variant and is_sound(row) and row.numbers.get(metric)]
+        suspects = [row for row in sound if is_suspect(row.caveats)]
+        runs[job.variant] = sorted(suspects or sound, key=lambda row: row.numbers[metric])
+    found = checker.check(some[-1] for some in runs.values() if some)
+    cleared = (runs[name] for name, check in found.items() if check.full and not check.full.moves)
+    again = checker.check(some[0] for some in cleared if some[1:] and is_suspect(some[0].caveats))
+    found |= {name: check for name, check in again.items() if check.full and check.full.moves}
+    for job in firsts:
+        if not runs[job.variant] and (plan := plan_cross_check(job.scenario, {}, 0)):
+            found[job.variant] = plan.without_reruns()
+    return {job.variant: _for_all(found[job.variant], firsts) for job in firsts if job.variant in found}
+
+
+def is_sound(row: Row) -> bool:
+    """Return True if a few blocks can stand for a run."""
+    return row.ok and row.outcome in (HEALTHY, UNEVEN)
+
+
+class _Checker:
+    """Has runs cross-checked. The suspect ones share one limit on cost, and the others a smaller one."""
+
+    def __init__(
+        self,
+        jobs_of: Callable[[int], Sequence[Job]],
+        rows: Sequence[Row],
+        run: Callable[[Sequence[Job]], Sequence[Row]],
+        *,
+        forced: bool,
+    ) -> None:
+        self.jobs_of, self._run = cache(jobs_of), run
+        spent = sum_in_order(spent_events(row.numbers.get("engine.deliveries", 0), batched=row.batched) for row in rows)
+        self._allowed = {each: math.inf if forced else allowed_events(spent, suspect=each) for each in (False, True)}
+        self._left = dict(self._allowed)
+
+    def check(self, rows: Iterable[Row]) -> dict[str, CrossCheck]:
+        """Check runs of different variants, as far as the limits allow: the most suspect first, then the cheapest."""
+        candidates = [each for each in map(self._plan, rows) if each is not None]
+        candidates.sort(key=lambda each: (each.suspicion, -each.plan.events), reverse=True)
+        skipped, jobs = {}, []
+        for job, plan, (rules, _) in candidates:
+            if not plan.parts or plan.events > self._left[rules > 0]:
+                skipped[job.variant] = plan
+                continue
+            self._left[rules > 0] -= plan.events
+            key = digest_of([job.key, "cross-check", plan.parts, plan.blocks, str(plan.most_events)])
+            jobs.append(msgspec.structs.replace(job, key=key, cross_check=plan))
+        rest = too_costly(sum_in_order(plan.events for plan in skipped.values()))
+        found = {name: (rest if plan.events else plan).without_reruns() for name, plan in skipped.items()}
+        for job, row in zip(jobs, self._run(jobs) if jobs else (), strict=True):
+            check = row.cross_check or CrossCheck(skipped=row.error)
+            found[job.variant] = msgspec.structs.replace(check, repetition=job.repetition)
+        return found
+
+    def _plan(self, row: Row) -> _Candidate | None:
+        job = next(job for job in self.jobs_of(row.repetition) if job.variant == row.variant)
+        suspect = is_suspect(row.caveats)
+        plan = plan_cross_check(job.scenario, row.numbers, self._allowed[suspect], suspect=suspect, tuned=False)
+        if plan is None:
+            return None
+        return _Candidate(job, plan, _suspicion(job, row)) if suspect else _Candidate(job, plan)
+
+
+def _suspicion(job: Job, row: Row) -> tuple[int, float]:
+    network = job.scenario.network
+    rates_gbps = [shell.isl_rate_gbps or network.isl_rate_gbps for shell in job.scenario.shell]
+    if has_hosts_on_stations(job.scenario):
+        rates_gbps.append(network.gsl_rate_mbps.up / 1e3)
+    block_bytes = row.numbers["network.bytes"] / row.numbers["consensus.proposed_blocks"]
+    return sum(each.kind in NETWORK_KINDS for each in row.caveats), block_bytes / min(rates_gbps, default=math.inf)
+
+
+def _for_all(check: CrossCheck, jobs: Sequence[Job]) -> CrossCheck:
+    """Keep a check's settings from changing a time in which the variants differ, since that is the study's subject."""
+    timeouts = {(job.scenario.consensus.delta_ms, job.scenario.consensus.timeout_ms) for job in jobs}
+    has_one_duration = len({job.scenario.duration_s for job in jobs}) == 1
+
+    def shared(rerun: Rerun | None) -> Rerun | None:
+        if rerun is None or (len(timeouts) > 1 and any(each.startswith("consensus.") for each in rerun.settings)):
+            return None
+        settings = [each for each in rerun.settings if has_one_duration or not each.startswith("duration_s=")]
+        return msgspec.structs.replace(rerun, settings=settings)
+
+    changed = msgspec.structs.replace(check, full=shared(check.full), one_antenna=shared(check.one_antenna))
+    if (changed.full is None, changed.one_antenna is None) == (check.full is None, check.one_antenna is None):
+        return changed
+    return msgspec.structs.replace(changed, skipped="under the fuller model, a variant needs a longer Δ than its own")
