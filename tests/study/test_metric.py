@@ -86,6 +86,29 @@ def test_no_interval_reaches_beyond_what_is_possible() -> None:
     assert 0 < variant["from"] < variant["mean"] < variant["to"] == 1000.0
 
 
+@pytest.mark.parametrize(
+    ("metric", "limit", "factor"),
+    [
+        ("consensus.transactions_per_s", "workload.submitted_per_s", 1),
+        ("workload.goodput_bytes_per_s", "workload.submitted_per_s", 1000),
+        ("workload.final", "workload.submitted", 1),
+    ],
+)
+def test_no_interval_is_cut_at_a_load_that_was_drawn(metric: str, limit: str, factor: int) -> None:
+    """With full blocks, only the transactions that became final count as submitted."""
+    runs = [{"consensus.transactions_per_s": each, limit: each, metric: factor * each} for each in (70.0, 77.0, 85.0)]
+    rows = [Row(key="", variant="a", repetition=i, ok=True, numbers=each) for i, each in enumerate(runs)]
+    (found,) = analyse(rows, metric, ("start",)).variants
+    assert found.end / found.mean == pytest.approx(found.mean / found.start)
+
+
+def test_no_interval_is_cut_at_its_own_mean() -> None:
+    """Compact blocks can carry more bytes of transactions than were sent."""
+    key = "workload.goodput_share"
+    rows = [Row(key="", variant="a", repetition=i, ok=True, numbers={key: each}) for i, each in enumerate((2, 3, 4))]
+    assert analyse(rows, key, ("start",)).variants[0].end > 4
+
+
 def test_the_interval_of_a_predicted_share_ends_at_100_percent() -> None:
     key = "consensus.by_committee.farm.stale_rate.predicted"
     rows = [Row(key="", variant="a", repetition=i, ok=True, numbers={key: each}) for i, each in enumerate((1e-4, 0.9))]

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from functools import cache, cached_property
 from typing import Final, get_args, get_origin
 
-from quorbit.measure.result_structs import MORE, AtMost, OutOf
+from quorbit.measure.result_structs import LESS, MORE, AtMost, OutOf
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.result.schema import Definition, all_keys, definitions
 from quorbit.scenario.formulas import Formula
@@ -108,7 +108,7 @@ class Metric:
         return bool(self.better)
 
     def most(self, numbers: Numbers) -> float | None:
-        """Return the largest possible value, given a run's metrics by key, or None if no maximum is known."""
+        """Return the largest value that a run could have had, given its metrics by key; None if none is known."""
         limit = self._definition.limit
         if limit is None and self.label.unit == PERCENT and not self.is_own:
             return 1.0
@@ -165,6 +165,22 @@ class Metric:
     def is_share(self) -> bool:
         """True if the metric is a proportion of counted events, such as the fork rate."""
         return self.key.endswith(".value") and self._definition.type is Rate
+
+    @property
+    def is_share_of_heads(self) -> bool:
+        """True for a share of votes or of time in a chain with heads, of which a run does not store the counts."""
+        return ".heads." in self.key and self._definition.limit == AtMost(1.0)
+
+    @property
+    def is_of_one_table(self) -> bool:
+        """True if the metric covers the hosts of one committee table."""
+        return self.key.startswith("consensus.by_committee.")
+
+    @property
+    def counts_events(self) -> bool:
+        """True for a number of unwanted events, such as stale blocks or view changes."""
+        definition = self._definition
+        return definition.type is int and definition.better == LESS.which and not definition.unit
 
     @property
     def counts_forks(self) -> bool:

@@ -28,6 +28,8 @@ NEGLIGIBLE: Final = 0.01
 """Relative differences below this value count as a tie, even if they are significant."""
 UNSURE_FACTOR: Final = 1.1
 """A tie is reported as "unsure" if the interval still allows the variants to differ by more than this factor."""
+FEW_EVENTS: Final = 5
+"""With fewer events than this, or fewer trials without one, a tie is "unsure" whatever its interval."""
 CLUSTER_GAP: Final = 1.3
 """The least factor between two neighbouring repetitions at which they may belong to separate clusters."""
 
@@ -41,6 +43,9 @@ class Estimate:
     high: float
     count: int
     """Number of repetitions that have a value."""
+    trials: float = 0.0
+    """If the metric counts events, the number of independent ones is `mean` times this. Otherwise 0."""
+    has_few_events: bool = False
 
     @property
     def half(self) -> float:
@@ -66,18 +71,21 @@ class Contender:
     ties: bool
     """True if the variant was compared with the best one and does not differ significantly."""
     gap: float | None = None
-    """For success rates, the largest absolute difference from the best variant that their intervals allow."""
+    """The largest absolute difference from the best variant that their intervals allow, where a ratio would not tell
+    it: for success rates, beside a value of 0, and at 100 %. It is 0 only if both values are exact."""
+    has_few_events: bool = False
+    """True if this variant or the best one saw too few events to be called equal."""
 
     @property
     def unsure(self) -> bool:
         """True if this variant ties with the best one, but with a confidence interval too wide to trust the tie."""
-        if math.isnan(self.margin):  # the best value is 0, so no other is close to it
-            return self.ties and bool(self.estimate.mean)
-        return self.ties and self.margin > UNSURE_FACTOR - 1
+        if math.isnan(self.ratio):  # the best value is 0, so no other is close to it
+            return self.ties and bool(self.gap)
+        return self.ties and (self.has_few_events or self.margin > UNSURE_FACTOR - 1)
 
     @property
     def margin(self) -> float:
-        """The `gap`, or else the largest relative difference that the interval allows; NaN without a ratio."""
+        """The `gap`, or else the largest relative difference that the interval allows; NaN with neither."""
         return max(abs(self.low - 1), abs(self.high - 1)) if self.gap is None else self.gap
 
 
@@ -110,8 +118,16 @@ def estimate(values: FloatArray, *, geometric: bool = False) -> Estimate:
     return Estimate(mean, mean - half, mean + half, len(known))
 
 
-def pool_rate(hits: FloatArray, of: FloatArray) -> Estimate:
-    """Estimate a rate and its interval, where repetition i had `hits[i]` events in `of[i]` trials."""
+def are_few(events: float, trials: float) -> bool:
+    """Return True if few of the trials had an event, or few had none."""
+    return min(events, trials - events) < FEW_EVENTS
+
+
+def pool_rate(hits: FloatArray, of: FloatArray, *, by_place: bool = False) -> Estimate:
+    """Estimate a rate and its interval, where repetition i had `hits[i]` events in `of[i]` trials.
+
+    `by_place` says that one draw, such as a satellite's place, may decide all trials of a repetition.
+    """
     # This is a Wilson interval. It is widened if the repetitions vary more than binomial sampling explains (Rao &
     # Scott, Biometrics 1992). Few repetitions may hide such variation, which Student's t allows for (Korn & Graubard,
     # Survey Methodology 1998).
@@ -120,8 +136,13 @@ def pool_rate(hits: FloatArray, of: FloatArray) -> Estimate:
     if 0 < share < 1 and len(of) > 1:
         spread = float(((hits - of * share) ** 2 / (of * share * (1 - share))).sum()) / (len(of) - 1)
         spread *= (_student_95(len(of)) / NORMAL_95) ** 2
-    low, high = wilson(float(hits.sum()) / max(1.0, spread), float(of.sum()) / max(1.0, spread))
-    return Estimate(float(share), low, high, len(of))
+    # Repetitions at 0 or 100 % show no spread. If all are so, each counts as one trial, and if half are, as two.
+    uniform = (hits == 0) | (hits == of)
+    cluster = max(1.0, float(of[uniform].sum()) / len(of)) if by_place else 1.0
+    spread = max(spread, cluster)
+    low, high = wilson(float(hits.sum()) / spread, float(of.sum()) / spread)
+    trials = float(of.sum()) / cluster
+    return Estimate(float(share), low, high, len(of), trials, are_few(float(share) * trials, trials))
 
 
 def rank_variants(

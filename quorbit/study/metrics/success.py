@@ -8,7 +8,7 @@ from dataclasses import replace
 from quorbit.measure.statistics import wilson
 from quorbit.result.model import Result
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
-from quorbit.study.metrics.ranking import Contender, Estimate
+from quorbit.study.metrics.ranking import Contender, Estimate, are_few
 
 
 def judge_success(result: Result) -> float | None:
@@ -31,7 +31,7 @@ def estimate_success(successes: float, count: int, undecided: int = 0) -> Estima
     """
     low, _ = wilson(successes, count + undecided)
     _, high = wilson(successes + undecided, count + undecided)
-    return Estimate(successes / count, low, high, count)
+    return Estimate(successes / count, low, high, count, count, are_few(successes, count))
 
 
 def advise_repetitions(done: int) -> str:
@@ -53,7 +53,8 @@ def widen_ratio(contender: Contender, reference: Estimate) -> Contender:
         more = math.hypot(upper.high - upper.mean, lower.mean - lower.low)
         less = math.hypot(upper.mean - upper.low, lower.high - lower.mean)
         difference = upper.mean - lower.mean
-        contender = replace(contender, gap=min(1.0, max(difference + more, less - difference)))
+        gap = min(1.0, max(difference + more, less - difference))
+        contender = replace(contender, gap=gap, has_few_events=own.has_few_events or reference.has_few_events)
     if math.isnan(contender.ratio):
         return contender
     if not own.mean:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from quorbit.scenario.labels import PERCENT, Label
-from quorbit.time_units import column_unit
+from quorbit.time_units import column_unit, three_digits
 
 _MS_PER: Final = {"ms": 1.0, "s": 1e3}
 _PREFIXES: Final = ((1e9, "G"), (1e6, "M"), (1e3, "k"))
@@ -45,6 +45,11 @@ class DisplayUnit(NamedTuple):
     def most(self) -> float:
         """The largest value that a share can have in this unit."""
         return 100.0 if self.name == PERCENT else math.inf
+
+    def format_difference(self, difference: float) -> str:
+        """Format an absolute difference of stored values, with two significant digits and this unit."""
+        size = three_digits(float(f"{difference / self.size:.2g}"))
+        return f"{size} percentage points" if self.name == PERCENT else f"{size}{self.suffix}"
 
     def heading(self, text: str) -> str:
         """Append the unit to the name of a column or an axis."""
@@ -84,6 +89,21 @@ def limit_decimals(decimals: int, low: float | None, high: float | None) -> int:
     if low is None or high is None or not 0 < high - low < math.inf:
         return decimals
     return min(decimals, max(0, 2 - math.floor(math.log10((high - low) / 2))))
+
+
+def format_estimate(
+    mean: float, low: float | None, high: float | None, decimals: int, most: float = math.inf
+) -> tuple[str, str]:
+    """Format a mean, and its interval as `format_interval` does.
+
+    At 0 or at the `most` that is possible, the other end is all that is known. It then has two significant digits,
+    whatever the `decimals`: `0` and `(0 to 0.85)`.
+    """
+    if low is None or high is None or not 0 < high - low < math.inf or not (low == mean == 0 or high == mean == most):
+        return f"{mean:,.{decimals}f}", format_interval(mean, low, high, decimals, most)
+    decimals = max(0, 1 - math.floor(math.log10(high - low)))
+    ends = (f"{end:,.{0 if end == mean else decimals}f}" for end in (low, high))
+    return f"{mean:.0f}", f"({' to '.join(ends)})"
 
 
 def format_interval(mean: float, low: float | None, high: float | None, decimals: int, most: float = math.inf) -> str:

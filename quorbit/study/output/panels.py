@@ -16,7 +16,7 @@ from matplotlib.transforms import ScaledTranslation
 from quorbit.report.figures.canvas import DIM, PAPER, RULE, SERIES, series_style
 from quorbit.study.design.factors import AxisScale, Design
 from quorbit.study.findings import Findings, Measure
-from quorbit.study.metrics.metric import SUCCESS
+from quorbit.study.metrics.metric import SUCCESS, Metric
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -185,7 +185,8 @@ def _read_places(measure: Measure, size: float) -> dict[str, Place]:
 def _scale_values(axes: Axes, which: str, measure: Measure, places: Sequence[Place], scale: AxisScale) -> None:
     """Set the scale and limits of the axis `which` ("x" or "y") to fit the values in `places`.
 
-    Each value is (mean, low, high). A linear axis always includes 0. Very wide confidence intervals are cut off.
+    Each value is (mean, low, high). A linear axis always includes 0. Very wide confidence intervals are cut off,
+    except those of a share: with few events, their upper end is the result.
     """
     if not places:
         return
@@ -193,7 +194,8 @@ def _scale_values(axes: Axes, which: str, measure: Measure, places: Sequence[Pla
     success = measure.metric == SUCCESS
     wide = not success and min(means) > 0 and max(means) >= DECADES * min(means)
     logarithmic = set_axis_scale(axes, which, means, scale == "log" or (scale == "auto" and wide), format_tick)
-    top = min(max(highs), 2 * max(means)) if max(means) > 0 else max(0.0, *highs)
+    is_cut = max(means) > 0 and not Metric(measure.metric).is_share
+    top = min(max(highs), 2 * max(means)) if is_cut else max(0.0, *highs)
     if success and not logarithmic:
         limits = -3.0, 103.0
     elif logarithmic and min(means) > 0:

@@ -14,7 +14,7 @@ from quorbit.escaping import command_line, latex_table, markdown_table, write_cs
 from quorbit.study.findings import Findings, Measure, Point, Sensitivity
 from quorbit.study.metrics.metric import Metric
 from quorbit.study.metrics.ranking import UNSURE_FACTOR
-from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_interval, limit_decimals
+from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimate, format_interval, limit_decimals
 from quorbit.study.sensitivity.effects import describe_refusal
 from quorbit.study.verdict.answer import INTERVALS
 
@@ -172,7 +172,7 @@ def _format_values(findings: Findings, name: str, measure: Measure) -> tuple[str
             cells[variant] = Cell("none", marks=marks)
         else:
             shown = limit_decimals(decimals, low, high)
-            cells[variant] = Cell(f"{mean:,.{shown}f}", format_interval(mean, low, high, shown, unit.most), marks)
+            cells[variant] = Cell(*format_estimate(mean, low, high, shown, unit.most), marks)
     return heading, cells
 
 
@@ -207,9 +207,17 @@ def _format_ratio(point: Point, measure: Measure) -> Cell:
         return Cell("not ranked")
     if point is measure.variants[0]:
         return Cell("–" if point.mean is None else "1.00")
-    unsure = any(end is not None and abs(end - 1) > UNSURE_FACTOR - 1 for end in (point.low, point.high))
-    remark = ("(unsure)" if unsure else "(tie)") if point.ties else ""
+    remark = ("(unsure)" if _is_unsure(point, measure) else "(tie)") if point.ties else ""
     return Cell("–" if point.ratio is None else f"{point.ratio:,.2f}", remark)
+
+
+def _is_unsure(point: Point, measure: Measure) -> bool:
+    """Return True if a variant that ties with the best one may still differ from it."""
+    if any(caveat.kind == "wide" and point.name in caveat.variants for caveat in measure.caveats):
+        return True
+    if point.ratio is None:  # the best value is 0, and only an exact 0 equals it
+        return bool(point.end or measure.variants[0].end)
+    return any(end is not None and abs(end - 1) > UNSURE_FACTOR - 1 for end in (point.low, point.high))
 
 
 def as_markdown(findings: Findings) -> str:

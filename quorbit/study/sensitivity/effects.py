@@ -142,14 +142,15 @@ class _Analyst:
             ran = any(row.numbers for row in self.comparison.runs[name])
             return Effect(change, "no_value" if ran else "refused", "–" if ran else "cannot run", [name], ratios)
         if math.isnan(found.ratio):  # it is 0 as written
-            return Effect(
-                change, "small" if not found.estimate.mean else "unsure" if found.ties else "large", "–", [name], ratios
-            )
+            if found.estimate.mean and not found.ties:
+                return Effect(change, "large", "–", [name], ratios)
+            return Effect(change, "unsure" if found.unsure or found.has_few_events else "small", "–", [name], ratios)
         summary, ends = format_ratio(found.ratio), [format_ratio(found.low), format_ratio(found.high)]
         summary += f" ({' to '.join(ends)})" if found.compared and ends[0] != ends[1] else ""
         if not found.ties and abs(found.ratio - 1) > LARGE:
             return Effect(change, "large", summary, [name], ratios)
-        return Effect(change, "unsure" if found.compared and found.margin > WIDE else "small", summary, [name], ratios)
+        is_open = found.compared and (found.has_few_events or found.margin > WIDE)
+        return Effect(change, "unsure" if is_open else "small", summary, [name], ratios)
 
     def _judge_variants(self, names: list[str], grid: Sequence[Sequence[str]]) -> Effect:
         written, change = grid[0], self.design.level(names[0]).text
@@ -190,7 +191,7 @@ class _Analyst:
         self.writer.unsettled += [(leaders[0].name, each) for each in leaders if each.unsure]
         margin = self.writer.format_margin(leaders[1:])
         if kind == "tie":
-            return f"{join_words(who)} tie", f" (within {margin})"
+            return f"{join_words(who)} tie", margin and f" (within {margin})"
         return (
             _OPEN,
             f" ({join_words(who, 'or') if len(who) <= MOST_NAMED else f'{len(who)} variants'}, within {margin})",
@@ -255,18 +256,19 @@ class _Analyst:
         small = [found for each in by["small"] if (found := self.contrasts[each.variants[0]]).compared]
         valued = len(large) + len(by["unsure"]) + len(by["small"])
         among = counted(valued, "other change" if by["stops"] else "change")
-        count = f"{len(large) or 'none'} of {among} {'move' if large[1:] else 'moves'} it"
+        moving = f"{len(large) or 'none'} of {among} {'move' if large[1:] else 'moves'} it"
         clearly = " clearly" if by["unsure"] or any(each.margin > LARGE for each in small) else ""
         listed = f"{', most of all' if large[MOST_LISTED:] else ':'} {join_words(large[:MOST_LISTED])}" if large else ""
-        yield f"{'; '.join(clauses)}; {count}{clearly} by more than {100 * LARGE:.0f} %{listed}"
+        yield f"{'; '.join(clauses)}; {moving}{clearly} by more than {100 * LARGE:.0f} %{listed}"
         if unsure := [self.contrasts[each.variants[0]] for each in by["unsure"]]:
-            writer.unsettled += [(name, each) for each in unsure if not math.isnan(each.ratio)]
-            few = f"{self.comparison.repetitions} repetitions are too few to tell the effect"
-            yield f"{few} of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
-        if small:
+            writer.unsettled += [(name, each) for each in unsure if each.ratio >= 0 or each.has_few_events]
+            count = self.comparison.repetitions
+            few = f"{count} repetitions are" if count > 1 else "one repetition is"
+            yield f"{few} too few to tell the effect of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
+        if margin := writer.format_margin(small):
             other = "the other" if len(small) < tried else "all"
             who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
-            yield f"{who} it by at most {writer.format_margin(small)}"
+            yield f"{who} it by at most {margin}"
 
     def _describe_size(self, effect: Effect) -> str:
         (ratio,), value = effect.ratios, self.writer.value(effect.variants[0], interval=False)

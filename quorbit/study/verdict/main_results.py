@@ -67,9 +67,10 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
         return verb, f"{verb} from {value(first)} to {value(last)} {span}"
     ranking = comparison.rank([first, last])
     margin = writer.describe_margin([ranking], "the ends") if ranking[1].compared else ""
-    if math.isclose(means[lowest], means[highest], rel_tol=NEGLIGIBLE):
-        return "stays level", f"stays at {value(first)} {span}{margin if ranking[1].unsure else ''}"
-    between = f"lies between {value(lowest)} and {value(highest)} {span}"
+    is_level = math.isclose(means[lowest], means[highest], rel_tol=NEGLIGIBLE)
+    if is_level and not (ranking[1].unsure or ranking[1].has_few_events):
+        return "stays level", f"stays at {value(first)} {span}"
+    between = f"is {value(first)} {span}" if is_level else f"lies between {value(lowest)} and {value(highest)} {span}"
     if ranking[1].compared and not ranking[1].ties:  # the ends differ alone, but not as one of all pairs
         writer.unsettled.append((ranking[0].name, ranking[1]))
     if any({name, each.name} == {first, last} for name, each in writer.unsettled):

@@ -8,10 +8,12 @@ from typing import Final
 
 import numpy as np
 
-from quorbit.study.metrics.ranking import estimate
-from quorbit.study.metrics.units import count_decimals, format_interval
+from quorbit.report.number_format import format_percent
+from quorbit.study.metrics.ranking import Estimate, estimate
+from quorbit.study.metrics.rare_events import bound_share
+from quorbit.study.metrics.units import count_decimals, format_estimate
 from quorbit.study.runs.row import Row
-from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.comparison import Comparison, cannot_fork
 from quorbit.study.worlds.host_moves import MOVED
 from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 
@@ -46,14 +48,28 @@ def _losses(rows: Sequence[Row], key: str, *, moved: bool) -> list[float]:
     return found
 
 
+def _estimate_loss(rows: Sequence[Row], key: str, *, moved: bool) -> Estimate:
+    """Estimate a loss of the moved or the other hosts. One that the runs rarely saw gets a bound."""
+    values = _losses(rows, key, moved=moved)
+    found = estimate(np.array(values))
+    if key.endswith(".predicted") or (key.startswith("stale_rate") and all(map(cannot_fork, rows))):
+        return found
+    of = key.removesuffix("value") + "of"
+    mined = (row.numbers.get(f"{name}.{of}", 0) for row in rows if row.mined for name in table_stakes(row, moved=moved))
+    return bound_share(found, values, sum(mined))
+
+
 def describe_moved_losses(comparison: Comparison) -> str:
     runs = comparison.runs
     for key, phrase in _LOSSES.items():
-        moved, others = ({name: _losses(runs[name], key, moved=side) for name in runs} for side in (True, False))
-        if not all([*moved.values(), *others.values()]):
+        moved, others = ({name: _estimate_loss(runs[name], key, moved=side) for name in runs} for side in (True, False))
+        every = [*moved.values(), *others.values()]
+        if not all(each.count for each in every):
             continue
-        if not any(map(any, [*moved.values(), *others.values()])):
-            return f"In these runs the moved hosts {phrase.format('none')}, like the others."
+        if not any(each.mean for each in every):
+            most = max((each.high for each in moved.values() if each.has_few_events), default=0.0)
+            bound = f"; the true share may reach {format_percent(most)}" if most else ""
+            return f"In these runs the moved hosts {phrase.format('none')}, like the others{bound}."
         return (
             f"The moved hosts {phrase.format(_percent(moved[FILED]))} as filed and {_percent(moved[FLOWN])} as flown,"
             f" against {_percent(moved[ON_GROUND])} before the move; for the others it is {_percent(others[FILED])}"
@@ -63,8 +79,7 @@ def describe_moved_losses(comparison: Comparison) -> str:
     return "The moved hosts or the others made no block, so their losses cannot be compared." if has_both_sides else ""
 
 
-def _percent(shares: Sequence[float]) -> str:
-    found = estimate(100 * np.array(shares))
-    decimals = count_decimals([found.mean], [found.half])
-    interval = format_interval(found.mean, max(found.low, 0), min(found.high, 100), decimals, 100)
-    return f"{found.mean:.{decimals}f} {interval}".rstrip() + " %"
+def _percent(share: Estimate) -> str:
+    mean, low, high = (100 * each for each in (share.mean, max(share.low, 0), min(share.high, 1)))
+    decimals = count_decimals([mean], [100 * share.half])
+    return " ".join(filter(None, (*format_estimate(mean, low, high, decimals, 100), "%")))

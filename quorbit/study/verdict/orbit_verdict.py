@@ -68,7 +68,7 @@ def _judge_move(writer: Writer, placement: Placement, point: _Point, bias: float
     subject, lower, higher = ("the chain", "faster", "slower") if is_time else (writer.subject, "lower", "higher")
     unknown = f"it is not known whether {subject} is {lower} or {higher}"
     reference, *names = (point[world] for world in (placement.reference, *placement.worlds))
-    if all(value == 0 for name in (reference, *names) for value in comparison.values[name]):
+    if all(writer.estimates[name].high == 0 and None not in comparison.values[name] for name in (reference, *names)):
         return f"{writer.subject} is 0 in every run, as {placement.reference}", ""
     if comparison.repetitions < 2:
         return f"{unknown} after one repetition", ""
@@ -102,6 +102,8 @@ def _sign_of(writer: Writer, paired: Contender, reference: str) -> int:
 def _list_values(writer: Writer, placement: Placement, point: _Point) -> str:
     def value(world: str) -> str:
         found, unit = writer.estimates[point[world]], writer.unit
+        if found.has_few_events:
+            return writer.value(point[world])
         return f"{three_digits(found.mean / unit.size)}{unit.suffix}" if found.count else "missing"
 
     parts = []
@@ -115,7 +117,7 @@ def _judge_points(writer: Writer, placement: Placement, points: Sequence[_Point]
     """Give a verdict with its figures. If other keys vary too, give each verdict with the points where it holds."""
     if len(points) == 1:
         verdict = ", since ".join(filter(None, _judge_move(writer, placement, points[0], bias)))
-        has_figures = any(writer.estimates[points[0][world]].mean for world in (placement.reference, *placement.worlds))
+        has_figures = any(writer.estimates[points[0][world]].high for world in (placement.reference, *placement.worlds))
         return f"{verdict}: {_list_values(writer, placement, points[0])}" if has_figures else verdict
     alike: dict[str, list[_Point]] = {}
     for point in points:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 from statistics import median
@@ -13,8 +12,7 @@ from quorbit.study.design.factors import join_words
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.labels import as_subject
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, split_clusters
-from quorbit.study.metrics.success import advise_repetitions
-from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_interval
+from quorbit.study.metrics.units import DisplayUnit, count_decimals, format_estimate
 from quorbit.study.verdict.comparison import Comparison
 from quorbit.time_units import three_digits
 
@@ -43,23 +41,23 @@ class Writer:
         return DisplayUnit.of(self.metric.label.unit, [each.mean for each in self.estimates.values() if each.count])
 
     def value(self, name: str, *, interval: bool = True) -> str:
-        """Format the mean of the variant `name` with its unit and, optionally, its confidence interval."""
+        """Format the mean of the variant `name` with its unit. With few events, it always has its `interval`."""
         found, unit = self.estimates[name], self.unit
+        interval = interval or found.has_few_events
         mean, low, high = (value / unit.size for value in (found.mean, found.low, found.high))
         half = (high - low) / 2
         decimals = count_decimals([mean], [half if interval else 10 * half])
         if not interval and abs(mean) < 1:  # at least two digits
             return f"{mean:.2g}{unit.suffix}"
-        spread = format_interval(mean, low, high, decimals, unit.most) if interval else ""
-        return f"{mean:,.{decimals}f} {spread}".rstrip() + unit.suffix
+        text, spread = format_estimate(mean, low, high, decimals, unit.most)
+        return f"{text} {spread if interval else ''}".rstrip() + unit.suffix
 
     def format_margin(self, contenders: Sequence[Contender]) -> str:
-        """Format the largest difference that the intervals of some comparisons allow, as at least "1 %"."""
-        if self.metric.is_success:
-            return f"{100 * max(each.margin for each in contenders):.0f} percentage points"
-        if any(math.isnan(each.margin) for each in contenders):  # they are compared with 0
-            size = three_digits(max(each.estimate.high for each in contenders) / self.unit.size)
-            return f"{size} percentage points" if self.unit.name == "%" else f"{size}{self.unit.suffix}"
+        """Format the largest difference that some comparisons allow: at least "1 %", or "" for exact zeros."""
+        if not (contenders := [each for each in contenders if each.gap != 0]):
+            return ""
+        if any(each.gap for each in contenders):
+            return self.unit.format_difference(max(each.gap or each.estimate.high for each in contenders))
         most = max(each.margin for each in contenders)
         if most < NEGLIGIBLE:
             return "1 %"
@@ -67,11 +65,9 @@ class Writer:
 
     def describe_margin(self, rankings: Sequence[Sequence[Contender]], who: str) -> str:
         """Return a clause that says by how much the others of each ranking may still differ from its first."""
-        tied = [each for _, *others in rankings for each in others]
-        if not tied:
+        if not (size := self.format_margin([each for _, *others in rankings for each in others])):
             return ""
         self.unsettled += [(first.name, each) for first, *others in rankings for each in others if each.unsure]
-        size = self.format_margin(tied)
         if size == "1 %":
             return f"; {who} differ by less than 1 %"
         # Beside a rate, a bare percentage would read as percentage points.
@@ -135,12 +131,8 @@ class Writer:
                 f"{count} repetitions leave {len(pairs)} comparisons of {self.noun} open; they cannot tell {pairs[0]}"
             )
         contenders = [each for _, each in self.unsettled]
-        if self.metric.is_success:
-            advice = advise_repetitions(count)
-        else:
-            advice = f"{self.comparison.advise_until(contenders)} should settle that"
         names = list(dict.fromkeys(each.name for each in contenders))
-        yield Caveat("wide", names, clause, f"{clause}; {advice}.", marked=False)
+        yield Caveat("wide", names, clause, f"{clause}; {self.comparison.advise(contenders)}.", marked=False)
 
     def _name_pair(self, one: str, other: str) -> str:
         design = self.design

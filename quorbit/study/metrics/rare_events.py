@@ -1,0 +1,95 @@
+"""Bounds for metrics that count events, of which a study may have seen few or none.
+
+A t interval has no width if all repetitions agree, and a paired one has none if both variants saw the same events.
+With few events, either is often a coincidence. The intervals here follow from the number of events instead.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+
+from quorbit.measure.statistics import NORMAL_95, wilson
+from quorbit.study.metrics.ranking import FEW_EVENTS, Contender, Estimate, are_few
+
+MANY_EVENTS: Final = 30
+"""From this number of events on, the spread between the repetitions alone gives the interval of a count."""
+
+
+def bound_share(found: Estimate, values: Sequence[float], trials: float | None = None) -> Estimate:
+    """Widen the interval of a mean of shares to Wilson's, if some of these `values` are 0 or 1.
+
+    `trials` is the number of independent trials in all repetitions together. Without it, a repetition's draws may
+    decide its whole share, as in `pool_rate`.
+    """
+    uniform = sum(value in (0, 1) for value in values)
+    if not uniform:
+        return found
+    trials = trials or len(values) ** 2 / uniform
+    events = found.mean * trials
+    widened = _include(found, *wilson(events, trials))
+    return replace(widened, trials=trials, has_few_events=are_few(events, trials))
+
+
+def bound_count(found: Estimate, values: Sequence[float]) -> Estimate:
+    """Widen the interval of a mean of few events per run to the score interval of a Poisson count.
+
+    A count that is the same in all repetitions and not 0 follows from the scenario, and stays exact.
+    """
+    if min(values) == max(values) > 0:
+        return found
+    events = found.mean * len(values)
+    if events < MANY_EVENTS:
+        middle = events + NORMAL_95**2 / 2
+        high = middle + math.sqrt(middle**2 - events**2)
+        found = _include(found, events**2 / high / len(values), high / len(values))
+    return replace(found, trials=len(values), has_few_events=events < FEW_EVENTS)
+
+
+def count_nonzero_runs(found: Estimate, values: Sequence[float]) -> Estimate:
+    """Take each run with a value above 0 as one event, if any other metric is 0 in only some repetitions."""
+    if min(values) != 0 or not found.mean:
+        return found
+    events = sum(map(bool, values))
+    return replace(found, trials=events / found.mean, has_few_events=events < FEW_EVENTS)
+
+
+def bound_difference(
+    contender: Contender, reference: Estimate, values: Sequence[float | None], reference_values: Sequence[float | None]
+) -> Contender:
+    """Widen the comparison of a variant with a `reference` to what their numbers of events allow.
+
+    Where no ratio can tell the difference, because the reference is 0 or both are at 100 %, it gets a `gap`.
+    """
+    own = contender.estimate
+    if not (own.count and reference.count):
+        return contender
+    few = own.has_few_events or reference.has_few_events
+    contender = replace(contender, has_few_events=few)
+    if not reference.mean or (few and own.mean == own.high == reference.mean):
+        contender = replace(contender, gap=max(own.high - reference.low, reference.high - own.low))
+    if math.isnan(contender.ratio) or not (own.trials and reference.trials):
+        return contender
+    if not own.mean:
+        return replace(contender, high=max(contender.high, own.high / reference.mean))
+    events = np.array(values, dtype=np.float64) * own.trials / own.count
+    reference_events = np.array(reference_values, dtype=np.float64) * reference.trials / reference.count
+    # Pairing cancels only the events that both variants share. This is the variance of the ratio's logarithm, with one
+    # unshared event added to each side (Bonett & Price, Statistics in Medicine 2006).
+    unshared = float(np.nansum(np.abs(events - reference_events)))
+    variance = (unshared + 2) / (own.mean * own.trials + 1) / (reference.mean * reference.trials + 1)
+    factor = math.exp(NORMAL_95 * math.sqrt(variance))
+    low = min(contender.low, contender.ratio / factor)
+    high = max(contender.high, contender.ratio * factor)
+    return replace(contender, low=low, high=high)
+
+
+def _include(found: Estimate, low: float, high: float) -> Estimate:
+    """Widen an interval so that it includes another. That of a single value is infinite, and is replaced."""
+    if found.count < 2:
+        return replace(found, low=low, high=high)
+    return replace(found, low=min(found.low, low), high=max(found.high, high))

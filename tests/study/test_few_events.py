@@ -1,0 +1,195 @@
+"""A study that sees few events, or no variation, gives a bound and claims no equality. Exact values stay plain."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from quorbit.study.analysis import analyse
+from quorbit.study.design.factors import Design
+from quorbit.study.design.variants import design_of, variants_of
+from quorbit.study.findings import Caveat
+from quorbit.study.metrics.units import format_estimate
+from quorbit.study.output.chart import chart
+from quorbit.study.output.tables import as_markdown
+from quorbit.study.plan import plan_study
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.comparison import Comparison
+from quorbit.study.verdict.moved_losses import describe_moved_losses
+from quorbit.study.worlds.host_moves import MOVED
+from quorbit.study.worlds.notes import MOVE
+from quorbit.study.worlds.orbit_study import MOVES
+from quorbit.study.worlds.placements import NETWORK
+
+STALE, STALE_BLOCKS = "consensus.stale_rate.value", "consensus.stale_blocks"
+MISSED = "consensus.by_committee.far.missed_signatures.value"
+TABLE_STALE = "consensus.by_committee.far.stale_rate.value"
+WRONG_VOTES, FINALITY = "consensus.heads.wrong_vote_share", "consensus.finality_ms.p50"
+LED = {"consensus.view_timeout_ms": 400.0}
+"""A run with this number, and without faults or view changes, cannot fork."""
+TREND, RANKING = ("committee.count=4,7",), ("title=Aa,Bb",)
+NONE, ONE, ALL = [0] * 5, [0, 0, 1, 0, 0], [90] * 5
+
+
+def rows_of(metric, counts, *, mined=False, more=None):
+    """Return runs of 90 blocks, given each variant's number of events in each repetition."""
+
+    def numbers(count):
+        if not metric.endswith(".value"):
+            return {metric: count / 90 if metric.endswith("share") else count, "consensus.proposed_blocks": 90}
+        return {metric: count / 90, metric.replace("value", "count"): count, metric.replace("value", "of"): 90}
+
+    return [
+        Row(key="", variant=name, repetition=at, ok=True, mined=mined, numbers=numbers(count) | (more or {}))
+        for name, some in counts.items()
+        for at, count in enumerate(some)
+    ]
+
+
+def study_of(metric, vary, *counts, **how):
+    design = design_of(variants_of(vary))
+    return analyse(rows_of(metric, dict(zip(design.variants, counts, strict=True)), **how), metric, (), design)
+
+
+@pytest.mark.parametrize("vary", [TREND, RANKING])
+@pytest.mark.parametrize(
+    ("metric", "counts", "value", "margin"),
+    [
+        (STALE, NONE, "0 (0 to 0.85)", "0.85 percentage points"),
+        (STALE, ONE, "0.2 (0.0 to 2.1)", "a factor of 4"),
+        (STALE_BLOCKS, NONE, "0 (0 to 0.77)", "0.77"),
+        (STALE_BLOCKS, ONE, "0.20 (0.00 to 1.13)", "a factor of 4"),
+        (WRONG_VOTES, NONE, "0 (0 to 0.85)", "0.85 percentage points"),
+        (MISSED, NONE, "0 (0 to 43)", "43 percentage points"),
+        (MISSED, ALL, "100 (57 to 100)", "43 percentage points"),
+        (STALE, ALL, "100 (99.15 to 100)", "0.85 percentage points"),
+        ("success_rate", [0] * 40, "0 (0 to 8.8)", "8.8 percentage points"),
+        ("success_rate", [1] * 40, "100 (91.2 to 100)", "8.8 percentage points"),
+    ],
+)
+def test_the_same_few_events_give_a_bound_and_no_equality(metric, counts, value, margin, vary):
+    study = study_of(metric, vary, counts, counts)
+    table = as_markdown(study)
+    assert not re.search(r"\bstays\b|\btie\b", study.verdict + table)
+    assert "too few" in study.verdict
+    assert value in study.verdict
+    assert f"may still differ by {margin}" in study.verdict
+    assert table.count(value) == 2
+    assert "--repeat" in study.describe_warnings()[0]
+
+
+def test_one_repetition_without_events_claims_no_equality():
+    assert study_of(STALE, TREND, [0], [0]).verdict.startswith("Stale rate is 0 (0 to 4.1) % as the committee size")
+
+
+@pytest.mark.parametrize("metric", [STALE, STALE_BLOCKS, "consensus.stale_rate.predicted"])
+def test_the_ratio_of_one_shared_event_is_not_known(metric):
+    counts = [0, 0, 0.01, 0, 0] if metric.endswith("predicted") else ONE
+    comparison = Comparison.of(rows_of(metric, {"a": counts, "b": counts}), metric, ())
+    for found in (comparison.standings[1], comparison.against("b", "a")):
+        assert (found.low, found.high) == pytest.approx((1 / 4, 4), rel=0.01)
+
+
+def test_many_shared_events_make_a_tie_with_a_margin():
+    counts = [20, 22, 18, 21, 19]
+    assert re.search(r"tie in stale rate .* differ by 2.8 % of", study_of(STALE, RANKING, counts, counts).verdict)
+
+
+def test_a_bound_keeps_its_digits_beside_a_large_rate():
+    study = study_of(STALE, TREND, NONE, [20, 40, 30, 50, 10])
+    assert "rises from 0 (0 to 0.85) % to 33 %" in study.verdict
+    assert "| 0 (0 to 0.85) |" in as_markdown(study)
+    assert format_estimate(0, 0, 0.0042, 0) == ("0", "(0 to 0.0042)")
+
+
+@pytest.mark.validate
+def test_a_figure_shows_the_bound_of_a_rare_share():
+    study = study_of(STALE, TREND, ONE, ONE)
+    assert chart(study).axes[0].get_ylim()[1] > 100 * study.variants[0].end
+
+
+@pytest.mark.parametrize(
+    ("metric", "mined", "counts", "least", "most"),
+    [
+        (MISSED, False, NONE, 0.43, 0.44),
+        (MISSED, False, ONE, 0.35, 0.44),
+        (MISSED, False, [2, 1, 3, 2, 2], 0.03, 0.05),
+        (TABLE_STALE, False, NONE, 0.43, 0.44),
+        (TABLE_STALE, True, NONE, 0.008, 0.009),
+        ("consensus.by_committee.far.heads.wrong_vote_share", False, NONE, 0.43, 0.44),
+    ],
+)
+def test_a_repetition_that_a_place_may_have_decided_is_one_sample(metric, mined, counts, least, most):
+    assert least < Comparison.of(rows_of(metric, {"a": counts}, mined=mined), metric, ()).estimates["a"].high < most
+
+
+@pytest.mark.parametrize(
+    ("metric", "counts", "value"),
+    [
+        (STALE, NONE, "0 %"),
+        (STALE_BLOCKS, NONE, "0"),
+        (FINALITY, [200] * 5, "200 ms"),
+        ("consensus.view_changes", [1] * 5, "1"),
+    ],
+)
+def test_exact_values_are_stated_plainly(metric, counts, value):
+    trend, ranking = (study_of(metric, vary, counts, counts, more=LED) for vary in (TREND, RANKING))
+    assert f"stays at {value} as the committee size grows from 4 to 7." in trend.verdict
+    margin = "; they differ by less than 1 %" if counts[0] else ""
+    assert re.fullmatch(rf"Aa and Bb tie in [a-z ]* at {value}{margin}\.", ranking.verdict)
+    assert "(tie)" in as_markdown(ranking)
+    assert trend.describe_warnings() == ranking.describe_warnings() == []
+
+
+def test_variants_that_cannot_fork_get_no_margin_beside_others_that_fork():
+    design = design_of(variants_of(("title=Aa,Bb", "committee.count=4,7")))
+    *exact, forking = design.variants
+    rows = rows_of(STALE, dict.fromkeys(exact, NONE), more=LED) + rows_of(STALE, {forking: [20, 22, 18, 21, 19]})
+    verdict = analyse(rows, STALE, (), design).verdict
+    assert "at 1 there is no significant lead" in verdict
+    assert "may still differ" not in verdict
+
+
+def test_an_exact_0_does_not_tie_with_a_bounded_one():
+    rows = rows_of(STALE, {"mined": NONE}, mined=True) + rows_of(STALE, {"led": NONE}, more=LED)
+    assert "may still differ by 0.85 percentage points" in analyse(rows, STALE, ()).verdict
+
+
+@pytest.mark.parametrize(
+    ("more", "answer"),
+    [
+        (LED, "stale rate is 0 in every run, as on the ground."),
+        ({}, "it is not known whether stale rate is lower or higher: stale rate is 0 (0 to 0.85) % on Starlink"),
+    ],
+)
+def test_a_move_without_stale_blocks_is_harmless_only_if_the_chain_cannot_fork(more, answer):
+    rows, notes = rows_of(STALE, dict.fromkeys(MOVES, NONE), more=more), [Caveat(MOVE, [], "", "Moved.", marked=False)]
+    assert answer in analyse(rows, STALE, (), Design.of_names(MOVES, NETWORK), notes=notes).answer
+
+
+@pytest.mark.parametrize(
+    ("loss", "how", "end"),
+    [
+        ("missed_signatures", {}, "of their signatures, like the others; the true share may reach 43.4 %."),
+        ("stale_rate", {"mined": True}, "of their blocks, like the others; the true share may reach 0.846 %."),
+        ("stale_rate", {"more": LED}, "of their blocks, like the others."),
+    ],
+)
+def test_moved_hosts_that_lost_nothing_get_a_bound(loss, how, end):
+    tables = {"power_share": 0.5, f"{loss}.value": 0, f"{loss}.of": 90}
+    more = {f"consensus.by_committee.{name}.{key}": each for name in ("a", f"a{MOVED}") for key, each in tables.items()}
+    rows = rows_of(FINALITY, dict.fromkeys(MOVES, ALL), **how | {"more": more | how.get("more", {})})
+    assert describe_moved_losses(Comparison.of(rows, FINALITY, ())).endswith(end)
+
+
+@pytest.mark.validate
+@pytest.mark.parametrize(
+    ("counts", "more", "outcome"), [(NONE, LED, "small"), (NONE, {}, "unsure"), (ALL, {}, "unsure")]
+)
+def test_a_change_without_events_has_a_small_effect_only_if_the_chain_cannot_fork(counts, more, outcome):
+    plan = plan_study(Path("smoke"), {"sensitivity": True, "metric": STALE})
+    rows = rows_of(STALE, dict.fromkeys(plan.design.variants, counts), more=more | {"engine.virtual_s": 5.0})
+    study = plan.analyse(rows)
+    assert {each.outcome for each in study.sensitivity[0].effects} - {"refused"} == {outcome}
+    assert ("may reach 0.85 percentage points" in study.verdict) == (outcome == "unsure")
+    assert "at most" not in study.verdict
