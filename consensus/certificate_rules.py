@@ -22,8 +22,8 @@ class CollectedVotes(msgspec.Struct, frozen=True):
 
     phase: str
     wait_ns: Callable[[Any], int] | None = None
-    """`wait_ns(parameters)` is the time after its commit for which a replica collects votes, if it proposes only after
-    a view change. With None, it collects them until it proposes."""
+    """`wait_ns(parameters)` is the time after its commit for which a replica collects votes, however much later it
+    proposes. With None, it collects them until it proposes."""
 
 
 CertificateRule = CarriedCertificate | CollectedVotes

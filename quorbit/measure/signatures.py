@@ -5,8 +5,8 @@ A protocol's `certificate_rule` says how the certificate is read. `CollectedVote
 
 - `createProposalBlock` puts the proposer's `LastCommit` into the next block. That is its set of precommits of the round
   in which it decided (`updateToState`), so a precommit of another round does not count.
-- `addVote` adds late precommits only during `RoundStepNewHeight`, which is the commit wait. The proposer of a later
-  round has therefore stopped collecting long before it proposes.
+- `addVote` adds late precommits only during `RoundStepNewHeight`, which is the commit wait. A proposer that then waits
+  for transactions, or for a later round, has stopped collecting. A restart in the first round begins the wait again.
 - `MakeExtendedCommit` keeps precommits for nil, and drops those for another block. The Cosmos SDK counts only an absent
   precommit as missed (`HandleValidatorSignature` in x/slashing/keeper/infractions.go).
 - A validator that sees a quorum of precommits before it has precommitted does so then, for nil if it lacks the block
@@ -202,7 +202,7 @@ class CollectedSignatures(Signatures):
         decided_ns, view = min(quorums, default=(NEVER_NS, View(0)))
         if decided_ns > proposed_ns:
             return b""
-        until_ns = min(proposed_ns, self._stops_collecting_ns(block, proposer, decided_ns))
+        until_ns = self._stops_collecting_ns(block, proposer, decided_ns, proposed_ns)
         cast = [each for each in votes if each.view == view]
         counted = [each for each in cast if each.block in (block.parent, NO_BLOCK)]
         marks = np.where(self._arrivals_ns(counted, [proposer])[0] <= until_ns, SIGNED, MISSED).astype(np.uint8)
@@ -231,14 +231,17 @@ class CollectedSignatures(Signatures):
         marks = np.where(is_known, np.where(came_ns - sent_ns <= spare_ns, SIGNED, MISSED), UNKNOWN)
         return np.where(spare_ns < 0, MISSED, marks)
 
-    def _stops_collecting_ns(self, block: Block, proposer: ReplicaId, decided_ns: int) -> int:
-        """Return the end of the proposer's commit wait if `block` follows a view change, and else `NEVER_NS`."""
+    def _stops_collecting_ns(self, block: Block, proposer: ReplicaId, decided_ns: int, proposed_ns: int) -> int:
+        """Return the end of the proposer's commit wait, or the time of its proposal if that is earlier."""
+        if self._wait_ns is None:
+            return proposed_ns
         block_log = self._block_log
-        if self._wait_ns is None or block.view not in block_log.view_changes_ns:
-            return NEVER_NS
-        row = block_log.row(block.parent)
-        committed_ns = int(block_log.committed_ns[row, proposer])  # a Byzantine one reports none
-        return max(committed_ns, decided_ns) + self._wait_ns(self._voters.parameters_of(proposer))
+        committed_ns = int(block_log.committed_ns[block_log.row(block.parent), proposer])
+        began_ns = max(committed_ns, decided_ns)  # a Byzantine proposer reports no commit
+        if block.view not in block_log.view_changes_ns:
+            restarts_ns = [each for each in self._down_ns[proposer][1::2] if each <= proposed_ns]
+            began_ns = max([began_ns, *restarts_ns])
+        return min(proposed_ns, began_ns + self._wait_ns(self._voters.parameters_of(proposer)))
 
     def _quorum_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
         """Return when a quorum of `votes` has reached each of `receivers`."""

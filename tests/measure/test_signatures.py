@@ -142,6 +142,28 @@ def test_a_proposer_after_a_view_change_has_stopped_collecting():
         assert [each.missed_signatures.value for each in result.consensus.by_committee.values()] == [1, 0, share]
 
 
+class Late(Tendermint):
+    def choose_wait_ns(self, waited_ns):
+        return max(0, 150 * MS - waited_ns)
+
+
+@pytest.mark.parametrize(("wait_ms", "share"), [(79.999, 1), (80, 0)])
+@pytest.mark.parametrize(("protocol", "propose_empty"), [(Tendermint, False), (Late, True)], ids=["idle", "late"])
+def test_a_proposer_that_waits_for_another_reason_has_stopped_collecting(protocol, propose_empty, wait_ms, share):
+    parameters = {"timeout_commit_ms": wait_ms, "propose_empty": propose_empty}
+    result = run(consensus={"parameters": parameters}, protocol_class=protocol, workload={"transactions_per_s": 0})
+    assert not result.consensus.view_changes
+    assert result.consensus.block_interval_ms.mean > 130
+    assert [each.missed_signatures.value for each in result.consensus.by_committee.values()] == [0, share]
+
+
+def test_a_proposer_that_restarts_waits_again():
+    """The first block is committed at 90 ms, and the far precommit is due at 170, which is 20 ms after the wait."""
+    proposer = run(wait_ms=60, duration_s=0.3).blocks["proposer"][1].as_py()
+    assert missed(run(wait_ms=60, duration_s=0.2)) == (1, 1)
+    assert missed(run(wait_ms=60, duration_s=0.2, fault=[crash(proposer, 0.1, 0.12)])) == (0, 1)
+
+
 @pytest.mark.parametrize(("window_s", "misses"), [((0.3, 0.32), 1), ((0.3, 0.31), 0), ((0.311, 0.32), 0)])
 def test_a_proposer_lacks_the_votes_that_came_while_it_was_down(window_s, misses):
     """The first block is proposed at 200 ms, and the far precommit is due at 310."""
