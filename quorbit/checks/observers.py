@@ -134,7 +134,7 @@ def _signatures(setup: Setup, block_log: BlockLog, notary: Notary) -> Signatures
         return any(at_ns in each.window and replica in each.target.replicas for each in muting)
 
     parameters_of = partial(setup.config.parameters_of, protocol=setup.protocol)
-    voters = Voters(setup.committee, setup.honest, notary, parameters_of, is_muted)
+    voters = Voters(setup.committee, setup.honest, notary, parameters_of, is_muted, setup.config.rng("tied votes"))
     # A sender learns only when the first of two copies arrives.
     known = setup.messaging.arrivals_known and Feature.DUPLICATES not in setup.features
     return watch_signatures(rule, block_log, voters, arrivals_known=known)

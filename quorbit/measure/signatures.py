@@ -14,12 +14,16 @@ A protocol's `certificate_rule` says how the certificate is read. `CollectedVote
   vote is therefore estimated. It leaves when the replica has the quorum and has committed the height before, since
   `addVote` ignores other heights. It takes as long as the proposer's precommit took in the other direction. Without
   that time, or under a fault on only the replica's outgoing messages, the block does not count for the validator.
+
+A `CarriedCertificate` has only the first quorum. The engines deliver simultaneous votes in the order of the replicas'
+numbers, so the last table would lose every tie. Such votes are therefore counted as if their order were random.
 """
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -54,18 +58,50 @@ class Voters:
     parameters_of: Callable[[int], Any]
     is_muted: Callable[[int, int], bool]
     """`is_muted(replica, at_ns)` says whether a fault then drops only what the replica sends."""
+    rng: np.random.Generator
+    """Orders the votes that arrive at the same instant."""
 
 
-class Signatures(Observer):
-    """The base of the observers that record, for each proposed block, who has signed its parent."""
+class _Sent(NamedTuple):
+    """Votes that travel in one message, and its arrival time at each replica; `NEVER_NS` if there is none."""
 
-    def __init__(self, phase: str, block_log: BlockLog, voters: Voters) -> None:
-        self._phase, self._block_log, self._voters = phase, block_log, voters
+    signers: Sequence[ReplicaId]
+    view: View
+    block: BlockId
+    arrivals_ns: IntArray
+
+
+class _Proposed(NamedTuple):
+    block: Block
+    proposer: ReplicaId
+    at_ns: int
+    certificate: QuorumCertificate | None = None
+    """The parent's certificate in the proposal, if the rule reads it."""
+
+
+class Signatures(Observer, ABC):
+    """The base of the observers that record, for each proposed block, who has signed its parent.
+
+    It takes the arrival times that are known when a vote is sent. It does not observe `received`, so that large
+    committees keep their batched votes.
+    """
+
+    def __init__(self, rule: CertificateRule, block_log: BlockLog, voters: Voters) -> None:
+        self._phase, self._block_log, self._voters = rule.phase, block_log, voters
         self._marks: dict[BlockId, bytes] = {}
         """By a block's id, whether each replica has `SIGNED` its parent, has `MISSED` that, or is `UNKNOWN`."""
+        self._directions = Directions(voters.committee.n)
+        self._sent: defaultdict[Height, list[_Sent]] = defaultdict(list)
+        self._proposals: defaultdict[Height, dict[BlockId, _Proposed]] = defaultdict(dict)
+        """The blocks on top of each open height."""
+        self._closed = self._highest = 0
+        """The height up to which the signers are known, and that of the highest proposed block."""
+        self._down_ns: defaultdict[int, list[int]] = defaultdict(list)
+        """Each replica's times of crashes and restarts, in turn."""
 
     def missed(self, final_rows: IntArray, hosts: BoolArray) -> Rate:
         """Return the missed signatures of the validators in the mask `hosts`. `final_rows` are the final blocks."""
+        self._close(self._highest)
         n = self._voters.committee.n
         joined = b"".join(self._marks.get(block.id, b"") for block in self._successors(final_rows))
         marks = np.frombuffer(joined, np.uint8).reshape(-1, n)[:, hosts[:n]]
@@ -92,52 +128,6 @@ class Signatures(Observer):
             if each.proves(committee.quorum, committee.stakes):
                 yield each
 
-
-class CarriedSignatures(Signatures):
-    """Reads a block's signers from the certificate in the next proposal."""
-
-    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
-        voters = self._voters
-        if block.id in self._marks or not (replica in voters.honest or voters.notary.vouches(message.evidence())):
-            return
-        for certificate in self._certificates(message):
-            if certificate.block == block.parent:
-                marks = np.full(voters.committee.n, MISSED, np.uint8)
-                marks[list(certificate.signers)] = SIGNED
-                self._marks[block.id] = marks.tobytes()
-
-
-class _Sent(NamedTuple):
-    """Votes that travel in one message, and its arrival time at each replica; `NEVER_NS` if there is none."""
-
-    signers: Sequence[ReplicaId]
-    view: View
-    block: BlockId
-    arrivals_ns: IntArray
-
-
-class CollectedSignatures(Signatures):
-    """Finds the votes that the next proposer had, from the arrival times that are known when a vote is sent.
-
-    It does not observe `received`, so that large committees keep their batched votes.
-    """
-
-    def __init__(self, rule: CollectedVotes, block_log: BlockLog, voters: Voters) -> None:
-        super().__init__(rule.phase, block_log, voters)
-        self._wait_ns = rule.wait_ns
-        self._directions = Directions(voters.committee.n)
-        self._sent: defaultdict[Height, list[_Sent]] = defaultdict(list)
-        self._proposals: defaultdict[Height, dict[BlockId, tuple[Block, ReplicaId, int]]] = defaultdict(dict)
-        """The blocks on top of each open height, with their proposers and times."""
-        self._closed = self._highest = 0
-        """The height up to which the signers are known, and that of the highest proposed block."""
-        self._down_ns: defaultdict[int, list[int]] = defaultdict(list)
-        """Each replica's times of crashes and restarts, in turn."""
-
-    def missed(self, final_rows: IntArray, hosts: BoolArray) -> Rate:
-        self._close(self._highest)
-        return super().missed(final_rows, hosts)
-
     # Events
 
     def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
@@ -153,7 +143,7 @@ class CollectedSignatures(Signatures):
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
         self._highest = max(self._highest, block.height)
         if block.height - 1 > self._closed:
-            self._proposals[Height(block.height - 1)].setdefault(block.id, (block, replica, now_ns))
+            self._note(_Proposed(block, replica, now_ns), message)
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
         if block.height - _OPEN_HEIGHTS > self._closed:
@@ -166,6 +156,9 @@ class CollectedSignatures(Signatures):
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         if len(self._down_ns[replica]) % 2 == 1:
             self._down_ns[replica].append(now_ns)
+
+    def _note(self, proposed: _Proposed, message: Message) -> None:
+        self._proposals[Height(proposed.block.height - 1)].setdefault(proposed.block.id, proposed)
 
     def _votes_in(self, envelope: Envelope) -> list[tuple[Height, Sequence[ReplicaId], View, BlockId]]:
         """List the valid votes of open heights in a message: its sender's own, or those of its certificates."""
@@ -187,10 +180,78 @@ class CollectedSignatures(Signatures):
     def _close(self, height: int) -> None:
         """Find the signers of the blocks up to `height`, and drop their votes."""
         for each in sorted(each for each in {*self._sent, *self._proposals} if each <= height):
-            votes = self._sent.pop(each, [])
-            for block, proposer, proposed_ns in self._proposals.pop(each, {}).values():
-                self._marks[block.id] = self._judge(block, proposer, proposed_ns, votes)
+            self._mark(self._proposals.pop(each, {}).values(), self._sent.pop(each, []))
         self._closed = height
+
+    @abstractmethod
+    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[_Sent]) -> None:
+        """Set the marks of the `proposals` of one height, which are in order of time. `votes` are for their parents."""
+
+    def _arrivals_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
+        """Return when each replica's vote first reached each of `receivers` while that was up, as [receiver, voter]."""
+        columns = np.array(receivers)
+        times_ns = np.array([each.arrivals_ns[columns] for each in votes])
+        for column, receiver in enumerate(receivers):
+            is_down = np.searchsorted(self._down_ns.get(receiver, []), times_ns[:, column], side="right") % 2 == 1
+            times_ns[is_down, column] = NEVER_NS
+        signers = [signer for each in votes for signer in each.signers]
+        first_ns = np.full((self._voters.committee.n, len(receivers)), NEVER_NS)
+        np.minimum.at(first_ns, signers, times_ns.repeat([len(each.signers) for each in votes], axis=0))
+        return first_ns.T
+
+
+class CarriedSignatures(Signatures):
+    """Reads a block's signers from the certificate in the next proposal."""
+
+    def _note(self, proposed: _Proposed, message: Message) -> None:
+        if proposed.proposer not in self._voters.honest and not self._voters.notary.vouches(message.evidence()):
+            return
+        for certificate in self._certificates(message):
+            if certificate.block == proposed.block.parent:
+                super()._note(proposed._replace(certificate=certificate), message)
+
+    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[_Sent]) -> None:
+        # After a view change, a proposal repeats the certificate that an earlier proposer has collected.
+        judged: dict[QuorumCertificate, bytes] = {}
+        for block, proposer, _, certificate in proposals:
+            assert certificate is not None, "only proposals with a certificate are noted"
+            if certificate not in judged:
+                judged[certificate] = self._judge(certificate, proposer, votes)
+            self._marks[block.id] = judged[certificate]
+
+    def _judge(self, certificate: QuorumCertificate, collector: ReplicaId, votes: Sequence[_Sent]) -> bytes:
+        signed = np.zeros(self._voters.committee.n, np.bool_)
+        signed[list(certificate.signers)] = True
+        backing = [each for each in votes if (each.view, each.block) == (certificate.view, certificate.block)]
+        if backing and not signed.all():
+            signed = self._redraw_ties(signed, self._arrivals_ns(backing, [collector])[0])
+        return np.where(signed, SIGNED, MISSED).astype(np.uint8).tobytes()
+
+    def _redraw_ties(self, signed: BoolArray, arrivals_ns: IntArray) -> BoolArray:
+        """Return the first quorum, had the votes that arrived together with its last one come in random order."""
+        committee = self._voters.committee
+        stakes = np.array(committee.stakes or [1] * committee.n)
+        left_out_ns = arrivals_ns[~signed].min()
+        tied = (arrivals_ns == left_out_ns) & (arrivals_ns != NEVER_NS)
+        spare_stake = stakes[signed].sum() - committee.quorum
+        if not (stakes[signed & tied] > spare_stake).any():  # none of these votes has completed the quorum
+            return signed
+        turns = np.where(signed, -1, committee.n)
+        turns[tied] = self._voters.rng.permutation(int(tied.sum()))
+        first_quorum: BoolArray = turns <= reached_at(turns, committee.quorum, committee.stakes)
+        return first_quorum
+
+
+class CollectedSignatures(Signatures):
+    """Finds the votes that the next proposer had."""
+
+    def __init__(self, rule: CollectedVotes, block_log: BlockLog, voters: Voters) -> None:
+        super().__init__(rule, block_log, voters)
+        self._wait_ns = rule.wait_ns
+
+    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[_Sent]) -> None:
+        for block, proposer, proposed_ns, _ in proposals:
+            self._marks[block.id] = self._judge(block, proposer, proposed_ns, votes)
 
     def _judge(self, block: Block, proposer: ReplicaId, proposed_ns: int, votes: Sequence[_Sent]) -> bytes:
         """Return the marks of the parent of `block`; none if its proposer had no quorum of `votes` for that parent."""
@@ -248,23 +309,11 @@ class CollectedSignatures(Signatures):
         committee = self._voters.committee
         return reached_at(self._arrivals_ns(votes, receivers), committee.quorum, committee.stakes)
 
-    def _arrivals_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
-        """Return when each replica's vote first reached each of `receivers` while that was up, as [receiver, voter]."""
-        columns = np.array(receivers)
-        times_ns = np.array([each.arrivals_ns[columns] for each in votes])
-        for column, receiver in enumerate(receivers):
-            is_down = np.searchsorted(self._down_ns.get(receiver, []), times_ns[:, column], side="right") % 2 == 1
-            times_ns[is_down, column] = NEVER_NS
-        signers = [signer for each in votes for signer in each.signers]
-        first_ns = np.full((self._voters.committee.n, len(receivers)), NEVER_NS)
-        np.minimum.at(first_ns, signers, times_ns.repeat([len(each.signers) for each in votes], axis=0))
-        return first_ns.T
 
-
-class ListeningSignatures(CollectedSignatures):
+class _Listening(Signatures):
     """Also notes each arrival of a vote, for networks that do not know all arrival times when it is sent."""
 
-    def __init__(self, rule: CollectedVotes, block_log: BlockLog, voters: Voters) -> None:
+    def __init__(self, rule: CertificateRule, block_log: BlockLog, voters: Voters) -> None:
         super().__init__(rule, block_log, voters)
         self._awaited: dict[Envelope, tuple[Height, IntArray]] = {}
 
@@ -285,11 +334,19 @@ class ListeningSignatures(CollectedSignatures):
         self._awaited = {envelope: each for envelope, each in self._awaited.items() if each[0] > height}
 
 
+class _ListeningCarried(_Listening, CarriedSignatures):
+    pass
+
+
+class _ListeningCollected(_Listening, CollectedSignatures):
+    pass
+
+
 def watch_signatures(rule: CertificateRule, block_log: BlockLog, voters: Voters, *, arrivals_known: bool) -> Signatures:
     """Create the observer for `rule`. `arrivals_known` is True if a sender knows when each copy arrives."""
     if isinstance(rule, CarriedCertificate):
-        return CarriedSignatures(rule.phase, block_log, voters)
-    return (CollectedSignatures if arrivals_known else ListeningSignatures)(rule, block_log, voters)
+        return (CarriedSignatures if arrivals_known else _ListeningCarried)(rule, block_log, voters)
+    return (CollectedSignatures if arrivals_known else _ListeningCollected)(rule, block_log, voters)
 
 
 def _unwrapped(message: Message) -> Message:

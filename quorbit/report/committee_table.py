@@ -13,6 +13,7 @@ from quorbit.report.number_format import counted, format_percent, interval_text,
 if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
     from quorbit.measure.stale_shares import CommitteeShare
+    from quorbit.scenario import Scenario
 
 MOST_ROWS: Final = 12
 """The summary shows at most this many tables: those that lose most."""
@@ -56,14 +57,29 @@ def weight_heading(consensus: ConsensusMetrics) -> str:
     return "Weight" if consensus.reversals is not None and consensus.heads is None else "Stake"
 
 
-def describe_missed_signatures(consensus: ConsensusMetrics) -> str:
-    """Name the table that misses most signatures, if it clearly misses more than another."""
+def describe_missed_signatures(consensus: ConsensusMetrics, scenario: Scenario) -> str:
+    """Name the table that misses most signatures, if it clearly misses more than another that is not its equal."""
     rates = {name: rate for name, share in (consensus.by_committee or {}).items() if (rate := share.missed_signatures)}
     rates = {name: rate for name, rate in rates.items() if rate.of}
     worst = max(rates, key=lambda name: rates[name].low or 0.0, default="")
-    if not any((rates[worst].low or 0.0) > (rate.high or 0.0) for rate in rates.values()):
+    better = [name for name, rate in rates.items() if (rates[worst].low or 0.0) > (rate.high or 0.0)]
+    if all(_are_equal(worst, name, scenario) for name in better):
         return ""
     return f'Committee table "{worst}" missed {rates[worst].count:,} of {counted(rates[worst].of, "signature")}.'
+
+
+def _are_equal(one: str, other: str, scenario: Scenario) -> bool:
+    """Return True if only their replicas' numbers tell two tables apart: they have the same settings and one site.
+
+    They can still miss unequally, because the copies of a block enter an uplink's queue in the order of those numbers.
+    """
+    tables = [table for index, table in enumerate(scenario.committee) if (table.name or str(index)) in (one, other)]
+    if scenario.active_faults or len(tables) < 2 or any(isinstance(table.select, str) for table in tables):
+        return False
+    stations = {f"net/{each.name}": each.model_dump(exclude={"name", "id"}) for each in scenario.ground_station}
+    sites = [stations.get(str(endpoint)) for table in tables for endpoint in table.select]
+    first, second = (table.model_dump(exclude={"name", "count", "select"}) for table in tables)
+    return first == second and all(site is not None and site == sites[0] for site in sites)
 
 
 def _losses(share: CommitteeShare, consensus: ConsensusMetrics) -> dict[str, Rate]:

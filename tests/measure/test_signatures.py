@@ -211,6 +211,67 @@ def test_a_chained_certificate_needs_the_far_vote_once_a_near_replica_is_down():
     assert [each.missed_signatures.value for each in result.consensus.by_committee.values()] == [1, 0, 0]
 
 
+def tied(protocol="jolteon", duration_s=0.8, **tables):
+    """Run equal tables of five and two replicas, all 2 ms apart. A certificate lacks two of the seven votes."""
+    made = {"committee": [table("near", 5, 1), table("far", 2, 1)], "fault": [], **tables}
+    made |= {"network": {"model": "fixed", "delay_ms": 2}, "compute": {"signatures": "modelled"}}
+    return simulate(
+        scenario(protocol, {"delta_ms": 3}, duration_s=duration_s, workload={"transactions_per_s": 0}, **made)
+    )
+
+
+def shares(result):
+    return [each.missed_signatures.value for each in result.consensus.by_committee.values()]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"duration_s": 0.4},
+        *(
+            pytest.param({"protocol": each}, marks=pytest.mark.validate)
+            for each in ("hotstuff", "hotstuff2", "monadbft")
+        ),
+        pytest.param({"fault": [{"kind": "duplicate", "target": "all", "rate": 1.0}]}, marks=pytest.mark.validate),
+    ],
+    ids=["jolteon", "hotstuff", "hotstuff2", "monadbft", "observed arrivals"],
+)
+def test_equal_tables_share_the_ties(options):
+    result = tied(**options)
+    (near, of_near), (far, of_far) = missed(result, "near"), missed(result)
+    assert 7 * (near + far) == 2 * (of_near + of_far)
+    assert shares(result) == pytest.approx([2 / 7, 2 / 7], abs=0.08)
+
+
+def test_a_vote_that_is_late_by_a_microsecond_is_no_tie():
+    """The slow replica signs only the certificates that it collects, and those of its own blocks."""
+    slow = [{"kind": "slow", "target": "replica/6", "delay_ms": 0.001}]
+    result = tied(duration_s=0.15, committee=[table("near", 6, 1), table("far", 1, 1)], fault=slow)
+    assert shares(result)[1] == pytest.approx(5 / 7, abs=0.04)
+
+
+@pytest.mark.validate
+def test_ties_are_shared_by_stake():
+    """Two of three heavy votes complete the quorum. A light one comes before the second in half of all orders."""
+    heavy = table("near", 4, 1000)
+    first, last = (tied(committee=each) for each in ([table("far", 1, 1), heavy], [heavy, table("far", 1, 1)]))
+    for result in (first, last):
+        blocks = missed(result)[1]
+        assert missed(result, "near") == (blocks, 4 * blocks)
+        assert missed(result)[0] / blocks == pytest.approx(2 / 3, abs=0.1)
+
+
+@pytest.mark.validate
+def test_a_repeated_certificate_keeps_its_draw():
+    """The leader after the crashed one repeats a certificate whose votes it has never received.
+
+    Replica 4 leads or collects for two of five final blocks, and is one of four tied voters for the others.
+    """
+    committee = [table("near", 4, 1), table("far", 1, 1), table("last", 2, 1)]
+    result = tied(duration_s=3, committee=committee, fault=[crash(0, 0)])
+    assert shares(result)[1] == pytest.approx(3 / 5 / 4, abs=0.07)
+
+
 def test_a_rule_that_finds_nothing_is_reported():
     class Misspelt(Tendermint):
         certificate_rule = CollectedVotes("precomit")

@@ -6,13 +6,14 @@ from io import StringIO
 import pytest
 from msgspec.structs import replace
 
+from quorbit import make_scenario
 from quorbit.commands.literal_console import LiteralConsole
 from quorbit.measure.head_results import HeadMetrics, MainChain
 from quorbit.measure.stale_shares import CommitteeShare
 from quorbit.measure.statistics import proportion
 from quorbit.report.answer import answer
 from quorbit.report.chain_sentences import describe_counted_losses, describe_predicted_losses
-from quorbit.report.committee_table import committee_table
+from quorbit.report.committee_table import committee_table, describe_missed_signatures
 from quorbit.report.head_sentences import describe_heads
 from quorbit.report.notebook import notebook_html
 from quorbit.report.page.run_page import report_page
@@ -53,6 +54,27 @@ def test_the_answer_names_a_table_that_clearly_misses_more_signatures():
     assert 'Committee table "far" missed 9 of 9 signatures.' in answer(sample()).text
     close = {name: share(0.5, missed_signatures=proportion(count, 20)) for name, count in (("a", 1), ("b", 3))}
     assert "signatures" not in answer(with_tables(close)).text
+
+
+IN_FRANKFURT = {"on": "terrestrial", "cities": {"Frankfurt": 1}, "count": 2}
+IN_TWO_CITIES = IN_FRANKFURT | {"cities": {"Frankfurt": 9, "Tokyo": 1}}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "faults", "is_named"),
+    [
+        (IN_FRANKFURT | {"count": 5}, IN_FRANKFURT, [], False),
+        (IN_FRANKFURT, IN_FRANKFURT | {"cities": {"Tokyo": 1}}, [], True),
+        (IN_FRANKFURT, IN_FRANKFURT | {"compute": {"sign_us": 900}}, [], True),
+        (IN_FRANKFURT, IN_FRANKFURT, [{"kind": "crash", "target": "replica/3"}], True),
+        (IN_TWO_CITIES, IN_TWO_CITIES | {"count": 10}, [], True),
+    ],
+    ids=["equal", "another city", "another processor", "a fault", "two cities"],
+)
+def test_a_table_is_not_blamed_for_its_numbers(first, second, faults, is_named):
+    scenario = make_scenario({"committee": [first, second | {"name": "b"}], "fault": faults})
+    tables = {name: share(0.5, missed_signatures=proportion(count, 100)) for name, count in (("0", 12), ("b", 71))}
+    assert bool(describe_missed_signatures(with_tables(tables).consensus, scenario)) == is_named
 
 
 @pytest.mark.parametrize("tables", [None, {"all": share(1.0, 1, 2)}], ids=["stored by 1.0.0", "one table"])
