@@ -1,4 +1,4 @@
-"""The line that says what a long run or study will cost. It is said again only if the forecast has grown a lot."""
+"""Says what a long run or study will cost, and again if that has grown a lot."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -21,6 +21,7 @@ AGAIN: Final = 3.0
 """Factor by which a forecast must grow to be printed again."""
 _LEAST_BLOCKS: Final = 3
 """With fewer blocks, a run's time is mostly that of its start, and says nothing about a longer one."""
+_INDENT: Final = "\n  "
 
 
 class RunForecast:
@@ -31,54 +32,47 @@ class RunForecast:
         self._sweep = sweep
         self._above_s = LONG_S
         self._said_full = False
+        self._said: set[str] = set()
+        """The topics that have had their line."""
         self.cheaper = ""
-        """Once the run is over, a clause on how others like it can cost less, if there is a way."""
+        """Once the run is over, any new advice on how others like it can cost less."""
 
     def update(self, progress: "Progress") -> None:
-        if progress.over:
-            self.cheaper = advise_standing_still(self._world, progress)
+        from quorbit.virtual.cost_advice import advise_standing_still, describe_cost
+
+        if progress.over and "still" not in self._said:
+            self.cheaper = advise_standing_still(self._world, progress.costliest_part, "the time for routes")
         cost = progress.cost
         if cost is None or progress.over:
             return
         full = cost.memory_bytes > cost.limit_bytes
         if cost.wall_s <= self._above_s and (self._said_full or not full):
             return
-        from quorbit.virtual.cost_advice import describe_cost
-
         self._above_s, self._said_full = max(self._above_s, AGAIN * cost.wall_s), self._said_full or full
-        parts = [f"this run will take {describe_cost(cost)}", progress.costliest, *self._advise(progress, cost.wall_s)]
-        self._line.tell("; ".join(filter(None, parts)))
+        new = {topic: text for topic, text in self._explain(progress, cost.wall_s) if text and topic not in self._said}
+        self._said.update(new)
+        self._line.tell(_INDENT.join([f"this run will take {describe_cost(cost)}", *new.values()]))
 
-    def _advise(self, progress: "Progress", wall_s: float) -> Iterator[str]:
-        from quorbit.virtual.cost_advice import short_runs
+    def _explain(self, progress: "Progress", wall_s: float) -> Iterator[tuple[str, str]]:
+        """Yield the cause and then the remedies, each as a topic and a line."""
+        from quorbit.virtual.cost_advice import advise_standing_still, short_runs
 
+        yield str(progress.costliest_part), progress.costliest
         if self._stepped:
-            yield "stepped nodes take every event through the broker, so virtual time can be far faster"
+            yield "stepped", "stepped nodes take every event through the broker, so virtual time can be far faster"
             return
-        yield advise_standing_still(self._world, progress)
+        yield "still", advise_standing_still(self._world, progress.costliest_part, "that time")
         scenario = self._world.scenario
         if found := short_runs(scenario, progress.virtual_s / max(1, _heights(progress))):
             other = "start times" if scenario.shell else "seeds"
-            command = command_line(*self._sweep, *found.options)
-            cost = name_cost(found.cost_share * wall_s)
-            yield f"short runs at different {other} give the median sooner{cost}, but no tail or rare event: {command}"
-
-
-def advise_standing_still(world: "World", progress: "Progress") -> str:
-    """Return a clause that offers satellites which stand still, if their motion is what took the run's time."""
-    from quorbit.virtual.cost_advice import STILL, may_stand_still
-    from quorbit.virtual.cost_profile import ROUTES
-
-    if progress.costliest_part != ROUTES or not may_stand_still(world):
-        return ""
-    option = command_line("--set", *STILL)
-    return f"still satellites save the time for routes, but can be 5 % too fast and miss an orbit's tail: add {option}"
+            gain = f"short runs at different {other} give the median sooner{name_cost(found.cost_share * wall_s)}"
+            yield "short", f"{gain}, but no tail or rare event:{_INDENT}  {command_line(*self._sweep, *found.options)}"
 
 
 def suggest_sensitivity(
     result: "Result", file: Path, settings: Sequence[str], cpu_s: float, cheaper: str
 ) -> Iterator[str]:
-    """Yield the lines that suggest a study after a run of `file` that took `cpu_s`, with the clause `cheaper`."""
+    """Yield the lines that suggest a study after a run of `file` that took `cpu_s`, with the line `cheaper`."""
     from quorbit.scenario.checks.protocol import clock_sets_finality
     from quorbit.virtual.sensitivity_cost import duration_for_propagation_s, estimate_runs
 
@@ -140,16 +134,15 @@ class StudyForecast:
         from quorbit.virtual.cost_advice import describe_cost, rough_duration
 
         self._above_s = AGAIN * left_s
-        runs, them = (f"{count:,} more runs", "them") if count > 1 else ("1 more run", "it")
-        parts = [f"{runs}, about {rough_duration(left_s)}"]
+        runs = f"{count:,} more runs" if count > 1 else "1 more run"
+        lines = [f"{runs}, about {rough_duration(left_s)}"]
         if known:
             worst = max(known.values(), key=lambda cost: cost.wall_s)
-            parts.append(f'a run of "{worst.variant}" takes {describe_cost(worst.cost)}')
-            if worst.cause:
-                parts.append(worst.cause)
+            lines += [f'a run of "{worst.variant}" takes {describe_cost(worst.cost)}', worst.cause]
             if worst.wall_s > LONG_S:
-                parts.append("more repetitions with a shorter duration_s are cheaper")
-        self._line.tell("; ".join([*parts, f"Ctrl-C stops {them}, and the same command resumes"]))
+                lines.append("more repetitions with a shorter duration_s are cheaper")
+        lines.append("Ctrl-C stops the study, and the same command resumes it")
+        self._line.tell(_INDENT.join(filter(None, lines)))
 
 
 def _heights(progress: "Progress") -> int:

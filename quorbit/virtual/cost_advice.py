@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorbit.scenario.checks.protocol import load_scenario_protocol
 from quorbit.time_units import three_digits
+from quorbit.virtual.cost_profile import ROUTES, Part
 from quorbit.world.run_settings import scenario_pace
 
 if TYPE_CHECKING:
@@ -13,21 +14,22 @@ if TYPE_CHECKING:
     from quorbit.virtual.cost_meter import Cost
     from quorbit.world.build import World
 
-STILL: Final = ("network.update_interval_s=inf", "network.reconfiguration_interval_s=inf")
-"""The settings that stop the satellites."""
+_STILL: Final = "--set network.update_interval_s=inf network.reconfiguration_interval_s=inf"
 _MANY_SATELLITES: Final = 1_000
 _SHORT_RUNS: Final = 10
 _SHORT_RUN_BLOCKS: Final = 20
 
 
-def may_stand_still(world: World) -> bool:
-    """Return True if the motion of a large constellation matters little, because no host depends on certain passes."""
+def advise_standing_still(world: World, costliest: Part | None, saved: str) -> str:
+    """Offer still satellites if routes cost most, and no host depends on certain passes. `saved` names their time."""
     scenario = world.scenario
     orbits = world.network.orbits
     if orbits is None or orbits.constant or len(orbits.topology.constellation) < _MANY_SATELLITES:
-        return False
+        return ""
     drifts = scenario.consensus.epochs or any(table.select == "compact" for table in scenario.committee)
-    return not (drifts or scenario.active_faults or world.network.contacts or scenario.network.bookings)
+    if costliest != ROUTES or drifts or scenario.active_faults or world.network.contacts or scenario.network.bookings:
+        return ""
+    return f"still satellites save {saved}, but can be 5 % too fast and miss an orbit's tail:\n    add {_STILL}"
 
 
 def describe_cost(cost: Cost) -> str:

@@ -87,10 +87,11 @@ def test_a_long_study_says_once_how_long_it_will_take() -> None:
         for passed_s, made in ((0.0, 0), (14.0, 4), (29.0, 3), (30.0, 4), (60.0, 8)):
             forecast.update(passed_s, made, {"a": 100 - made}, {})
         StudyForecast(ProgressLine("", stream), at_once=4).update(30.0, 4, {"a": 7}, {})
-    sentence = "96 more runs, about 12 min; Ctrl-C stops them, and the same command resumes\n"
+    resuming = "\n  Ctrl-C stops the study, and the same command resumes it\n"
+    sentence = f"96 more runs, about 12 min{resuming}"
     assert (terminal.lines(), log.getvalue()) == (["", sentence], sentence)
     StudyForecast(ProgressLine("", log), at_once=1).update(120.0, 1, {"a": 1}, {})
-    assert log.getvalue().endswith("1 more run, about 2 min; Ctrl-C stops it, and the same command resumes\n")
+    assert log.getvalue().endswith(f"1 more run, about 2 min{resuming}")
 
 
 def test_a_run_tells_that_it_is_over_while_its_result_is_worked_out(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,23 +5,26 @@ import shlex
 import signal
 import sys
 from collections import Counter
+from dataclasses import replace
 from io import StringIO
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from quorbit import load_scenario, make_scenario, simulate
 from quorbit.cli import main
-from quorbit.commands.forecasts import StudyForecast
+from quorbit.commands.forecasts import RunForecast, StudyForecast
 from quorbit.commands.progress import ProgressLine
 from quorbit.study.runs.row import OUT_OF_MEMORY, run_jobs
 from quorbit.study.runs.run_costs import RunCost, read_costs
 from quorbit.study.runs.sweep import Rows, Sweep
 from quorbit.virtual import cost_meter
 from quorbit.virtual.cost_advice import short_runs
-from quorbit.virtual.cost_meter import CostMeter, Deferred, Memory
+from quorbit.virtual.cost_meter import Cost, CostMeter, Deferred, Memory
 from quorbit.virtual.cost_profile import PARTS, ROUTES, CostProfile, describe_cause
+from quorbit.virtual.event_loop import Progress
 
 TRANSPORT = next(part for part in PARTS if part.key == "network.transport.kind")
 GB = 1e9
@@ -152,8 +155,10 @@ def test_a_forecast_only_warns_and_offers_short_runs(each_slice, monkeypatch, tm
     monkeypatch.setattr("quorbit.commands.forecasts.AGAIN", 1e9)
     monkeypatch.setattr("quorbit.virtual.cost_advice._SHORT_RUN_BLOCKS", 3)
     assert main(["run", "smoke", "--set", "duration_s=40", "--out", str(tmp_path)]) == 0
-    (line,) = (line for line in capsys.readouterr().err.splitlines() if line.startswith("this run will take"))
-    assert "of CPU time), but no tail or rare event: quorbit sweep smoke --set duration_s=" in line
+    said = capsys.readouterr().err
+    assert said.count("this run will take") == 1
+    line = said.partition("of CPU time), but no tail or rare event:\n")[2].splitlines()[0]
+    assert line.startswith("    quorbit sweep smoke --set duration_s=")
     assert "--over start,chance" in line, "the committee stays"
     offered = line.partition("quorbit sweep ")[2].split()
     assert main(["sweep", *offered[:-1], "2", "--workers", "1", "--out", str(tmp_path / "study")]) == 0
@@ -210,6 +215,7 @@ def test_routes_are_named_where_they_cost_the_time_and_the_advice_gives_the_answ
     assert main(["run", "cardano", "--out", "moving", "--set", *settings]) == 0
     said = capsys.readouterr().err
     assert "was for links and routes" in said
+    assert said.count("still satellites") == 1
     assert "build_ms" not in said
     assert "which assumptions decide it (about " in said
     advised = shlex.split(said.rpartition("add --set")[2].splitlines()[0])
@@ -245,8 +251,48 @@ def test_a_study_says_its_cost_before_its_first_run_ends():
     costs = {"big": RunCost("big", 7200, 30 * GB, 16 * GB, "most of it is for 100 replicas (committee.count)")}
     for passed_s in (6.0, 7.0):
         forecast.update(passed_s, 1, {"big": 10, "small": 9}, costs)
-    (line,) = stream.getvalue().splitlines()
-    assert line.startswith('19 more runs, about 10 h; a run of "big" takes about 2 h and 30 GB, but will be stopped')
+    assert stream.getvalue().splitlines() == [
+        "19 more runs, about 10 h",
+        '  a run of "big" takes about 2 h and 30 GB, but will be stopped at the limit of 16 GB',
+        "  most of it is for 100 replicas (committee.count)",
+        "  more repetitions with a shorter duration_s are cheaper",
+        "  Ctrl-C stops the study, and the same command resumes it",
+    ]
+
+
+def forecast_miners(*walls_s):
+    """Return what a run on moving satellites says at forecasts of `walls_s`, and its advice once it is over."""
+    miners = {"constellation": "starlink_shell1", "committee": [{"on": "orbit", "count": 4}], "duration_s": 7500}
+    scenario = make_scenario(miners | {"consensus": {"protocol": "longest_chain"}})
+    orbits = SimpleNamespace(constant=False, topology=SimpleNamespace(constellation=range(1584)))
+    world = SimpleNamespace(scenario=scenario, network=SimpleNamespace(orbits=orbits, contacts=None))
+    watch, stream = SimpleNamespace(block_log=SimpleNamespace(blocks=[])), StringIO()
+    progress = Progress(150, 7500, 10, 0, 3, watch, False, None, describe_cause(ROUTES, 1, Counter(), scenario), ROUTES)
+    forecast = RunForecast(ProgressLine("", stream), world, ["quorbit", "sweep", "miners.toml"])
+    for wall_s in walls_s:
+        forecast.update(replace(progress, cost=Cost(wall_s, 0.22 * GB, 16 * GB)))
+    forecast.update(replace(progress, over=True))
+    return stream.getvalue().splitlines(), forecast.cheaper
+
+
+def test_a_forecast_gives_the_estimate_then_its_cause_and_remedies_once():
+    lines, cheaper = forecast_miners(120, 130, 600)
+    assert lines == [
+        "this run will take about 2 min and 0.22 GB",
+        "  100 % of the time so far was for links and routes (network.reconfiguration_interval_s)",
+        "  still satellites save that time, but can be 5 % too fast and miss an orbit's tail:",
+        "    add --set network.update_interval_s=inf network.reconfiguration_interval_s=inf",
+        "  short runs at different start times give the median sooner, but no tail or rare event:",
+        "    quorbit sweep miners.toml --set duration_s=300 --over start,chance --repeat 10",
+        "this run will take about 10 min and 0.22 GB",
+    ]
+    assert not cheaper
+
+
+def test_a_run_without_a_forecast_keeps_its_remedy_for_the_end():
+    lines, cheaper = forecast_miners(30)
+    assert not lines
+    assert cheaper.startswith("still satellites save the time for routes, but")
 
 
 @pytest.mark.validate
