@@ -41,15 +41,15 @@ def printed(result: Result) -> str:
 
 
 def demo() -> str:
-    """Run `quorbit demo`, check its report, and return the sentence and the table that it prints."""
+    """Run `quorbit demo`, check its report, and return the verdict and the table that it prints."""
     with TemporaryDirectory() as folder, redirect_stdout(StringIO()) as output:
         assert main(["demo", "--no-nodes", "--out", folder]) == 0
         *lines, file = (line.rstrip() for line in output.getvalue().splitlines())
         sentences, table, notes, following = "\n".join(lines).split("\n\n")
         page = Path(file).read_text(encoding="utf-8")
-    assert page.index(sentences.partition(":")[0]) < page.index("<iframe") < page.index("<svg", page.index("</iframe>"))
+    assert page.index(sentences.partition(";")[0]) < page.index("<iframe") < page.index("<svg", page.index("</iframe>"))
     assert "committee.0" not in page.partition("<details>")[0]
-    assert following.count("  quorbit ") == 3
+    assert following.count("  quorbit ") == 4
     return f"```\n{fill(sentences, COLUMNS)}\n\n{table}\n\n{fill(notes, COLUMNS)}\n```"
 
 

@@ -14,6 +14,7 @@ from quorbit.commands.terminal import DONE, print_page, print_table, report_user
 from quorbit.commands.unix_only import why_no_nodes
 
 NEXT: Final = """Try next:
+  quorbit sweep tour --until 2%           # this study, more precisely: minutes
   quorbit run bitcoin                     # a real chain; then quorbit report --open
   quorbit sweep orbit_pbft --sensitivity  # which assumptions decide an answer
   quorbit init mine --from hotstuff       # a protocol of your own"""

@@ -1,67 +1,21 @@
-"""The parts of `quorbit demo`: the study `tour` with a sentence of its own, and one of its cases on real nodes."""
+"""The parts of `quorbit demo`: the study `tour`, and one of its cases on real nodes."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
-
-from msgspec.structs import replace
 
 from quorbit.example_menu import STUDIES
 from quorbit.scenario import Scenario
-from quorbit.study.findings import Findings, Measure, Point
 from quorbit.study.plan import Plan, plan_study
-from quorbit.study.runs.row import Row
-from quorbit.study.verdict.answer import MINING_INTERVAL
-from quorbit.time_units import format_duration
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
 
 NODE_PROCESSES: Final = 2
-_PLACES: Final = ("In orbit", "Over fibre")
-
-
-def describe_tour(
-    propagation: Sequence[Point], finality: Sequence[Point], forks: Sequence[Point], interval_s: float
-) -> str:
-    """Answer the tour's question in one sentence. Each sequence has the point in orbit, then that over fibre."""
-
-    def both(points: Sequence[Point], unit: str, scale: float = 1) -> str:
-        orbit, fibre = (scale * (point.mean or 0) for point in points)
-        return f"{orbit:,.0f} against {fibre:,.0f} {unit}"
-
-    return (
-        f"Orbit against worldwide fibre: a block reaches 90 % of ten replicas in {both(propagation, 'ms')}, PBFT"
-        f" finalises it in {both(finality, 'ms')}, and a longest chain with a block every {format_duration(interval_s)}"
-        f" forks at {both(forks, '%', 100)} of its heights."
-    )
-
-
-class _TourPlan(Plan):
-    def analyse(self, rows: Sequence[Row], command: str = "") -> Findings:
-        """Analyse the runs, and replace the general verdict and its advice on more repetitions by one sentence."""
-        findings = super().analyse(rows, command)
-        propagation, forks, finality = findings.columns.values()
-        if any(point.mean is None for measure in findings.columns.values() for point in measure.variants):
-            return findings
-
-        def points(measure: Measure, protocol: str) -> list[Point]:
-            return [measure.points[f"{protocol} {place}"] for place in _PLACES]
-
-        interval_s = max(row.numbers.get(MINING_INTERVAL, 0.0) for row in rows) / 1e3
-        measured = points(propagation, "PBFT"), points(finality, "PBFT"), points(forks, "Longest chain")
-        sentences = [describe_tour(*measured, interval_s)]
-        columns = {
-            name: replace(measure, caveats=[each for each in measure.caveats if each.kind != "wide"])
-            for name, measure in findings.columns.items()
-        }
-        caveats = [each for each in findings.caveats if each.kind != "wide"]
-        return replace(findings, sentences=sentences, verdict=" ".join(sentences), columns=columns, caveats=caveats)
 
 
 def plan_demo() -> Plan:
-    return _TourPlan(**vars(plan_study(STUDIES / "tour.toml", {})))
+    return plan_study(STUDIES / "tour.toml", {})
 
 
 def shown_case(plan: Plan) -> Scenario:

@@ -1,23 +1,35 @@
 """The plan and the sentences of the demo. tests/test_documents.py runs the command for the README."""
 
+import json
 from types import SimpleNamespace
 
 import pytest
 
 from quorbit import simulate
+from quorbit.cli import main
 from quorbit.example_menu import STUDIES
-from quorbit.study.demo import compare_on_nodes, describe_comparison, describe_tour, plan_demo, plan_study, shown_case
+from quorbit.study.demo import compare_on_nodes, describe_comparison, plan_demo, shown_case
+from quorbit.study.plan import plan_study
 
 
-def points(*means):
-    return [SimpleNamespace(mean=mean) for mean in means]
+@pytest.mark.validate
+def test_the_demo_says_what_its_runs_establish_and_its_reports_agree(tmp_path, capsys):
+    def printed(*command):
+        assert main([*command]) == 0
+        return capsys.readouterr()
 
-
-def test_the_sentence_follows_the_measurements():
-    assert describe_tour(points(80, 90), points(2000, 2100), points(0.1, 0.12), 0.5) == (
-        "Orbit against worldwide fibre: a block reaches 90 % of ten replicas in 80 against 90 ms, PBFT finalises it in"
-        " 2,000 against 2,100 ms, and a longest chain with a block every 0.5 s forks at 10 against 12 % of its heights."
-    )
+    folder = str(tmp_path)
+    said = printed("demo", "--no-nodes", "--out", folder)
+    opening = " ".join(said.out.partition("\n\n")[0].split())
+    assert opening.startswith("PBFT is ahead in median finality")
+    assert "No network leads significantly" in opening
+    assert "cannot tell In orbit from Over fibre" in said.err
+    assert "cannot tell In orbit from Over fibre" in (tmp_path / "report.html").read_text(encoding="utf-8")
+    for options in ((), ("--metric", "consensus.finality_ms.p50")):
+        assert json.loads(printed("report", folder, "--format", "json", *options).out)["verdict"] == opening
+    for column in json.loads(printed("report", folder, "--format", "json").out)["columns"].values():
+        found = json.loads(printed("report", folder, "--format", "json", "--metric", column["metric"]).out)
+        assert found["verdict"].startswith(column["verdict"])
 
 
 def test_the_tour_has_a_warm_transport_everywhere():
