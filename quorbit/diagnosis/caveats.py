@@ -112,7 +112,8 @@ def as_notes(caveats: Iterable[RunCaveat]) -> list[RunCaveat]:
     notes = []
     for remedy, found in problems.items():
         found.sort(key=lambda each: bool(each.detail))  # the details then follow their own summary
-        summary = "; ".join(dict.fromkeys(each.summary for each in found))
+        separator = ", and " if found[0].detail else "; "
+        summary = separator.join(dict.fromkeys(each.summary for each in found))
         detail = "; ".join(each.detail for each in found if each.detail)
         notes.append(RunCaveat(kind=found[0].kind, summary=summary, detail=detail, remedy=remedy))
     return notes

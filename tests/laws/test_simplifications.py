@@ -1,15 +1,18 @@
 """A simplification does not decide the answer in silence.
 
 The first answer has a figure within a factor of 1.25 of a whole run with TCP and queues, and its option leads to that
-run. A few scenarios may miss, because a few blocks are only a sample.
+run. A few scenarios may miss, because a few blocks are only a sample. A study marks every variant that is further off.
 """
 
+import json
 import random
+import re
 from operator import attrgetter
 
 import pytest
 
-from quorbit import make_scenario, simulate
+from quorbit import make_scenario, run_study, simulate
+from quorbit.diagnosis.caveats import NETWORK_KINDS
 from quorbit.report.answer import answer
 from quorbit.virtual.reruns.cross_check import with_cross_check
 from tests.cases import SEED, sized
@@ -68,6 +71,12 @@ def draw_large(seed):
     return tables
 
 
+def draw_medium(seed):
+    """Return the cheapest kind of those scenarios that the limit for harmless runs cannot pay for."""
+    committee = [{"on": "orbit", "count": 40, "select": "random"}]
+    return draw_large(seed) | {"consensus": {"protocol": "hotstuff"}, "duration_s": 2, "committee": committee}
+
+
 def small(seed):
     """Return a scenario of seven satellites, with a Δ that suits only the ideal network."""
     tables = draw_plain(seed)
@@ -109,7 +118,8 @@ def compare(tables):
     """
     result = with_cross_check(simulate(make_scenario(tables)), forced=False)
     rerun = result.cross_check.full
-    full = simulate(make_scenario(tables, rerun.settings if rerun else FULL))
+    measured = rerun or with_cross_check(result, forced=True).cross_check.full
+    full = simulate(make_scenario(tables, measured.settings if measured else FULL))
     assert full.ok
     assert "short_timeout" not in [each.kind for each in full.caveats]
     metric = "propagation.t90_ms.p50" if result.consensus.reversals is not None else "running.finality_ms.p50"
@@ -136,6 +146,41 @@ def check(draw, count, misses, needless):
 @pytest.mark.seeded
 def test_the_first_answer_has_the_figure_of_the_full_model():
     check(draw_plain, count=sized(2, 40), misses=sized(0, 4), needless=sized(0, 2))
+
+
+@pytest.mark.seeded
+def test_it_has_it_at_the_size_of_a_paper():
+    check(sized(draw_medium, draw_large), count=sized(1, 20), misses=sized(0, 2), needless=sized(0, 2))
+
+
+def compare_study(seed, folder):
+    """Yield for each variant whether it is marked if it must be, and its factor as a multiple of the true one."""
+    tables = draw_plain(seed) | {"consensus": {"delta_ms": 10_000}, "duration_s": 6}
+    vary = {"consensus.protocol": random.Random(seed).sample(["pbft", "hotstuff", "tendermint", "simplex"], 2)}
+    first = run_study(make_scenario(tables), vary=vary, repeat=3, workers=1, out=folder / "first", cross_check=True)
+    stored = json.loads((first.folder / "study.json").read_text())
+    notes = [each for each in stored["caveats"] if each["kind"] in NETWORK_KINDS]
+    option = re.search(r"add --set (.*)\.$", notes[0]["text"]) if notes else None
+    changed = make_scenario(tables, option[1].split() if option else FULL)
+    full = run_study(changed, vary, repeat=3, workers=1, out=folder / "full")
+    for variant, check in stored["cross_checks"].items():
+        own_ms, full_ms = (
+            [run["running.finality_ms.p50"] for run in study.runs.to_pylist() if run["variant"] == variant]
+            for study in (first, full)
+        )
+        is_marked = any(variant in each["variants"] for each in notes)
+        true = full_ms[check["repetition"] - 1] / own_ms[check["repetition"] - 1]
+        yield is_marked or is_close(sum(full_ms) / sum(own_ms)), check["full"]["block"]["ratio"] / true
+
+
+@pytest.mark.seeded
+def test_a_study_marks_the_variants_that_are_off_and_has_their_factor(tmp_path):
+    seeds = range(SEED, SEED + sized(1, 10))
+    found = [each for seed in seeds for each in compare_study(seed, tmp_path / str(seed))]
+    print(*found, sep="\n")
+    assert len(found) == 2 * len(seeds)
+    assert all(is_told for is_told, _ in found)
+    assert sum(not is_close(told) for _, told in found) <= sized(0, 2)
 
 
 @pytest.mark.parametrize("draw", [with_gossip, with_clients, with_faults])

@@ -1,10 +1,13 @@
 """A study's table has one footnote for each thing that a reader must know, and no more."""
 
+from contextlib import redirect_stderr, redirect_stdout
+from io import StringIO
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from quorbit.commands.study_runner import print_comparison
 from quorbit.diagnosis.caveats import NO_TRANSPORT
 from quorbit.diagnosis.cross_check import FINALITY, PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.study.analysis import analyse
@@ -242,8 +245,10 @@ def test_a_large_measured_factor_follows_the_result_and_precedes_advice_on_repet
     assert (study.marked_sentences[1:], study.footnotes(unmarked=False)) == (
         ([footnote], []) if leads else ([], [footnote])
     )
-    before, after = ("--until" in " ".join(each) for each in (study.describe_warnings(), study.remarks()))
-    assert (before, after) == (not leads, leads)
+    with redirect_stdout(both := StringIO()), redirect_stderr(both):
+        print_comparison(study, "table")
+    printed = " ".join(both.getvalue().split())
+    assert printed.index("with queues") < printed.index("warning: 2 repetitions cannot tell")
 
 
 def test_a_check_does_not_clear_a_run_that_stopped():

@@ -13,6 +13,7 @@ import tomli_w
 
 from quorbit import Result, load_scenario, load_study, make_scenario, run_study, simulate
 from quorbit.cli import main
+from quorbit.diagnosis.caveats import QUEUED_COPIES
 from quorbit.diagnosis.cross_check import PROPAGATION_TO_90, CrossCheck, Rerun, ScaledLoss, ScaledTime
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.report.answer import answer
@@ -45,6 +46,7 @@ ON_STATIONS = SIMPLEX | {
     "duration_s": 5,
 }
 SLOW_START = ["workload.block_bytes=500000", "committee.0.count=7", "consensus.protocol=tendermint"]
+SLOW_REPLICA = 'fault=[{kind="slow", target="replica/3", delay_ms=1}]'
 TCP = ["network.transport.kind=tcp", "network.transport.warm=true"]
 
 
@@ -306,17 +308,20 @@ def test_only_a_suspect_run_gets_the_larger_limit(command, monkeypatch):
 
 
 def test_a_guess_stays_if_the_tables_losses_were_not_compared():
-    tables = one_small_miner(1000) | {"workload": {"block_bytes": 20_000}}
-    tuned = (*TCP, "network.transport.restart_after_idle=false", "network.isl_rate_gbps=0.005")
-    slow = {"fault": [{"kind": "slow", "target": "replica/0", "delay_ms": 1}]}
-    compared, struck = (checked(each, *tuned) for each in (tables, tables | slow))
-    assert (compared.cross_check.full.moves, struck.cross_check.full.moves) == (False, False)
-    assert (kinds(compared), kinds(struck)) == ([], ["overloaded_link"])
+    plain = load_scenario("miner_with_relay", ["committee.relays.count=0"])
+    slow = load_scenario("miner_with_relay", ["committee.relays.count=0", SLOW_REPLICA])
+    compared, struck = (simulate(each, cross_check=True) for each in (plain, slow))
+    assert (bool(compared.cross_check.full.losses), struck.cross_check.full.moves) == (True, False)
+    assert (QUEUED_COPIES in [each.summary for each in compared.caveats], struck.caveats[0].summary) == (
+        False,
+        QUEUED_COPIES,
+    )
     assert struck.warnings[-1].endswith("could not compare the committee tables' losses")
 
 
 def test_an_overloaded_link_is_a_part_of_the_measured_note(command):
-    _, out, warnings = command("run", SIMPLEX, "--set", "network.isl_rate_gbps=0.002", "--out", "run")
+    tables = SIMPLEX | {"consensus": {"protocol": "mysticeti", "delta_ms": 2000}, "duration_s": 6}
+    _, out, warnings = command("run", tables, "--set", "network.isl_rate_gbps=0.01", "--out", "run")
     result = Result.read("run")
     assert (warnings, len(result.warnings), kinds(result)) == ([], 1, ["no_transport", "overloaded_link"])
     assert "In this run, a link carries more than its rate: sat/" in " ".join(out.split())

@@ -7,13 +7,14 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorbit.study.design.factors import MOST_NAMED, drop_shared_words, join_words
+from quorbit.study.design.factors import MOST_NAMED, Design, drop_shared_words, join_words
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, Verdict
 from quorbit.study.verdict.wording import Writer
 from quorbit.time_units import three_digits
 
 MOST_RIVALS: Final = 2
 """The largest number of leaders or of rivals that a sentence describes one by one."""
+_OPEN, _FLAT = "needs more repetitions", "has no significant trend"
 
 
 # Trends
@@ -28,6 +29,14 @@ def describe_trends(writer: Writer) -> str:
     sound = [found for curve in curves if len(found := [one for one in curve if not writer.find_doubt(one)]) > 1]
     described = [(curve, *_describe_trend(writer, curve)) for curve in sound or curves]
     (curve, shape, clause), *others = sorted(described, key=lambda each: not each[1].startswith(("rises", "falls")))
+    span = _describe_span(design, curve)
+    if (
+        others
+        and sound
+        and all(its in (_OPEN, _FLAT) and _describe_span(design, one) == span for one, its, _ in described)
+    ):
+        margin = writer.describe_margin([writer.comparison.rank([one[0], one[-1]]) for one in sound], "the ends")
+        return design.qualify("", f"{writer.subject} shows no significant trend {span}{margin}")
     if doubtful := [name for name in curve if writer.find_doubt(name)]:
         where = "" if doubtful == curve else f" at {join_words([design.level(one).phrase for one in doubtful])}"
         clause += writer.describe_doubt(doubtful[0], where)
@@ -38,6 +47,12 @@ def describe_trends(writer: Writer) -> str:
         counts = [f"{its} in {count}" for its, count in Counter(each[1] for each in others).items()]
         clause += f"; of {len(others)} other series, it {join_words(counts)}"
     return design.qualify(design.label(curve[0], design.others), f"{writer.subject} {clause}")
+
+
+def _describe_span(design: Design, curve: Sequence[str]) -> str:
+    ends, label = drop_shared_words([design.level(curve[0]).text, design.level(curve[-1]).text]), design.axis.label
+    noun = f"number of {label.noun}" if label.noun == label.counts else label.noun
+    return f"as the {noun} grows from {' to '.join(ends)}"
 
 
 def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
@@ -53,10 +68,7 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
     def value(name: str) -> str:
         return writer.value(name, interval=writer.metric.is_success)
 
-    ends = drop_shared_words([design.level(first).text, design.level(last).text])
-    label = design.axis.label
-    noun = f"number of {label.noun}" if label.noun == label.counts else label.noun
-    span = f"as the {noun} grows from {' to '.join(ends)}"
+    span = _describe_span(design, curve)
     lowest, highest = min(curve, key=means.__getitem__), max(curve, key=means.__getitem__)
     for turn, there, back in ((highest, "rises", "falls"), (lowest, "falls", "rises")):
         if turn not in (first, last) and differ(turn, first) and differ(turn, last):
@@ -75,8 +87,8 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
         writer.unsettled.append((ranking[0].name, ranking[1]))
     if any({name, each.name} == {first, last} for name, each in writer.unsettled):
         few = f"{comparison.repetitions} repetitions are too few to show a trend"
-        return "needs more repetitions", f"{between}, but {few}{margin}"
-    return "has no significant trend", f"{between}, without a significant trend{margin}"
+        return _OPEN, f"{between}, but {few}{margin}"
+    return _FLAT, f"{between}, without a significant trend{margin}"
 
 
 # Categories

@@ -8,7 +8,7 @@ from statistics import median
 from typing import Final
 
 from quorbit.report.number_format import number
-from quorbit.study.design.factors import join_words
+from quorbit.study.design.factors import drop_shared_words, join_words
 from quorbit.study.findings import Caveat
 from quorbit.study.metrics.labels import as_subject
 from quorbit.study.metrics.ranking import NEGLIGIBLE, Contender, split_clusters
@@ -121,23 +121,25 @@ class Writer:
         """Yield a caveat that names the comparisons which the sentences so far had to leave open."""
         if not self.unsettled:
             return
-        count, widest = self.comparison.repetitions, sorted(self.unsettled, key=lambda each: -each[1].estimate.half)
-        pairs = list(
-            {frozenset((first, each.name)): self._name_pair(first, each.name) for first, each in widest}.values()
-        )
+        count, places = self.comparison.repetitions, dict[str, dict[str, None]]()
+        for first, each in sorted(self.unsettled, key=lambda each: -each[1].estimate.half):
+            pair, place = self._name_pair(first, each.name)
+            places.setdefault(pair, {})[place] = None
+        pairs = [f"{pair} ({join_words(list(some))})" if any(some) else pair for pair, some in places.items()]
         clause = f"{count} repetitions cannot tell {', or '.join(pairs)} in {self.noun}"
-        if len(pairs) > MOST_PAIRS:
-            clause = (
-                f"{count} repetitions leave {len(pairs)} comparisons of {self.noun} open; they cannot tell {pairs[0]}"
-            )
+        if (total := sum(map(len, places.values()))) > MOST_PAIRS:
+            clause = f"{count} repetitions leave {total} comparisons of {self.noun} open; they cannot tell {pairs[0]}"
         contenders = [each for _, each in self.unsettled]
         names = list(dict.fromkeys(each.name for each in contenders))
         yield Caveat("wide", names, clause, f"{clause}; {self.comparison.advise(contenders)}.", marked=False)
 
-    def _name_pair(self, one: str, other: str) -> str:
+    def _name_pair(self, *names: str) -> tuple[str, str]:
+        """Return a phrase such as "40 from 150 replicas", and the values that the two variants share."""
         design = self.design
+        one, other = sorted(names, key=design.variants.__getitem__)
         levels = zip(design.variants[one], design.variants[other], strict=True)
         apart = [index for index, (own, its) in enumerate(levels) if own != its]
         shared = [index for index, factor in enumerate(design.factors) if index not in apart and factor.levels[1:]]
-        pair = join_words([design.label(one, apart), design.label(other, apart)], "from")
-        return f"{pair} ({design.label(one, shared)})" if shared else pair
+        pair = [design.label(one, apart), design.label(other, apart)]
+        is_numeric = all(design.factors[index].numeric for index in apart)
+        return join_words(drop_shared_words(pair) if is_numeric else pair, "from"), design.label(one, shared)
