@@ -31,7 +31,8 @@ from quorbit.measure.followers import FollowerRecord
 from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.heads import HeadVotes, VotingValidators
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
-from quorbit.measure.signatures import Signatures, Voters, watch_signatures
+from quorbit.measure.signatures import Signatures, watch_signatures
+from quorbit.measure.vote_log import Voters
 from quorbit.node.keys import Notary
 from quorbit.node.trace_observers import Observer
 from quorbit.node.transactions.batches import BatchedLanes
@@ -68,15 +69,16 @@ class Watch:
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
         first = [self.digest] if self.executions is None else [self.digest, self.executions]
+        signatures = [] if self.signatures is None else [self.signatures.vote_log, self.signatures]
         if self.router is not None:
             from quorbit.checks.chain_of_epochs import InEachEpoch
 
             across = [check for check in self.checks if not isinstance(check, InEachEpoch)]
-            optional = filter(None, (self.handovers, self.followers, self.stranded, self.signatures))
+            optional = filter(None, (self.handovers, self.followers, self.stranded, *signatures))
             return [*first, *across, *self.router.observers(), *optional]
         if self.in_one_order:
             return [*first, DagAsChain(self.block_log, [self.recorder, *self.checks])]
-        return [*first, self.block_log, self.recorder, *self.checks, *filter(None, [self.head_votes, self.signatures])]
+        return [*first, self.block_log, self.recorder, *self.checks, *filter(None, [self.head_votes, *signatures])]
 
 
 def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:

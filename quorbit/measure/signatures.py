@@ -24,51 +24,22 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from quorbit.consensus.certificate_rules import CarriedCertificate, CertificateRule, CollectedVotes
-from quorbit.consensus.epochs.messages import InEpoch
-from quorbit.consensus.messages import NO_BLOCK, Block, Message, QuorumCertificate, Vote
-from quorbit.consensus.types import BlockId, Committee, Height, ReplicaId, View
+from quorbit.consensus.certificate_rules import CarriedCertificate, CertificateRule
+from quorbit.consensus.messages import NO_BLOCK, Block, Message, QuorumCertificate
+from quorbit.consensus.types import BlockId, Height, ReplicaId, View
 from quorbit.measure.block_log import NOT_YET, BlockLog
 from quorbit.measure.statistics import Rate, proportion, reached_at
+from quorbit.measure.vote_log import ListeningVoteLog, SentVotes, VoteLog, Voters
 from quorbit.network.arrays import NEVER_NS, BoolArray, IntArray
-from quorbit.network.bus import Directions
 from quorbit.node.trace_observers import Observer
-
-if TYPE_CHECKING:
-    from quorbit.node.keys import Notary
-    from quorbit.node.wire import Envelope
 
 SIGNED, MISSED, UNKNOWN = range(3)
 _OPEN_HEIGHTS: Final = 2
 """Number of committed heights whose votes are kept, because a proposer may still be collecting them."""
-
-
-@dataclass(frozen=True)
-class Voters:
-    """A run's committee, and what is needed to judge its votes."""
-
-    committee: Committee
-    honest: frozenset[int]
-    notary: Notary
-    parameters_of: Callable[[int], Any]
-    is_muted: Callable[[int, int], bool]
-    """`is_muted(replica, at_ns)` says whether a fault then drops only what the replica sends."""
-    rng: np.random.Generator
-    """Orders the votes that arrive at the same instant."""
-
-
-class _Sent(NamedTuple):
-    """Votes that travel in one message, and its arrival time at each replica; `NEVER_NS` if there is none."""
-
-    signers: Sequence[ReplicaId]
-    view: View
-    block: BlockId
-    arrivals_ns: IntArray
 
 
 class _Proposed(NamedTuple):
@@ -80,28 +51,18 @@ class _Proposed(NamedTuple):
 
 
 class Signatures(Observer, ABC):
-    """The base of the observers that record, for each proposed block, who has signed its parent.
+    """The base of the observers that record, for each proposed block, who has signed its parent."""
 
-    It takes the arrival times that are known when a vote is sent. It does not observe `received`, so that large
-    committees keep their batched votes.
-    """
-
-    def __init__(self, rule: CertificateRule, block_log: BlockLog, voters: Voters) -> None:
-        self._phase, self._block_log, self._voters = rule.phase, block_log, voters
+    def __init__(self, vote_log: VoteLog, block_log: BlockLog, voters: Voters) -> None:
+        self.vote_log, self._block_log, self._voters = vote_log, block_log, voters
         self._marks: dict[BlockId, bytes] = {}
         """By a block's id, whether each replica has `SIGNED` its parent, has `MISSED` that, or is `UNKNOWN`."""
-        self._directions = Directions(voters.committee.n)
-        self._sent: defaultdict[Height, list[_Sent]] = defaultdict(list)
         self._proposals: defaultdict[Height, dict[BlockId, _Proposed]] = defaultdict(dict)
         """The blocks on top of each open height."""
-        self._closed = self._highest = 0
-        """The height up to which the signers are known, and that of the highest proposed block."""
-        self._down_ns: defaultdict[int, list[int]] = defaultdict(list)
-        """Each replica's times of crashes and restarts, in turn."""
 
     def missed(self, final_rows: IntArray, hosts: BoolArray) -> Rate:
         """Return the missed signatures of the validators in the mask `hosts`. `final_rows` are the final blocks."""
-        self._close(self._highest)
+        self._close(self.vote_log.highest)
         n = self._voters.committee.n
         joined = b"".join(self._marks.get(block.id, b"") for block in self._successors(final_rows))
         marks = np.frombuffer(joined, np.uint8).reshape(-1, n)[:, hosts[:n]]
@@ -111,7 +72,7 @@ class Signatures(Observer, ABC):
     def warnings(self, final_rows: IntArray) -> Iterator[str]:
         """Yield a warning if the protocol's rule has found the signers of none of several final blocks."""
         if len(final_rows) > _OPEN_HEIGHTS and not self.missed(final_rows, np.ones(self._voters.committee.n, bool)).of:
-            yield f"missed signatures are not counted: certificate_rule found no quorum of {self._phase!r}"
+            yield f"missed signatures are not counted: certificate_rule found no quorum of {self.vote_log.phase!r}"
 
     def _successors(self, final_rows: IntArray) -> list[Block]:
         """Return the block after each final one. For the last, that is the latest proposal that builds on it."""
@@ -119,85 +80,26 @@ class Signatures(Observer, ABC):
         after = [each for each in self._block_log.blocks if final and each.parent == final[-1].id]
         return [*final[1:], *after[-1:]]
 
-    def _certificates(self, message: Message) -> Iterator[QuorumCertificate]:
-        """Yield the certificates in `message` that prove a quorum's votes of the declared phase."""
-        committee = self._voters.committee
-        for each in _unwrapped(message).certificates():
-            if not isinstance(each, QuorumCertificate) or each.phase != self._phase:
-                continue
-            if each.proves(committee.quorum, committee.stakes):
-                yield each
-
-    # Events
-
-    def sent(self, now_ns: int, envelope: Envelope, due_ns: IntArray, taken_ns: int) -> None:
-        for height, signers, view, block in self._votes_in(envelope):
-            targets = envelope.targets
-            if targets is None:
-                targets = self._directions.targets(envelope.sender, envelope.to)
-            arrivals_ns = np.full(self._voters.committee.n, NEVER_NS)
-            arrivals_ns[targets] = np.where(due_ns < 0, NEVER_NS, due_ns)
-            arrivals_ns[envelope.sender] = taken_ns
-            self._keep(height, _Sent(signers, view, block, arrivals_ns), envelope)
-
     def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
-        self._highest = max(self._highest, block.height)
-        if block.height - 1 > self._closed:
+        if block.height - 1 > self.vote_log.closed:
             self._note(_Proposed(block, replica, now_ns), message)
 
     def committed(self, now_ns: int, replica: ReplicaId, block: Block) -> None:
-        if block.height - _OPEN_HEIGHTS > self._closed:
+        if block.height - _OPEN_HEIGHTS > self.vote_log.closed:
             self._close(block.height - _OPEN_HEIGHTS)
-
-    def stopped(self, now_ns: int, replica: ReplicaId) -> None:
-        if len(self._down_ns[replica]) % 2 == 0:
-            self._down_ns[replica].append(now_ns)
-
-    def restarted(self, now_ns: int, replica: ReplicaId) -> None:
-        if len(self._down_ns[replica]) % 2 == 1:
-            self._down_ns[replica].append(now_ns)
 
     def _note(self, proposed: _Proposed, message: Message) -> None:
         self._proposals[Height(proposed.block.height - 1)].setdefault(proposed.block.id, proposed)
 
-    def _votes_in(self, envelope: Envelope) -> list[tuple[Height, Sequence[ReplicaId], View, BlockId]]:
-        """List the valid votes of open heights in a message: its sender's own, or those of its certificates."""
-        if envelope.sender not in self._voters.honest and not self._voters.notary.check(envelope):
-            return []
-        message = _unwrapped(envelope.message)
-        found: list[tuple[Height, Sequence[ReplicaId], View, BlockId]] = []
-        if not isinstance(message, Vote):
-            found = [(each.height, each.signers, each.view, each.block) for each in self._certificates(message)]
-        elif message.phase == self._phase:
-            found = [(message.height, (envelope.sender,), message.view, message.block)]
-        return [each for each in found if self._closed < each[0] <= self._highest + 1]
-
-    def _keep(self, height: Height, sent: _Sent, envelope: Envelope) -> None:
-        self._sent[height].append(sent)
-
-    # Judging
-
     def _close(self, height: int) -> None:
         """Find the signers of the blocks up to `height`, and drop their votes."""
-        for each in sorted(each for each in {*self._sent, *self._proposals} if each <= height):
-            self._mark(self._proposals.pop(each, {}).values(), self._sent.pop(each, []))
-        self._closed = height
+        votes = self.vote_log.close(height)
+        for each in sorted(each for each in self._proposals if each <= height):
+            self._mark(self._proposals.pop(each).values(), votes.get(each, []))
 
     @abstractmethod
-    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[_Sent]) -> None:
+    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[SentVotes]) -> None:
         """Set the marks of the `proposals` of one height, which are in order of time. `votes` are for their parents."""
-
-    def _arrivals_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
-        """Return when each replica's vote first reached each of `receivers` while that was up, as [receiver, voter]."""
-        columns = np.array(receivers)
-        times_ns = np.array([each.arrivals_ns[columns] for each in votes])
-        for column, receiver in enumerate(receivers):
-            is_down = np.searchsorted(self._down_ns.get(receiver, []), times_ns[:, column], side="right") % 2 == 1
-            times_ns[is_down, column] = NEVER_NS
-        signers = [signer for each in votes for signer in each.signers]
-        first_ns = np.full((self._voters.committee.n, len(receivers)), NEVER_NS)
-        np.minimum.at(first_ns, signers, times_ns.repeat([len(each.signers) for each in votes], axis=0))
-        return first_ns.T
 
 
 class CarriedSignatures(Signatures):
@@ -206,11 +108,11 @@ class CarriedSignatures(Signatures):
     def _note(self, proposed: _Proposed, message: Message) -> None:
         if proposed.proposer not in self._voters.honest and not self._voters.notary.vouches(message.evidence()):
             return
-        for certificate in self._certificates(message):
+        for certificate in self.vote_log.certificates(message):
             if certificate.block == proposed.block.parent:
                 super()._note(proposed._replace(certificate=certificate), message)
 
-    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[_Sent]) -> None:
+    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[SentVotes]) -> None:
         # After a view change, a proposal repeats the certificate that an earlier proposer has collected.
         judged: dict[QuorumCertificate, bytes] = {}
         for block, proposer, _, certificate in proposals:
@@ -219,12 +121,12 @@ class CarriedSignatures(Signatures):
                 judged[certificate] = self._judge(certificate, proposer, votes)
             self._marks[block.id] = judged[certificate]
 
-    def _judge(self, certificate: QuorumCertificate, collector: ReplicaId, votes: Sequence[_Sent]) -> bytes:
+    def _judge(self, certificate: QuorumCertificate, collector: ReplicaId, votes: Sequence[SentVotes]) -> bytes:
         signed = np.zeros(self._voters.committee.n, np.bool_)
         signed[list(certificate.signers)] = True
         backing = [each for each in votes if (each.view, each.block) == (certificate.view, certificate.block)]
         if backing and not signed.all():
-            signed = self._redraw_ties(signed, self._arrivals_ns(backing, [collector])[0])
+            signed = self._redraw_ties(signed, self.vote_log.arrivals_ns(backing, [collector])[0])
         return np.where(signed, SIGNED, MISSED).astype(np.uint8).tobytes()
 
     def _redraw_ties(self, signed: BoolArray, arrivals_ns: IntArray) -> BoolArray:
@@ -245,17 +147,19 @@ class CarriedSignatures(Signatures):
 class CollectedSignatures(Signatures):
     """Finds the votes that the next proposer had."""
 
-    def __init__(self, rule: CollectedVotes, block_log: BlockLog, voters: Voters) -> None:
-        super().__init__(rule, block_log, voters)
-        self._wait_ns = rule.wait_ns
+    def __init__(
+        self, vote_log: VoteLog, block_log: BlockLog, voters: Voters, wait_ns: Callable[[Any], int] | None
+    ) -> None:
+        super().__init__(vote_log, block_log, voters)
+        self._wait_ns = wait_ns
 
-    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[_Sent]) -> None:
+    def _mark(self, proposals: Iterable[_Proposed], votes: Sequence[SentVotes]) -> None:
         for block, proposer, proposed_ns, _ in proposals:
             self._marks[block.id] = self._judge(block, proposer, proposed_ns, votes)
 
-    def _judge(self, block: Block, proposer: ReplicaId, proposed_ns: int, votes: Sequence[_Sent]) -> bytes:
+    def _judge(self, block: Block, proposer: ReplicaId, proposed_ns: int, votes: Sequence[SentVotes]) -> bytes:
         """Return the marks of the parent of `block`; none if its proposer had no quorum of `votes` for that parent."""
-        backing: defaultdict[View, list[_Sent]] = defaultdict(list)
+        backing: defaultdict[View, list[SentVotes]] = defaultdict(list)
         for each in votes:
             if each.block == block.parent:
                 backing[each.view].append(each)
@@ -266,7 +170,7 @@ class CollectedSignatures(Signatures):
         until_ns = self._stops_collecting_ns(block, proposer, decided_ns, proposed_ns)
         cast = [each for each in votes if each.view == view]
         counted = [each for each in cast if each.block in (block.parent, NO_BLOCK)]
-        marks = np.where(self._arrivals_ns(counted, [proposer])[0] <= until_ns, SIGNED, MISSED).astype(np.uint8)
+        marks = np.where(self.vote_log.arrivals_ns(counted, [proposer])[0] <= until_ns, SIGNED, MISSED).astype(np.uint8)
         voted = {signer for each in votes if each.view >= view for signer in each.signers}
         silent = [each for each in range(len(marks)) if each in self._voters.honest and each not in voted]
         if silent:
@@ -282,10 +186,10 @@ class CollectedSignatures(Signatures):
         return np.where(committed_ns == NOT_YET, NEVER_NS, committed_ns)
 
     def _estimate(
-        self, silent: list[int], left_ns: IntArray, until_ns: int, proposer: ReplicaId, cast: Sequence[_Sent]
+        self, silent: list[int], left_ns: IntArray, until_ns: int, proposer: ReplicaId, cast: Sequence[SentVotes]
     ) -> IntArray:
         """Return the marks of replicas that did not vote, and could have done so at `left_ns`."""
-        times_ns = self._arrivals_ns(cast, [proposer, *silent])[:, proposer]
+        times_ns = self.vote_log.arrivals_ns(cast, [proposer, *silent])[:, proposer]
         sent_ns, came_ns, spare_ns = times_ns[0], times_ns[1:], until_ns - left_ns
         is_muted = np.array(list(map(self._voters.is_muted, silent, left_ns.tolist())))
         is_known = ((came_ns != NEVER_NS) & ~is_muted) | (np.array(silent) == proposer)
@@ -300,56 +204,19 @@ class CollectedSignatures(Signatures):
         committed_ns = int(block_log.committed_ns[block_log.row(block.parent), proposer])
         began_ns = max(committed_ns, decided_ns)  # a Byzantine proposer reports no commit
         if block.view not in block_log.view_changes_ns:
-            restarts_ns = [each for each in self._down_ns[proposer][1::2] if each <= proposed_ns]
+            restarts_ns = [each for each in self.vote_log.down_ns[proposer][1::2] if each <= proposed_ns]
             began_ns = max([began_ns, *restarts_ns])
         return min(proposed_ns, began_ns + self._wait_ns(self._voters.parameters_of(proposer)))
 
-    def _quorum_ns(self, votes: Sequence[_Sent], receivers: Sequence[int]) -> IntArray:
+    def _quorum_ns(self, votes: Sequence[SentVotes], receivers: Sequence[int]) -> IntArray:
         """Return when a quorum of `votes` has reached each of `receivers`."""
         committee = self._voters.committee
-        return reached_at(self._arrivals_ns(votes, receivers), committee.quorum, committee.stakes)
-
-
-class _Listening(Signatures):
-    """Also notes each arrival of a vote, for networks that do not know all arrival times when it is sent."""
-
-    def __init__(self, rule: CertificateRule, block_log: BlockLog, voters: Voters) -> None:
-        super().__init__(rule, block_log, voters)
-        self._awaited: dict[Envelope, tuple[Height, IntArray]] = {}
-
-    def received(self, now_ns: int, replica: ReplicaId, envelope: Envelope) -> None:
-        awaited = self._awaited.get(envelope)
-        if awaited is not None and now_ns < awaited[1][replica]:
-            awaited[1][replica] = now_ns
-
-    def _keep(self, height: Height, sent: _Sent, envelope: Envelope) -> None:
-        # A real node reports arrivals only under gossip, so the times that the sender knew count too.
-        super()._keep(height, sent, envelope)
-        kept, came_ns = self._awaited.get(envelope) or (height, np.full(len(sent.arrivals_ns), NEVER_NS))
-        self._awaited[envelope] = max(kept, height), came_ns
-        super()._keep(height, sent._replace(arrivals_ns=came_ns), envelope)
-
-    def _close(self, height: int) -> None:
-        super()._close(height)
-        self._awaited = {envelope: each for envelope, each in self._awaited.items() if each[0] > height}
-
-
-class _ListeningCarried(_Listening, CarriedSignatures):
-    pass
-
-
-class _ListeningCollected(_Listening, CollectedSignatures):
-    pass
+        return reached_at(self.vote_log.arrivals_ns(votes, receivers), committee.quorum, committee.stakes)
 
 
 def watch_signatures(rule: CertificateRule, block_log: BlockLog, voters: Voters, *, arrivals_known: bool) -> Signatures:
     """Create the observer for `rule`. `arrivals_known` is True if a sender knows when each copy arrives."""
+    vote_log = (VoteLog if arrivals_known else ListeningVoteLog)(rule.phase, voters)
     if isinstance(rule, CarriedCertificate):
-        return (CarriedSignatures if arrivals_known else _ListeningCarried)(rule, block_log, voters)
-    return (CollectedSignatures if arrivals_known else _ListeningCollected)(rule, block_log, voters)
-
-
-def _unwrapped(message: Message) -> Message:
-    """Return the protocol's own message, which a run with followers wraps."""
-    own: Message = message.message if isinstance(message, InEpoch) else message
-    return own
+        return CarriedSignatures(vote_log, block_log, voters)
+    return CollectedSignatures(vote_log, block_log, voters, rule.wait_ns)
