@@ -126,7 +126,9 @@ class CarriedSignatures(Signatures):
         signed[list(certificate.signers)] = True
         backing = [each for each in votes if (each.view, each.block) == (certificate.view, certificate.block)]
         if backing and not signed.all():
-            signed = self._redraw_ties(signed, self.vote_log.arrivals_ns(backing, [collector])[0])
+            arrivals_ns = self.vote_log.arrivals_ns(backing, [collector])[0]
+            arrivals_ns[collector] = NEVER_NS  # its own vote does not travel, so it is in no tie
+            signed = self._redraw_ties(signed, arrivals_ns)
         return np.where(signed, SIGNED, MISSED).astype(np.uint8).tobytes()
 
     def _redraw_ties(self, signed: BoolArray, arrivals_ns: IntArray) -> BoolArray:

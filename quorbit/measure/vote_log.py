@@ -159,6 +159,7 @@ class ListeningVoteLog(VoteLog):
     def _keep(self, height: Height, sent: SentVotes, envelope: Envelope) -> None:
         # A real node reports arrivals only under gossip, so the times that the sender knew count too.
         super()._keep(height, sent, envelope)
+        none_yet: _Arrivals
         none_yet = np.full(self._voters.committee.n, NEVER_NS) if envelope.to is None else defaultdict(_never_ns)
         kept, came_ns = self._awaited.get(envelope) or (height, none_yet)
         self._awaited[envelope] = max(kept, height), came_ns

@@ -250,6 +250,14 @@ def test_a_vote_that_is_late_by_a_microsecond_is_no_tie():
     assert shares(result)[1] == pytest.approx(5 / 7, abs=0.04)
 
 
+def test_a_collector_that_takes_no_time_keeps_its_own_vote():
+    """Its certificate leaves at the instant of the tie. The slow replica leads or collects for every other block."""
+    slow = [{"kind": "slow", "target": "replica/3", "delay_ms": 0.001}]
+    committee = [table("near", 3, 1), table("far", 1, 1)]
+    count, of = missed(run_matrix("jolteon", constant(4, 2), 0.4, committee=committee, fault=slow))
+    assert abs(2 * count - of) <= 2 < of
+
+
 @pytest.mark.validate
 def test_ties_are_shared_by_stake():
     """Two of three heavy votes complete the quorum. A light one comes before the second in half of all orders."""
