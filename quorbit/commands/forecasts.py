@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorbit.commands.progress import ProgressLine
+from quorbit.commands.terminal import wrap_for_stderr
 from quorbit.escaping import command_line
 
 if TYPE_CHECKING:
@@ -21,7 +22,6 @@ AGAIN: Final = 3.0
 """Factor by which a forecast must grow to be printed again."""
 _LEAST_BLOCKS: Final = 3
 """With fewer blocks, a run's time is mostly that of its start, and says nothing about a longer one."""
-_INDENT: Final = "\n  "
 
 
 class RunForecast:
@@ -51,7 +51,7 @@ class RunForecast:
         self._above_s, self._said_full = max(self._above_s, AGAIN * cost.wall_s), self._said_full or full
         new = {topic: text for topic, text in self._explain(progress, cost.wall_s) if text and topic not in self._said}
         self._said.update(new)
-        self._line.tell(_INDENT.join([f"this run will take {describe_cost(cost)}", *new.values()]))
+        self._line.tell(_lay_out(f"this run will take {describe_cost(cost)}", *new.values()))
 
     def _explain(self, progress: "Progress", wall_s: float) -> Iterator[tuple[str, str]]:
         """Yield the cause and then the remedies, each as a topic and a line."""
@@ -66,7 +66,7 @@ class RunForecast:
         if found := short_runs(scenario, progress.virtual_s / max(1, _heights(progress))):
             other = "start times" if scenario.shell else "seeds"
             gain = f"short runs at different {other} give the median sooner{name_cost(found.cost_share * wall_s)}"
-            yield "short", f"{gain}, but no tail or rare event:{_INDENT}  {command_line(*self._sweep, *found.options)}"
+            yield "short", f"{gain}, but no tail or rare event:\n{command_line(*self._sweep, *found.options)}"
 
 
 def suggest_sensitivity(
@@ -90,7 +90,7 @@ def suggest_sensitivity(
     cost = name_cost(cpu_s * estimate_runs(result, may_shorten=may_shorten))
     yield f"which assumptions decide {subject}{cost}: {sweep}"
     if cost and cheaper:
-        yield f"  {cheaper}"
+        yield _indented(cheaper)
 
 
 def describe_longer_run(result: "Result") -> str:
@@ -142,7 +142,17 @@ class StudyForecast:
             if worst.wall_s > LONG_S:
                 lines.append("more repetitions with a shorter duration_s are cheaper")
         lines.append("Ctrl-C stops the study, and the same command resumes it")
-        self._line.tell(_INDENT.join(filter(None, lines)))
+        self._line.tell(_lay_out(*lines))
+
+
+def _lay_out(estimate: str, *details: str) -> str:
+    return "\n".join([wrap_for_stderr(estimate), *map(_indented, filter(None, details))])
+
+
+def _indented(detail: str) -> str:
+    """Indent a sentence, and any commands on the lines below it. These are not wrapped, so that they can be copied."""
+    sentence, *commands = detail.split("\n")
+    return "\n    ".join([wrap_for_stderr(f"  {sentence}"), *commands])
 
 
 def _heights(progress: "Progress") -> int:

@@ -99,11 +99,16 @@ def exit_code(*, partial: bool, ok: bool, invalid: str | None) -> int:
 def warn(sentences: Iterable[str]) -> None:
     """Print warnings on stderr: wrapped between words on a terminal, otherwise one per line."""
     for sentence in sentences:
-        line = f"warning: {without_controls(sentence)}"
-        if sys.stderr.isatty():
-            width = min(WIDE, shutil.get_terminal_size().columns)
-            line = textwrap.fill(line, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
-        print(line, file=sys.stderr)
+        print(wrap_for_stderr(f"warning: {without_controls(sentence)}"), file=sys.stderr)
+
+
+def wrap_for_stderr(line: str) -> str:
+    """Wrap `line` between words, with a hanging indent, if stderr is a terminal."""
+    if not sys.stderr.isatty():
+        return line
+    width = min(WIDE, shutil.get_terminal_size().columns)
+    indent = " " * (2 + len(line) - len(line.lstrip()))
+    return textwrap.fill(line, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
 
 
 def print_json(value: Mapping[str, Any] | Sequence[Any]) -> None:

@@ -29,7 +29,7 @@ def advise_standing_still(world: World, costliest: Part | None, saved: str) -> s
     drifts = scenario.consensus.epochs or any(table.select == "compact" for table in scenario.committee)
     if costliest != ROUTES or drifts or scenario.active_faults or world.network.contacts or scenario.network.bookings:
         return ""
-    return f"still satellites save {saved}, but can be 5 % too fast and miss an orbit's tail:\n    add {_STILL}"
+    return f"still satellites save {saved}, but can be 5 % too fast and miss an orbit's tail:\nadd {_STILL}"
 
 
 def describe_cost(cost: Cost) -> str:

@@ -289,6 +289,15 @@ def test_a_forecast_gives_the_estimate_then_its_cause_and_remedies_once():
     assert not cheaper
 
 
+def test_a_narrow_terminal_wraps_a_forecast_between_words_but_not_its_commands(monkeypatch):
+    piped, _ = forecast_miners(120)
+    monkeypatch.setenv("COLUMNS", "60")
+    monkeypatch.setattr(sys, "stderr", SimpleNamespace(isatty=lambda: True))
+    lines, _ = forecast_miners(120)
+    assert [line for line in lines if len(line) > 60] == [line for line in piped if "--set" in line]
+    assert " ".join(lines).split() == " ".join(piped).split()
+
+
 def test_a_run_without_a_forecast_keeps_its_remedy_for_the_end():
     lines, cheaper = forecast_miners(30)
     assert not lines
