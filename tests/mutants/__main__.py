@@ -34,7 +34,7 @@ GROUPS = {
     "(validate or drawn) and not full and not realtime": {"CI": "true", "FUZZ_RUNS": "20", "QUORBIT_EXAMPLES": "all"},
 }
 """The quick tests of a mutant's files run first, and CI's slow ones only if it survives those."""
-LEFT_OUT = shutil.ignore_patterns(".*", "runs", "build", "*.egg-info")
+OUTPUTS = shutil.ignore_patterns(".*", "runs", "studies", "build", "*.egg-info")
 
 
 class Found(NamedTuple):
@@ -46,6 +46,11 @@ class Found(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.cpu_s:6.1f}  {self.by or 'SURVIVES'}"
+
+
+def left_out(folder: str, names: list[str]) -> set[str]:
+    """Return what a copy of the checkout does not need. Packages below the root have some of those names too."""
+    return OUTPUTS(folder, names) if Path(folder) == ROOT else set()
 
 
 def run(command: Sequence[str], root: Path, **settings: str) -> tuple[int, str, float]:
@@ -133,7 +138,7 @@ def main() -> int:
     found: list[Found] = []
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(os.cpu_count()) as pool:
         for number in range(os.cpu_count() or 1):
-            copies.put(Path(shutil.copytree(ROOT, Path(folder, str(number)), symlinks=True, ignore=LEFT_OUT)))
+            copies.put(Path(shutil.copytree(ROOT, Path(folder, str(number)), symlinks=True, ignore=left_out)))
         print("CPU-s  noticed by", flush=True)
         for mutant, (tests, fuzz) in zip(mutants, pool.map(seen, mutants), strict=True):
             found.append(tests)
