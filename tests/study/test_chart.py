@@ -192,7 +192,7 @@ def test_marks_of_points_that_coincide_are_drawn_once():
 
 def test_different_marks_of_points_that_coincide_stand_apart():
     def fields(value):
-        caveat = RunCaveat(kind="no_transport", summary=f"reason {value % 2}", detail="", remedy="none")
+        caveat = RunCaveat(kind="no_transport", summary="reason", detail="", remedy=f"remedy {value % 2}")
         return {"caveats": [caveat]}
 
     (axes,) = chart(study_of(["title=a,b", "committee.count=4,16"], (100, 900, 101, 301), fields=fields)).axes
@@ -244,7 +244,7 @@ def test_named_variants_typed_columns_and_a_key_without_effect(lab):
     assert study.runs["network.delay_ms"].to_pylist() == [None, 20, None, 20]
     assert study.table(THROUGHPUT)["Variant"].to_pylist() == ["<b>$near$"] * 2 + ["_far"] * 2
     assert "Block size limit has no effect: 1 and 10 MB give identical runs." in study.warnings
-    assert "because the load did not fill them" in study.warnings[0]
+    assert "because the load did not fill them" in study.warnings[1]
     assert r"| Block size limit | \<b>\$near\$ | \_far |" in study.markdown()
 
 
