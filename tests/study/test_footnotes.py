@@ -232,7 +232,7 @@ def test_a_trend_that_few_repetitions_cannot_show_asks_for_more():
     forks = dict(zip((each.name for each in variants), ((21, 22), (7, 9), (1, 0)), strict=True))
     study = analyse(mining_rows(forks), "consensus.fork_rate.value", (), design_of(variants))
     assert "but 2 repetitions are too few to show a trend" in study.verdict
-    assert "--until" in study.describe_warnings()[0]
+    assert "too few events, so try --repeat 30" in study.describe_warnings()[0]
 
 
 @pytest.mark.parametrize(("ratio", "leads"), [(1.9, False), (2.1, True), (0.4, True)])

@@ -264,7 +264,8 @@ class _Analyst:
             writer.unsettled += [(name, each) for each in unsure if each.ratio >= 0 or each.has_few_events]
             count = self.comparison.repetitions
             few = f"{count} repetitions are" if count > 1 else "one repetition is"
-            yield f"{few} too few to tell the effect of {_join_changes(by['unsure'])}, which may reach {writer.format_margin(unsure)}"
+            changes = _join_changes(by["unsure"])
+            yield f"{few} too few to tell the effect of {changes}, which may reach {writer.format_margin(unsure)}"
         if margin := writer.format_margin(small):
             other = "the other" if len(small) < tried else "all"
             who = f"{other} {len(small)} move" if small[1:] else f"{by['small'][0].change} moves"
