@@ -188,6 +188,11 @@ class Metric:
         return self._definition.type is Rate and bool(re.search(r"(fork|stale)_rate\.(value|predicted)$", self.key))
 
     @property
+    def needs_forks(self) -> bool:
+        """True if the metric is 0 in a chain that cannot fork."""
+        return self.counts_forks or self.key == "consensus.stale_blocks"
+
+    @property
     def is_steady(self) -> bool:
         """True if the metric does not depend on the length of a run in a steady state: a typical time, or a share."""
         return self.is_share or (self.label.unit == "ms" and self.key.endswith((".p50", ".mean")))

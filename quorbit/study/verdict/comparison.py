@@ -13,6 +13,7 @@ import numpy as np
 
 from quorbit.study.design.factors import Design
 from quorbit.study.findings import Point
+from quorbit.study.metrics.estimates import bound_intervals, estimate_rate
 from quorbit.study.metrics.metric import PREDICTED, Metric
 from quorbit.study.metrics.ranking import (
     NEGLIGIBLE,
@@ -23,10 +24,9 @@ from quorbit.study.metrics.ranking import (
     compare_paired,
     estimate,
     find_differences,
-    pool_rate,
     rank_variants,
 )
-from quorbit.study.metrics.rare_events import bound_count, bound_difference, bound_share, count_nonzero_runs
+from quorbit.study.metrics.rare_events import bound_difference
 from quorbit.study.metrics.success import advise_repetitions, estimate_success, widen_ratio
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.caveats import Caveats, Runs, find_caveats, is_open
@@ -34,7 +34,6 @@ from quorbit.study.worlds.placements import NETWORK
 
 LEAST_IN_GRID: Final = 6
 """The number of variants from which a study of several varied keys adds `row` and `column` to its JSON and CSV."""
-_STALE_BLOCKS: Final = "consensus.stale_blocks"
 _UNTIL_STEPS: Final = (20, 15, 10, 7, 5, 3, 2, 1, 0.5, 0.2, 0.1)
 
 
@@ -95,7 +94,9 @@ class Comparison:
         )
         if metric.is_success:
             return [ranked[0], *(widen_ratio(each, ranked[0].estimate) for each in ranked[1:])]
-        best, *others = (self._clip_intervals(replace(each, estimate=self._bound(each))) for each in ranked)
+        best, *others = (
+            bound_intervals(each, metric, self.runs[each.name], self._list_known(each.name)) for each in ranked
+        )
         values = self.values
         return [best, *(bound_difference(each, best.estimate, values[each.name], values[best.name]) for each in others)]
 
@@ -229,80 +230,16 @@ class Comparison:
         holds = bound <= measured or math.isclose(bound, measured) or "bound.se_ms" in runs[0]
         return _finite(bound) if holds else None
 
+    def _list_known(self, name: str) -> list[float]:
+        return [value for value in self.values[name] if value is not None]
+
     def _pool(self, name: str) -> Estimate:
         """Estimate a variant's rate, such as the fork rate, from all its runs together."""
-        # The counts are summed over all repetitions, because one repetition may have too few events for a good
-        # estimate.
-        values = [value for value in self.values[name] if value is not None]
+        values = self._list_known(name)
         if self.metric.is_success and values:
             undecided = sum(is_open(row, self.metric) for row in self.runs[name])
             return estimate_success(sum(values), len(values), undecided)
-        if self._is_never_forking(name):
-            return Estimate(0.0, 0.0, 0.0, len(values))
-        keys = [self.metric.key.removesuffix("value") + key for key in ("count", "of")]
-        found = [[row.numbers.get(key, 0.0) for key in keys] for row in self.runs[name] if row.counts_for(self.metric)]
-        hits, of = np.array([counts for counts in found if counts[1]], dtype=np.float64).reshape(-1, 2).T
-        if not len(of):
-            return estimate(np.array(values, dtype=np.float64))
-        return pool_rate(hits, of, by_place=follows_place(self.metric, self.runs[name]))
-
-    def _is_never_forking(self, name: str) -> bool:
-        """Return True if the metric counts forks, and is 0 because the variant cannot fork."""
-        values = [value for value in self.values[name] if value is not None]
-        counts_forks = self.metric.counts_forks or self.metric.key == _STALE_BLOCKS
-        return counts_forks and set(values) == {0} and all(map(cannot_fork, self.runs[name]))
-
-    def _bound(self, contender: Contender) -> Estimate:
-        """Return a variant's estimate with an interval that allows for the events which its runs may have missed."""
-        metric, found, rows = self.metric, contender.estimate, self.runs[contender.name]
-        values = [value for value in self.values[contender.name] if value is not None]
-        if not values or metric.is_share or self._is_never_forking(contender.name):
-            return found
-        if metric.counts_events:
-            return bound_count(found, values)
-        if metric.is_share_of_heads:
-            blocks = sum(row.numbers.get("consensus.proposed_blocks", 0) for row in rows if row.counts_for(metric))
-            return bound_share(found, values, None if follows_place(metric, rows) else blocks)
-        return count_nonzero_runs(found, values)
-
-    def _clip_intervals(self, contender: Contender) -> Contender:
-        """Return `contender` with its intervals limited to possible values: a rate cannot exceed 100 %."""
-        found, least = contender.estimate, self.metric.least
-        if not math.isfinite(found.half):
-            return contender
-        least = -math.inf if least is None or found.mean < least else least
-        low = max(found.low, least)
-        high = min(found.high, self._find_fixed_limit(contender))
-        return replace(contender, estimate=replace(found, low=low, high=high), low=max(contender.low, least))
-
-    def _find_fixed_limit(self, contender: Contender) -> float:
-        """Return the largest possible value of a variant, or infinity unless all its runs have the same.
-
-        A limit that differs between runs, such as the load that was drawn, says nothing about the runs not made.
-        """
-        metric, mean = self.metric, contender.estimate.mean
-        counted = (row for row in self.runs[contender.name] if row.counts_for(metric) and metric.key in row.numbers)
-        limits = [math.inf if (limit := metric.most(row.numbers)) is None else limit for row in counted]
-        if not limits or not math.isclose(min(limits), max(limits)):
-            return math.inf
-        if math.isclose(mean, limits[0]):  # the logarithms of a geometric mean have rounding errors
-            return mean
-        return limits[0] if mean < limits[0] else math.inf
-
-
-def follows_place(metric: Metric, rows: Sequence[Row]) -> bool:
-    """Return True if the place of a table's hosts may decide a share for a whole run. Mining draws each block anew."""
-    return metric.is_of_one_table and not all(row.mined for row in rows)
-
-
-def cannot_fork(row: Row) -> bool:
-    """Return True for a run with one leader per view, and neither faults nor view changes."""
-    led = "consensus.view_timeout_ms" in row.numbers and not row.mined
-    return (
-        led
-        and not row.numbers.get("consensus.view_changes")
-        and not any(key.startswith("faults.") for key in row.numbers)
-    )
+        return estimate_rate(self.metric, self.runs[name], values)
 
 
 def _average_costs(rows: Sequence[Row]) -> dict[str, Any]:

@@ -6,14 +6,12 @@ from collections.abc import Sequence
 from statistics import fmean
 from typing import Final
 
-import numpy as np
-
 from quorbit.report.number_format import format_percent
-from quorbit.study.metrics.ranking import Estimate, estimate
-from quorbit.study.metrics.rare_events import bound_share
+from quorbit.study.metrics.estimates import estimate_loss
+from quorbit.study.metrics.ranking import Estimate
 from quorbit.study.metrics.units import count_decimals, format_estimate
 from quorbit.study.runs.row import Row
-from quorbit.study.verdict.comparison import Comparison, cannot_fork
+from quorbit.study.verdict.comparison import Comparison
 from quorbit.study.worlds.host_moves import MOVED
 from quorbit.study.worlds.placements import FILED, FLOWN, ON_GROUND
 
@@ -49,14 +47,9 @@ def _losses(rows: Sequence[Row], key: str, *, moved: bool) -> list[float]:
 
 
 def _estimate_loss(rows: Sequence[Row], key: str, *, moved: bool) -> Estimate:
-    """Estimate a loss of the moved or the other hosts. One that the runs rarely saw gets a bound."""
-    values = _losses(rows, key, moved=moved)
-    found = estimate(np.array(values))
-    if key.endswith(".predicted") or (key.startswith("stale_rate") and all(map(cannot_fork, rows))):
-        return found
     of = key.removesuffix("value") + "of"
     mined = (row.numbers.get(f"{name}.{of}", 0) for row in rows if row.mined for name in table_stakes(row, moved=moved))
-    return bound_share(found, values, sum(mined))
+    return estimate_loss(key, rows, _losses(rows, key, moved=moved), sum(mined))
 
 
 def describe_moved_losses(comparison: Comparison) -> str:
