@@ -17,6 +17,7 @@ import pytest
 from quorbit import make_scenario
 from quorbit.study.analysis import analyse
 from quorbit.study.metrics.metric import Metric
+from quorbit.study.metrics.ranking import NEGLIGIBLE
 from quorbit.study.output.tables import as_markdown
 from quorbit.study.plan import plan_study
 from quorbit.study.runs.row import run_jobs
@@ -32,9 +33,6 @@ STUDIES = sized(150, 600)
 LEAST_COVERAGE = sized(0.85, 0.88)
 """90 %, less twice the sampling error of that many studies."""
 MOST_RANKED = sized(0.10, 0.08)
-ROUNDING = 0.005
-"""Tables print a ratio with two decimals, and no verdict claims a margin below 1 %. Paired times can differ by less in
-a few repetitions only, which an interval from ten often misses."""
 EQUALITY = re.compile(r"\bstays\b|\btie\b|differ by less")
 
 MINERS = {
@@ -166,7 +164,7 @@ def test_the_interval_of_a_mean_holds_the_truth(world, metric):
 
 
 @MEASURED
-@pytest.mark.ci_cases("rare_forks-*stale*")
+@pytest.mark.ci_cases("rare_forks-*")
 def test_the_interval_of_a_ratio_holds_the_truth(world, metric):
     population, rng = population_of(world), rng_for("ratios", world, metric)
     reference, other = population.names
@@ -175,7 +173,7 @@ def test_the_interval_of_a_ratio_holds_the_truth(world, metric):
     for _ in range(STUDIES):
         found = population.compare(population.draw(rng), metric).against(other, reference)
         has_ratio = found.ratio >= 0
-        held.append(found.low - ROUNDING <= truth <= found.high + ROUNDING if has_ratio else None)
+        held.append(found.low <= truth <= found.high if has_ratio else None)
     assert share_of(held, f"ratios of {metric} in {world}") >= LEAST_COVERAGE
 
 
@@ -214,3 +212,13 @@ def test_a_clear_difference_is_found(world, metric):
         best, second = population.compare(population.draw(rng), metric).standings
         found.append(best.name == population.names[0] and not second.ties)
     assert share_of(found, f"clear differences found in {metric} in {world}") >= 0.9
+
+
+@cases(("rare_forks", THROUGHPUT), ("clients", THROUGHPUT))
+@pytest.mark.ci_cases("rare_forks-*")
+def test_a_negligible_difference_is_rarely_ranked(world, metric):
+    population, rng = population_of(world), rng_for("negligible", world, metric)
+    low, high = sorted(population.truth(metric, name) for name in population.names)
+    assert low < high < (1 + NEGLIGIBLE) * low
+    ranked = [not population.compare(population.draw(rng), metric).standings[1].ties for _ in range(STUDIES)]
+    assert share_of(ranked, f"negligible differences ranked by {metric} in {world}") <= MOST_RANKED

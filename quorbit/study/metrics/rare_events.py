@@ -14,7 +14,8 @@ from typing import Final
 import numpy as np
 
 from quorbit.measure.statistics import NORMAL_95, wilson
-from quorbit.study.metrics.ranking import FEW_EVENTS, Contender, Estimate, are_few
+from quorbit.network.arrays import BoolArray, FloatArray
+from quorbit.study.metrics.ranking import FEW_EVENTS, SIGNIFICANCE_LEVEL, Contender, Estimate, are_few
 
 MANY_EVENTS: Final = 30
 """From this number of events on, the spread between the repetitions alone gives the interval of a count."""
@@ -72,17 +73,45 @@ def bound_difference(
     contender = replace(contender, has_few_events=few)
     if not reference.mean or (few and own.mean == own.high == reference.mean):
         contender = replace(contender, gap=max(own.high - reference.low, reference.high - own.low))
-    if math.isnan(contender.ratio) or not (own.trials and reference.trials):
+    if math.isnan(contender.ratio):
+        return contender
+    one, base = (np.array(each, dtype=np.float64) for each in (values, reference_values))
+    contender = _bound_equal_pairs(contender, one, base)
+    if not (own.trials and reference.trials):
         return contender
     if not own.mean:
         return replace(contender, high=max(contender.high, own.high / reference.mean))
-    events = np.array(values, dtype=np.float64) * own.trials / own.count
-    reference_events = np.array(reference_values, dtype=np.float64) * reference.trials / reference.count
+    events, reference_events = one * own.trials / own.count, base * reference.trials / reference.count
     # Pairing cancels only the events that both variants share. This is the variance of the ratio's logarithm, with one
     # unshared event added to each side (Bonett & Price, Statistics in Medicine 2006).
     unshared = float(np.nansum(np.abs(events - reference_events)))
     variance = (unshared + 2) / (own.mean * own.trials + 1) / (reference.mean * reference.trials + 1)
-    factor = math.exp(NORMAL_95 * math.sqrt(variance))
+    return _widen_ratio(contender, math.exp(NORMAL_95 * math.sqrt(variance)))
+
+
+def _bound_equal_pairs(contender: Contender, one: FloatArray, base: FloatArray) -> Contender:
+    """Widen a ratio's interval if the two variants have the same value in most repetitions.
+
+    They then differ only in rare runs, such as those with a fork, and a study may have seen none. Such a run is taken
+    to move the value by as much as the repetitions vary.
+    """
+    both = ~np.isnan(one - base)
+    one, base = one[both], base[both]
+    if len(one) < 2 or not _are_rare(~np.isclose(one, base, rtol=1e-9, atol=0)):
+        return contender
+    # The largest share of runs that so many repetitions can all miss: 26 % at ten. This is the "rule of three".
+    unseen = 1 - SIGNIFICANCE_LEVEL ** (1 / len(one))
+    spread = float(base.std(ddof=1) / np.abs(base).mean()) if base.any() else 0.0
+    return _widen_ratio(contender, math.exp(unseen * spread))
+
+
+def _are_rare(happened: BoolArray) -> bool:
+    """Return True if something happened in few repetitions, and in at most half of them."""
+    count = int(happened.sum())
+    return count < FEW_EVENTS and 2 * count <= len(happened)
+
+
+def _widen_ratio(contender: Contender, factor: float) -> Contender:
     low = min(contender.low, contender.ratio / factor)
     high = max(contender.high, contender.ratio * factor)
     return replace(contender, low=low, high=high)
