@@ -63,6 +63,10 @@ def study_of(metric, vary, *counts, **how):
         (MISSED, NONE, "0 (0 to 43)", "43 percentage points"),
         (MISSED, ALL, "100 (57 to 100)", "43 percentage points"),
         (STALE, ALL, "100 (99.15 to 100)", "0.85 percentage points"),
+        ("workload.final_share", ALL, "100 (57 to 100)", "43 percentage points"),
+        ("followers.received_share", ALL, "100 (57 to 100)", "43 percentage points"),
+        ("workload.censored.final_share", NONE, "0 (0 to 43)", "43 percentage points"),
+        ("consensus.max_reorg_depth", NONE, "0 (0 to 0.77)", "0.77"),
         ("success_rate", [0] * 40, "0 (0 to 8.8)", "8.8 percentage points"),
         ("success_rate", [1] * 40, "100 (91.2 to 100)", "8.8 percentage points"),
     ],
@@ -76,6 +80,34 @@ def test_the_same_few_events_give_a_bound_and_no_equality(metric, counts, value,
     assert f"may still differ by {margin}" in study.verdict
     assert table.count(value) == 2
     assert "--repeat" in study.describe_warnings()[0]
+
+
+@pytest.mark.parametrize("vary", [TREND, RANKING])
+@pytest.mark.parametrize("metric", ["network.transport.retransmitted_bytes", "2 * network.link_drops"])
+def test_an_amount_that_no_run_saw_claims_neither_equality_nor_a_bound(metric, vary):
+    study = study_of(metric, vary, NONE, NONE, more={"network.link_drops": 0})
+    assert not re.search(r"\bstays\b|\btie\b", study.verdict + as_markdown(study))
+    assert "may still differ by an unknown amount" in study.verdict
+
+
+@pytest.mark.parametrize(("more", "words"), [({}, "stays at 100 %"), ({"faults.0.effect.count": 1}, "(57 to 100) %")])
+def test_chain_quality_is_exact_only_without_faults(more, words):
+    assert words in study_of("consensus.chain_quality.mean", TREND, [1] * 5, [1] * 5, more=more).verdict
+
+
+def test_a_share_that_is_rarely_at_its_limit_keeps_its_narrow_interval():
+    rows = rows_of("workload.final_share", {"a": [90, 89, 89, 88, 89]})
+    assert Comparison.of(rows, "workload.final_share", ()).estimates["a"].low > 0.97
+
+
+def test_variants_that_agree_in_every_repetition_may_differ_in_others():
+    times = [180, 220, 200, 190, 210]
+    assert "they may still differ by 3.6 %" in study_of(FINALITY, RANKING, times, times).verdict
+
+
+def test_a_steady_small_difference_keeps_its_narrow_interval():
+    times = [180, 220, 200, 190, 210]
+    assert "differ by less than 1 %" in study_of(FINALITY, RANKING, times, [each + 1 for each in times]).verdict
 
 
 def test_one_repetition_without_events_claims_no_equality():
@@ -92,7 +124,7 @@ def test_the_ratio_of_one_shared_event_is_not_known(metric):
 
 def test_many_shared_events_make_a_tie_with_a_margin():
     counts = [20, 22, 18, 21, 19]
-    assert re.search(r"tie in stale rate .* differ by 2.8 % of", study_of(STALE, RANKING, counts, counts).verdict)
+    assert re.search(r"tie in stale rate .* differ by 3.6 % of", study_of(STALE, RANKING, counts, counts).verdict)
 
 
 def test_a_bound_keeps_its_digits_beside_a_large_rate():
@@ -128,6 +160,7 @@ def test_a_repetition_that_a_place_may_have_decided_is_one_sample(metric, mined,
     [
         (STALE, NONE, "0 %"),
         (STALE_BLOCKS, NONE, "0"),
+        ("bound.stale_rate.predicted", NONE, "0 %"),
         (FINALITY, [200] * 5, "200 ms"),
         ("consensus.view_changes", [1] * 5, "1"),
     ],

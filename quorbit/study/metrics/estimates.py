@@ -11,7 +11,7 @@ import numpy as np
 
 from quorbit.study.metrics.metric import Metric, Numbers
 from quorbit.study.metrics.ranking import Contender, Estimate, estimate, pool_rate
-from quorbit.study.metrics.rare_events import bound_count, bound_share, count_nonzero_runs
+from quorbit.study.metrics.rare_events import bound_count, bound_share, count_nonzero_runs, is_mostly_at_limit
 
 
 class Run(Protocol):
@@ -65,6 +65,10 @@ def _allow_for_missed_events(found: Estimate, metric: Metric, runs: Sequence[Run
     if metric.is_share_of_heads:
         blocks = sum(run.numbers.get("consensus.proposed_blocks", 0) for run in runs if run.counts_for(metric))
         return bound_share(found, values, None if _follows_place(metric, runs) else blocks)
+    if metric.is_plain_share and not metric.is_prediction and is_mostly_at_limit(values):
+        return bound_share(found, values)
+    if metric.is_amount and not any(values):  # nothing says how large a rare value would be
+        return replace(found, has_few_events=True)
     return count_nonzero_runs(found, values)
 
 
@@ -84,7 +88,9 @@ def _find_fixed_limit(metric: Metric, runs: Sequence[Run], mean: float) -> float
 
 def _is_exact(metric: Metric, runs: Sequence[Run], values: Sequence[float]) -> bool:
     """Return True if the runs could not have had another value."""
-    return metric.needs_forks and set(values) == {0} and all(map(_cannot_fork, runs))
+    if metric.needs_faults:
+        return not any(map(_has_faults, runs))
+    return set(values) == {0} and (metric.is_prediction or (metric.needs_forks and all(map(_cannot_fork, runs))))
 
 
 def _follows_place(metric: Metric, runs: Sequence[Run]) -> bool:

@@ -172,6 +172,26 @@ class Metric:
         return ".heads." in self.key and self._definition.limit == AtMost(1.0)
 
     @property
+    def is_prediction(self) -> bool:
+        """True for a value that a formula gives, and that no run counts."""
+        return self.key.startswith("bound.") or self.key.endswith(".predicted")
+
+    @property
+    def is_plain_share(self) -> bool:
+        """True for a measured share that a run stores without its counts, such as that of final transactions."""
+        return self._definition.type is float and self.label.unit == PERCENT and bool(self._definition.better)
+
+    @property
+    def is_amount(self) -> bool:
+        """True for an amount that a rare event may raise from 0, unlike a median or a number of the scenario."""
+        return self.is_own or (self._definition.type is not Summary and self._definition.better == LESS.which)
+
+    @property
+    def needs_faults(self) -> bool:
+        """True if the metric is the same in all runs without faults."""
+        return self.key.startswith("consensus.chain_quality.")
+
+    @property
     def is_of_one_table(self) -> bool:
         """True if the metric covers the hosts of one committee table."""
         return self.key.startswith("consensus.by_committee.")
@@ -180,7 +200,7 @@ class Metric:
     def counts_events(self) -> bool:
         """True for a number of unwanted events, such as stale blocks or view changes."""
         definition = self._definition
-        return definition.type is int and definition.better == LESS.which and not definition.unit
+        return definition.type is int and definition.better == LESS.which and definition.unit in ("", "blocks")
 
     @property
     def counts_forks(self) -> bool:
@@ -190,7 +210,7 @@ class Metric:
     @property
     def needs_forks(self) -> bool:
         """True if the metric is 0 in a chain that cannot fork."""
-        return self.counts_forks or self.key == "consensus.stale_blocks"
+        return self.counts_forks or self.key in ("consensus.stale_blocks", "consensus.max_reorg_depth")
 
     @property
     def is_steady(self) -> bool:

@@ -72,7 +72,8 @@ class Contender:
     """True if the variant was compared with the best one and does not differ significantly."""
     gap: float | None = None
     """The largest absolute difference from the best variant that their intervals allow, where a ratio would not tell
-    it: for success rates, beside a value of 0, and at 100 %. It is 0 only if both values are exact."""
+    it: for success rates, beside a value of 0, and at 100 %. It is 0 only if both values are exact, and infinite if
+    nothing bounds it."""
     has_few_events: bool = False
     """True if this variant or the best one saw too few events to be called equal."""
 

@@ -36,6 +36,11 @@ def bound_share(found: Estimate, values: Sequence[float], trials: float | None =
     return replace(widened, trials=trials, has_few_events=are_few(events, trials))
 
 
+def is_mostly_at_limit(shares: Sequence[float]) -> bool:
+    """Return True if a share is 0 in nearly all repetitions, or 100 % in nearly all."""
+    return any(_are_rare(np.array(shares) != limit) for limit in (0, 1))
+
+
 def bound_count(found: Estimate, values: Sequence[float]) -> Estimate:
     """Widen the interval of a mean of few events per run to the score interval of a Poisson count.
 
@@ -72,7 +77,8 @@ def bound_difference(
     few = own.has_few_events or reference.has_few_events
     contender = replace(contender, has_few_events=few)
     if not reference.mean or (few and own.mean == own.high == reference.mean):
-        contender = replace(contender, gap=max(own.high - reference.low, reference.high - own.low))
+        gap = max(own.high - reference.low, reference.high - own.low)
+        contender = replace(contender, gap=math.inf if few and not gap else gap)
     if math.isnan(contender.ratio):
         return contender
     one, base = (np.array(each, dtype=np.float64) for each in (values, reference_values))

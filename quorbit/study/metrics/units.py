@@ -48,6 +48,8 @@ class DisplayUnit(NamedTuple):
 
     def format_difference(self, difference: float) -> str:
         """Format an absolute difference of stored values, with two significant digits and this unit."""
+        if math.isinf(difference):
+            return "an unknown amount"
         size = three_digits(float(f"{difference / self.size:.2g}"))
         return f"{size} percentage points" if self.name == PERCENT else f"{size}{self.suffix}"
 
