@@ -103,6 +103,7 @@ def test_a_share_that_is_rarely_at_its_limit_keeps_its_narrow_interval():
 def test_variants_that_agree_in_every_repetition_may_differ_in_others():
     times = [180, 220, 200, 190, 210]
     assert "they may still differ by 3.6 %" in study_of(FINALITY, RANKING, times, times).verdict
+    assert "the ends may still differ by 3.6 %" in study_of(FINALITY, TREND, times, times).verdict
 
 
 def test_a_steady_small_difference_keeps_its_narrow_interval():

@@ -174,7 +174,7 @@ def test_a_run_with_one_block_has_no_time_between_blocks() -> None:
     comparison = analyse(rows, "consensus.view_changes", ("start",))
     assert make_tables(comparison)[0].texts == [
         ["calm", "0 (0 to 1.3)", "1.00", "30", "2"],
-        ["stormy", "7", "–", "30", "2"],
+        ["stormy", "7.00", "–", "30", "2"],
     ]
     assert "calm is ahead in view changes, with 0 (0 to 1.3). stormy has 7." in comparison.verdict
 

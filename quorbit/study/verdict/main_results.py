@@ -81,7 +81,7 @@ def _describe_trend(writer: Writer, curve: Sequence[str]) -> tuple[str, str]:
     margin = writer.describe_margin([ranking], "the ends") if ranking[1].compared else ""
     is_level = math.isclose(means[lowest], means[highest], rel_tol=NEGLIGIBLE)
     if is_level and not (ranking[1].unsure or ranking[1].has_few_events):
-        return "stays level", f"stays at {value(first)} {span}"
+        return "stays level", f"stays at {value(first)} {span}{margin if ranking[1].margin >= NEGLIGIBLE else ''}"
     between = f"is {value(first)} {span}" if is_level else f"lies between {value(lowest)} and {value(highest)} {span}"
     if ranking[1].compared and not ranking[1].ties:  # the ends differ alone, but not as one of all pairs
         writer.unsettled.append((ranking[0].name, ranking[1]))
