@@ -195,3 +195,9 @@ def test_a_message_to_near_receivers_may_queue_less_than_one_to_far_ones():
     nearest, *_, farthest = setup_for("network.model=full").world.delays.at(0).delay_ns[0].argsort()[1:].tolist()
     run = compare([(0, 0, [nearest], 14_000), (S, 0, [farthest], 14_000)], "network.isl_rate_gbps=0.05")
     assert run.light == {(1, farthest)}
+
+
+def test_a_restart_replaces_a_connection_whose_block_is_still_under_way():
+    fault = 'fault=[{kind="crash", target="replica/5", window_s=[0.002, 0.003]}]'
+    run = compare([(0, 0, [5], 300_000), (4 * MS, 0, [5], 300_000)], fault)
+    assert run.arrived_ns.keys() == {(1, 5)}

@@ -92,6 +92,15 @@ def test_a_burst_meets_the_delays_that_links_have_when_it_gets_there():
     assert fast.got == exact.got == [(6 * 1100 + 4 * 3100, 10, 0)]
 
 
+@pytest.mark.parametrize("sent_ns", [0, 3000], ids=["under way", "sent later"])
+def test_a_burst_takes_a_shorter_route_that_appears_ahead_of_it(sent_ns):
+    shorter = LONG | both_ways((0, 5, 1000, 1.0), (5, 10, 1000, 1.0))
+    exact, fast = both(HandMade(11, LONG, (2500, shorter)), [(sent_ns, 0, 10, 100)])
+    assert fast.got == exact.got
+    assert loads(fast) == loads(exact)
+    assert fast.link(5, 10).messages == 1
+
+
 def test_loads_fall_into_the_windows_in_which_links_are_crossed_and_end_with_the_run():
     exact, fast = both(HandMade(11, LONG), [(S - 5000, 0, 10, 100), (3 * S - 5000, 0, 10, 100)])
     assert loads(fast) == loads(exact)
