@@ -124,7 +124,8 @@ def test_terms_are_linked_once_and_other_text_stays_text():
 def test_the_transport_is_named_and_its_cost_is_shown():
     assert "ideal" in assumptions("smoke")["Transport"]
     tcp = assumptions("smoke", "network.transport.kind=tcp")["Transport"]
-    assert tcp == "TCP with CUBIC. Idle connections return to slow start."
+    assert tcp == "TCP with CUBIC. Connections start cold, with a handshake. Idle connections return to slow start."
     assert "keep their windows" in assumptions("smoke", "network.transport.kind=quic")["Transport"]
+    assert "start warm" in assumptions("orbit_pbft", "network.model=full")["Transport"]
     result = simulate(load_scenario("smoke", ["duration_s=1", "network.transport.kind=tcp"]))
     assert dict(cells(summary_table(result)))["Transport"].endswith("of its delay), 0.0 MB retransmitted")

@@ -415,7 +415,9 @@ def _describe_transport(scenario: Scenario) -> str:
         return "None: the network is ideal, without handshakes, slow start or retransmissions."
     kind, control = (label_of(f"network.transport.{key}").value(getattr(transport, key)) for key in ("kind", "control"))
     restarts = transport.kind == "tcp" and transport.control != "bbr" and transport.restart_after_idle
-    return f"{kind} with {control}. Idle connections {'return to slow start' if restarts else 'keep their windows'}."
+    start = "warm, as after long use" if transport.warm else "cold, with a handshake"
+    idle = "return to slow start" if restarts else "keep their windows"
+    return f"{kind} with {control}. Connections start {start}. Idle connections {idle}."
 
 
 def _format_range(key: str, values: Iterable[float]) -> str:
