@@ -137,8 +137,10 @@ def is_close(ratio):
 
 
 def check(draw, count, misses, needless):
-    found = {seed: compare(draw(seed)) for seed in range(SEED, SEED + count)}
-    print(*(f"{draw.__name__}({seed}): {each}" for seed, each in found.items()), sep="\n")
+    found = {}
+    for seed in range(SEED, SEED + count):
+        found[seed] = compare(draw(seed))
+        print(f"{draw.__name__}({seed}): {found[seed]}", flush=True)
     assert sum(not is_close(told) for told, _, _ in found.values()) <= misses
     assert sum(warns and is_close(own) for _, own, warns in found.values()) <= needless
 
@@ -149,6 +151,7 @@ def test_the_first_answer_has_the_figure_of_the_full_model():
 
 
 @pytest.mark.seeded
+@pytest.mark.timeout(7200)
 def test_it_has_it_at_the_size_of_a_paper():
     check(sized(draw_medium, draw_large), count=sized(1, 20), misses=sized(0, 2), needless=sized(0, 2))
 
@@ -162,7 +165,7 @@ def compare_study(seed, folder):
     notes = [each for each in stored["caveats"] if each["kind"] in NETWORK_KINDS]
     option = re.search(r"add --set (.*)\.$", notes[0]["text"]) if notes else None
     changed = make_scenario(tables, option[1].split() if option else FULL)
-    full = run_study(changed, vary, repeat=3, workers=1, out=folder / "full")
+    full = run_study(changed, vary=vary, repeat=3, workers=1, out=folder / "full")
     for variant, check in stored["cross_checks"].items():
         own_ms, full_ms = (
             [run["running.finality_ms.p50"] for run in study.runs.to_pylist() if run["variant"] == variant]
