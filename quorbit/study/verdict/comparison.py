@@ -136,11 +136,10 @@ class Comparison:
     def widest(self) -> float:
         """Return the half-width of the widest interval as a share of its mean, such as 0.02 for ±2 %.
 
-        For the success rate, which may be 0, these are percentage points.
+        For the success rate these are percentage points. Any other mean of 0 is left out: its bound is no share of it.
         """
-        found = [each for each in self.estimates.values() if each.count and each.half != 0]
-        sizes = [1.0 if self.metric.is_success else abs(each.mean) for each in found]
-        shares = (each.half / size if size else math.inf for each, size in zip(found, sizes, strict=True))
+        found = [each for each in self.estimates.values() if each.count and (each.mean or self.metric.is_success)]
+        shares = (each.half / (1.0 if self.metric.is_success else abs(each.mean)) for each in found)
         return max((math.inf if math.isnan(share) else share for share in shares), default=0.0)
 
     def within(self, share: float) -> bool:
