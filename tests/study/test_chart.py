@@ -117,7 +117,7 @@ def test_a_plural_metric_is_not_the_subject_of_a_singular_verb(key, subject):
 def test_a_key_has_an_effect_if_only_some_of_its_values_give_identical_runs():
     study = study_of(["consensus.delta_ms=40,80,150"], (300, 100, 100), fields=lambda value: {"digest": str(value)})
     (text,) = (each.text for each in study.caveats if each.kind == "no_effect")
-    assert text == "Some values of the assumed delay bound Δ give identical runs: 80 and 150 ms."
+    assert text == "Some values of the assumed delay bound Δ gave identical runs: 80 and 150 ms."
 
 
 def test_categories_are_compared_at_each_point():
@@ -243,7 +243,7 @@ def test_named_variants_typed_columns_and_a_key_without_effect(lab):
     assert study.runs.schema.field("workload.block_max_bytes").type == pa.int64()
     assert study.runs["network.delay_ms"].to_pylist() == [None, 20, None, 20]
     assert study.table(THROUGHPUT)["Variant"].to_pylist() == ["<b>$near$"] * 2 + ["_far"] * 2
-    assert "Block size limit has no effect: 1 and 10 MB give identical runs." in study.warnings
+    assert "Block size limit had no effect: 1 and 10 MB gave identical runs." in study.warnings
     assert "because the load did not fill them" in study.warnings[1]
     assert r"| Block size limit | \<b>\$near\$ | \_far |" in study.markdown()
 
@@ -262,7 +262,7 @@ def test_an_overloaded_point_is_marked_in_every_output_of_the_stored_study(lab, 
         assert "cover only the" in capsys.readouterr().out
     assert main(["report", "studies/lab"]) == 0
     page = Path("studies/lab/report.html").read_text()
-    assert page.count("† Overloaded") == 3, "in the wide figure, the narrow figure and under the table"
+    assert page.count("† Overloaded") == 1, "under the table, and not again in the figures"
     assert page.count(">† ‡</text>") == 2, "at the point in both figures, with the mark for its large blocks"
     assert "† ‡</small>" in page, "in the table's cell"
     assert main(["plot", "studies/lab", "--x", THROUGHPUT, "--y-scale", "log"]) == 0

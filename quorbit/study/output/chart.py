@@ -41,22 +41,28 @@ def is_drawable(findings: Findings) -> bool:
 def chart_svg(findings: Findings, width_in: float = FULL_IN) -> str:
     """Render a study's figure as SVG in the page's theme colours.
 
-    The element ids depend on `width_in`, so that one page can embed the figure at several widths.
+    The element ids depend on `width_in`, so that one page can embed the figure at several widths. The page has the
+    footnotes itself.
     """
     name = "study" if width_in == FULL_IN else f"study-{width_in * 100:.0f}"
-    return themed_svg(chart(findings, width_in), name, findings.title, findings.verdict)
+    return themed_svg(chart(findings, width_in, footnotes=False), name, findings.title, findings.verdict)
 
 
 @styled
 def chart(
-    findings: Findings, width_in: float = FULL_IN, *, x_scale: AxisScale | None = None, y_scale: AxisScale | None = None
+    findings: Findings,
+    width_in: float = FULL_IN,
+    *,
+    x_scale: AxisScale | None = None,
+    y_scale: AxisScale | None = None,
+    footnotes: bool = True,
 ) -> Figure:
     """Draw a study's figure: curves if the x-axis is numeric, otherwise one row per category.
 
     `x_scale` and `y_scale` override the scales stored with the study.
     """
     if findings.sensitivity:
-        return draw_tornado(findings, width_in, x_scale or findings.x_scale)
+        return draw_tornado(findings, width_in, x_scale or findings.x_scale, footnotes=footnotes)
     design, shown = findings.design, findings.shown
     curves = findings.x is not None or design.axis.numeric
     names, names_in = shorten_labels([design.axis.levels[level].text for level in findings.level_order], width_in)
@@ -73,7 +79,7 @@ def chart(
     others = [design.factors[index] for index in design.others]
     title = ", ".join(each.label.text for each in others if each.numeric and each.label.unit not in ("", "%"))
     legend_in = LINE_IN * (math.ceil(len(entries) / per_line) + bool(title)) + 0.05 if entries else 0.0
-    notes, notes_in = wrap_footnotes([*findings.footnotes(), *_explain_theory(findings) * curves], width_in)
+    notes, notes_in = wrap_footnotes([*findings.footnotes() * footnotes, *_explain_theory(findings) * curves], width_in)
     height_in = legend_in + rows * panel_in + notes_in
     layout = ConstrainedLayoutEngine(rect=(0, notes_in / height_in, 1, rows * panel_in / height_in), w_pad=0.06)
     figure = Drawing(figsize=(width_in, height_in), layout=layout)

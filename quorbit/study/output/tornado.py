@@ -44,10 +44,10 @@ LINE_IN: Final = 0.125
 """Height in inches of one line of a verdict."""
 
 
-def draw_tornado(findings: Findings, width_in: float, scale: AxisScale) -> Figure:
+def draw_tornado(findings: Findings, width_in: float, scale: AxisScale, *, footnotes: bool) -> Figure:
     """Draw a panel for each of `findings.sensitivity`, one below the other."""
     panels = [_Tornado(findings, each, width_in) for each in findings.sensitivity]
-    notes, notes_in = wrap_footnotes(table_footnotes(findings, make_tables(findings)), width_in)
+    notes, notes_in = wrap_footnotes(table_footnotes(findings, make_tables(findings)) * footnotes, width_in)
     top_in = height_in = sum(each.head_in + each.rows_in + FOOT_IN for each in panels) + notes_in
     figure = Drawing(figsize=(width_in, height_in))
     for panel in panels:

@@ -451,9 +451,9 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
                 found.setdefault(tuple(design.variants[name][index] for name in names), []).extend(names)
         for levels, names in found.items():
             noun, same = factor.label.noun, list_levels(factor, levels)
-            clause = f"{noun} has no effect: {same} give identical runs"
+            clause = f"{noun} had no effect: {same} gave identical runs"
             if len(levels) < len(factor.levels):
-                clause = f"some values of the {noun} give identical runs: {same}"
+                clause = f"some values of the {noun} gave identical runs: {same}"
             groups = [name for group in design.groups(index) if not set(group).isdisjoint(names) for name in group]
             yield Caveat("no_effect", names, clause, design.qualify(design.describe(groups), clause), marked=False)
 
