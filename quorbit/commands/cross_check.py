@@ -26,7 +26,7 @@ def cross_checked(result: "Result", wanted: bool | None) -> "Result":
         print("the cross-check was stopped by Ctrl-C", file=sys.stderr)
         return result
     if wanted and checked.cross_check is None:
-        warn(["--cross-check has no effect, because this scenario leaves out nothing that it could add"])
+        warn(["--cross-check has no effect: it only adds TCP, queues or one antenna to satellite links without them"])
     elif wanted and checked.cross_check is not None and checked.cross_check.skipped:
         warn([f"--cross-check: {checked.cross_check.skipped}"])
     return checked

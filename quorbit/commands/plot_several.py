@@ -104,7 +104,7 @@ def _read_first_runs(folder: Path, study: "Findings") -> "list[Row]":
     if not (folder / TABLE_FILE).is_file() or has_mismatched_runs(folder, study):
         raise _incomplete(folder, study, f"the {TABLE_FILE} of its runs")
     rows = rows_in_table(first_runs_in(parquet.read_table(folder / TABLE_FILE)), study.design)
-    rows = with_network_notes(rows, study.cross_checks)
+    rows = with_network_notes(rows, study.cross_checks, study.design)
     return sorted(rows, key=lambda row: study.design.variants[row.variant])
 
 

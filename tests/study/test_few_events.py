@@ -57,7 +57,7 @@ def study_of(metric, vary, *counts, **how):
     [
         (STALE, NONE, "0 (0 to 0.85)", "0.85 percentage points"),
         (STALE, ONE, "0.2 (0.0 to 2.1)", "a factor of 4"),
-        (STALE_BLOCKS, NONE, "0 (0 to 0.77)", "0.77"),
+        (STALE_BLOCKS, NONE, "0 (0 to 0.77)", "an amount of 0.77"),
         (STALE_BLOCKS, ONE, "0.20 (0.00 to 1.13)", "a factor of 4"),
         (WRONG_VOTES, NONE, "0 (0 to 0.85)", "0.85 percentage points"),
         (MISSED, NONE, "0 (0 to 43)", "43 percentage points"),
@@ -66,7 +66,7 @@ def study_of(metric, vary, *counts, **how):
         ("workload.final_share", ALL, "100 (57 to 100)", "43 percentage points"),
         ("followers.received_share", ALL, "100 (57 to 100)", "43 percentage points"),
         ("workload.censored.final_share", NONE, "0 (0 to 43)", "43 percentage points"),
-        ("consensus.max_reorg_depth", NONE, "0 (0 to 0.77)", "0.77"),
+        ("consensus.max_reorg_depth", NONE, "0 (0 to 0.77)", "an amount of 0.77"),
         ("success_rate", [0] * 40, "0 (0 to 8.8)", "8.8 percentage points"),
         ("success_rate", [1] * 40, "100 (91.2 to 100)", "8.8 percentage points"),
     ],

@@ -168,14 +168,14 @@ def mining_rows(forks, heights=208):
     ]
 
 
-def test_a_footnote_names_the_mean_if_only_that_moves_and_counts_unchecked_variants():
+def test_a_footnote_names_the_mean_if_only_that_moves_and_names_unchecked_variants():
     block = ScaledTime(metric=PROPAGATION_TO_90, ratio=0.9, estimate_ms=100)
     rerun = Rerun(name="queues", settings=["network.model=links"], blocks=6, block=block, mean_delay_ratio=0.33)
     checks = {"a": CrossCheck(full=rerun), "b": CrossCheck(skipped="too long")}
     study = analyse(mining_rows({"a": (3, 4), "b": (30, 31)}), "consensus.fork_rate.value", (), checks=checks)
     assert study.footnotes()[0].startswith(
         "† In a few blocks of one repetition with queues, mean delays, which forks depend on, are 0.33 times as high;"
-        " 1 more variant may be affected;"
+        " not fully checked: b;"
     )
 
 
@@ -249,6 +249,24 @@ def test_a_large_measured_factor_follows_the_result_and_precedes_advice_on_repet
         print_comparison(study, "table")
     printed = " ".join(both.getvalue().split())
     assert printed.index("with queues") < printed.index("warning: 2 repetitions cannot tell")
+
+
+def test_a_footnote_gives_no_option_that_would_erase_a_varied_key():
+    variants = variants_of(["network.transport.kind=none,tcp"])
+    block = ScaledTime(metric=PROPAGATION_TO_90, ratio=3, estimate_ms=100)
+    rerun = Rerun(name="TCP", settings=["network.model=full", "network.transport.kind=tcp"], blocks=6, block=block)
+    rows, checks = mining_rows({each.name: (3, 4) for each in variants}), {variants[0].name: CrossCheck(full=rerun)}
+    study = analyse(rows, "consensus.fork_rate.value", (), design_of(variants), checks=checks)
+    assert study.footnotes()[0].endswith(
+        "no option suits all variants, because the study varies network.transport.kind."
+    )
+
+
+def test_until_ends_although_a_variant_never_has_an_event():
+    rows = mining_rows({"never": (0,) * 10, "often": (30,) * 10})
+    comparison = Comparison.of(rows, "consensus.fork_rate.value", ())
+    assert comparison.estimates["never"].high > 0
+    assert 0 < comparison.widest() == comparison.estimates["often"].half / comparison.estimates["often"].mean
 
 
 def test_a_check_does_not_clear_a_run_that_stopped():

@@ -389,6 +389,7 @@ def test_a_study_checks_its_slowest_repetition_and_marks_only_the_variant_that_m
     assert study["cross_checks"]["hotstuff"]["repetition"] == slowest["repetition"] != 1
     assert [(each["kind"], each["variants"]) for each in study["caveats"]] == [("no_transport", ["hotstuff"])]
     assert study["sentences"][2] == study["caveats"][0]["text"]
+    assert "times as high (HotStuff);" in study["verdict"]
     assert (warnings, " ".join(out.split()).count("Linux's TCP")) == ([], 1)
 
 
@@ -399,7 +400,7 @@ def test_a_study_that_cannot_check_all_variants_takes_the_most_suspect(command, 
     study = json.loads(Path("study/study.json").read_text())
     assert [check["too_costly"] for check in study["cross_checks"].values()] == [True, False]
     assert [len(each["variants"]) for each in study["caveats"]] == [2]
-    assert "1 more variant may be affected (see --cross-check)" in " ".join(out.split())
+    assert "; not fully checked: 100 kB (see --cross-check)" in " ".join(out.split())
     assert warnings == []
 
 

@@ -51,6 +51,8 @@ class DisplayUnit(NamedTuple):
         if math.isinf(difference):
             return "an unknown amount"
         size = three_digits(float(f"{difference / self.size:.2g}"))
+        if not self.name:  # a bare number would read as a factor
+            return f"an amount of {size}"
         return f"{size} percentage points" if self.name == PERCENT else f"{size}{self.suffix}"
 
     def heading(self, text: str) -> str:

@@ -21,7 +21,7 @@ from quorbit.diagnosis.cross_check import (
 from quorbit.escaping import command_line
 from quorbit.measure.stale_shares import MOST_STALE
 from quorbit.report.number_format import counted
-from quorbit.study.design.factors import join_words
+from quorbit.study.design.factors import Design, join_words
 from quorbit.study.runs.checked_runs import CrossChecks, is_sound
 from quorbit.study.runs.row import Row
 from quorbit.study.verdict.comparison import Comparison
@@ -32,7 +32,7 @@ LEADING_FACTOR: Final = 2.0
 """A note with a larger measured factor is a part of the verdict."""
 
 
-def with_network_notes(rows: Sequence[Row], checks: CrossChecks) -> list[Row]:
+def with_network_notes(rows: Sequence[Row], checks: CrossChecks, design: Design) -> list[Row]:
     """Give all caveats of one problem with the network the same text, measured where the `checks` have measured it.
 
     The caveats keep their kinds. They leave the runs' warnings, since the study's note says it all.
@@ -42,7 +42,7 @@ def with_network_notes(rows: Sequence[Row], checks: CrossChecks) -> list[Row]:
     for row, caveats in zip(rows, guesses, strict=True):
         for caveat in (each for each in caveats if each.kind in NETWORK_KINDS):
             doubts.setdefault(row.variant, []).append(caveat)
-    measured, guessed = _measured_notes(checks, doubts), _guessed_notes(checks, doubts)
+    measured, guessed = _measured_notes(checks, doubts, design), _guessed_notes(checks, doubts)
     absorbing = next((note for note in measured.values() if note.kind in NETWORK_KINDS), None)
 
     def noted(caveat: RunCaveat) -> RunCaveat:
@@ -73,7 +73,7 @@ def _guessed_notes(checks: CrossChecks, doubts: Doubts) -> dict[str, RunCaveat]:
     return {note.remedy: note if check is None else check.with_outcome(note) for note in notes}
 
 
-def _measured_notes(checks: CrossChecks, doubts: Doubts) -> dict[str, RunCaveat]:
+def _measured_notes(checks: CrossChecks, doubts: Doubts, design: Design) -> dict[str, RunCaveat]:
     """Return a note for each fuller model that has moved a figure, with an option that suits all variants."""
     groups: dict[tuple[str, str], dict[str, Rerun]] = {}
     for variant, check in checks.items():
@@ -82,14 +82,16 @@ def _measured_notes(checks: CrossChecks, doubts: Doubts) -> dict[str, RunCaveat]
     found = {}
     for (name, kind), moved in groups.items():
         reruns, own = list(moved.values()), doubts if kind in NETWORK_KINDS else {}
-        clauses = [f"in a few blocks of one repetition with {name}, {', and '.join(_describe_changes(reruns))}"]
+        lacking = [variant for variant, check in checks.items() if _lacks(check, name)]
+        others = {*lacking, *own} - moved.keys()
+        where = f" ({design.describe(moved)})" if design.variants.keys() - {*moved, *others} else ""
+        clauses = [f"in a few blocks of one repetition with {name}, {', and '.join(_describe_changes(reruns))}{where}"]
         if any(each.summary == OVER_ITS_RATE for some in own.values() for each in some):
             clauses.append(f"without queues, {OVER_ITS_RATE}")
-        lacking = [variant for variant, check in checks.items() if _lacks(check, name)]
-        if others := {*lacking, *own} - moved.keys():
+        if others:
             option = " (see --cross-check)" * any(checks[variant].too_costly for variant in lacking)
-            clauses.append(f"{counted(len(others), 'more variant')} may be affected{option}")
-        remedy = f"for whole runs, add {command_line('--set', *_longest_settings(reruns))}"
+            clauses.append(f"not fully checked: {design.describe(others)}{option}")
+        remedy = _advise_whole_runs(reruns, design)
         found[name] = RunCaveat(kind=kind, summary="; ".join(clauses), detail="", remedy=remedy)
     return found
 
@@ -133,12 +135,15 @@ def _lacks(check: CrossCheck, name: str) -> bool:
     )
 
 
-def _longest_settings(reruns: Sequence[Rerun]) -> list[str]:
+def _advise_whole_runs(reruns: Sequence[Rerun], design: Design) -> str:
     """Join the settings of reruns. They differ only in times, of which the longest is enough for all."""
     values: dict[str, set[str]] = {}
     for key, _, value in (setting.partition("=") for rerun in reruns for setting in rerun.settings):
         values.setdefault(key, set()).add(value)
-    return [f"{key}={max(each, key=float) if len(each) > 1 else each.pop()}" for key, each in values.items()]
+    if varied := [key for key in values if any(key in each for each in design.values.values())]:
+        return f"no option suits all variants, because the study varies {varied[0]}"
+    settings = [f"{key}={max(each, key=float) if len(each) > 1 else each.pop()}" for key, each in values.items()]
+    return f"for whole runs, add {command_line('--set', *settings)}"
 
 
 def find_leading_note(comparison: Comparison, checks: CrossChecks) -> str:

@@ -31,7 +31,7 @@ def note_capacities(scenarios: Collection[Scenario]) -> list[Caveat]:
     dags = [each for each in limited if isinstance(load_scenario_protocol(each).facts.shape, Dag)]
     if not 0 < len(dags) < len(limited):
         return []
-    names = join_words([*dict.fromkeys(label_of("consensus.protocol").value(each.consensus.protocol) for each in dags)])
+    names = join_words([*dict.fromkeys(map(_protocol_of, dags))])
     clause = f"under {names}, each replica may fill a block, so the limit on throughput is that many times higher"
     return [Caveat(PACES, [], clause, f"U{clause[1:]}.", marked=False)]
 
@@ -46,8 +46,7 @@ def note_paces(scenarios: Collection[Scenario], varied: Collection[str] = ()) ->
     keys = [key for key in keys if {"consensus.parameters", f"consensus.parameters.{key}"}.isdisjoint(varied)]
     intervals_s: dict[str, set[float]] = {}
     for each, pace in paces:
-        name = label_of("consensus.protocol").value(each.consensus.protocol)
-        intervals_s.setdefault(name, set()).add(round(pace.interval_s, 9))
+        intervals_s.setdefault(_protocol_of(each), set()).add(round(pace.interval_s, 9))
     if len(intervals_s) < 2 or not keys or any(each.network.store_and_forward for each in scenarios):
         return []  # with store and forward, a run derives its pace from the passes
     names_by_pace: dict[str, list[str]] = {}
@@ -74,19 +73,24 @@ def note_loads(scenarios: Mapping[str, Scenario], design: Design, rows: Sequence
     for row in rows:
         if scenarios[row.variant].workload.block_bytes and not row.mined and row.numbers.get(_CARRIED):
             loads.setdefault(row.variant, []).append(row.numbers[_CARRIED])
-    ratios: dict[str, float] = {}
+    found = []
     for group in (group for factor in range(len(design.factors)) for group in design.groups(factor)):
         for one, other in permutations([name for name in group if name in loads], 2):
-            own, its = scenarios[one], scenarios[other]
             ratio = fmean(loads[one]) / fmean(loads[other])
-            are_rivals = own.consensus.protocol != its.consensus.protocol and own.workload == its.workload
-            if are_rivals and ratio > LOADS_DIFFER:
-                ratios[one] = max(ratio, ratios.get(one, 0.0))
-    if not ratios:
+            own, its = scenarios[one], scenarios[other]
+            if ratio > LOADS_DIFFER and _protocol_of(own) != _protocol_of(its) and own.workload == its.workload:
+                found.append((ratio, one, other))
+    if not found:
         return []
-    factor = " to ".join(dict.fromkeys(map(format_factor, (min(ratios.values()), max(ratios.values())))))
+    ratio, one, other = max(found)
+    factor = "up to " * bool(found[1:]) + format_factor(ratio)
     text = (
-        f"The loads differ: every block is filled, so this protocol carries {factor} times the bytes per second of"
-        " another; for one load, use workload.transactions_per_s instead of block_bytes."
+        f"The loads differ: every block is filled, so {_protocol_of(scenarios[one])} carries {factor} times the bytes"
+        f" per second of {_protocol_of(scenarios[other])}; for one load, use workload.transactions_per_s instead of"
+        " block_bytes."
     )
-    return [Caveat("loads", list(ratios), "the loads differ", text, comparable=True)]
+    return [Caveat("loads", [*dict.fromkeys(name for _, name, _ in found)], "the loads differ", text, comparable=True)]
+
+
+def _protocol_of(scenario: Scenario) -> str:
+    return label_of("consensus.protocol").value(scenario.consensus.protocol)

@@ -30,9 +30,9 @@ from quorbit.scenario.assumptions.network import NO_RESTART, ONE_ANTENNA, TCP_AN
 from quorbit.scenario.load import changed_scenario
 from quorbit.scenario.quantities import MAX_TIME_S
 from quorbit.virtual.reruns.cross_check_plan import (
+    GIVEN_UP,
     REPLICA_SHARES,
     TABLE_SAMPLES,
-    TOO_COSTLY,
     CrossCheckPlan,
     Part,
     allowed_events,
@@ -265,7 +265,7 @@ class _Reruns:
         if len(times_ns) >= blocks:
             return _Sample(settings, run, times_ns[blocks // 2 : blocks])
         if self.events_left < 0:
-            raise _TooCostlyError(TOO_COSTLY)
+            raise _TooCostlyError(GIVEN_UP)
         return None
 
     def _shortened(self, scenario: Scenario) -> Scenario:

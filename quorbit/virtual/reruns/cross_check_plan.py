@@ -52,7 +52,7 @@ CHEAP_EVENTS: Final = 100_000
 """A rerun has the most blocks of `LENGTHS` with which the cross-check costs no more than this, or else the fewest."""
 TABLE_SAMPLES: Final = 3
 """Where a run predicts each committee table's stale rate, a rerun also sends about this many blocks from each."""
-TOO_COSTLY: Final = "the reruns would take too long; --cross-check makes them anyway"
+GIVEN_UP: Final = "the reruns cost far more than estimated, and were given up; --cross-check finishes them"
 REPLICA_SHARES: Final = {FINALITY: (0.5, True), PROPAGATION_TO_50: (0.5, False), PROPAGATION_TO_90: (0.9, False)}
 """For each time of a block, the share of the replicas that it waits for, and whether they must have committed it."""
 
@@ -137,7 +137,8 @@ def block_metric_of(scenario: Scenario) -> str:
 def too_costly(events: float) -> CrossCheckPlan:
     """Return the plan that skips reruns which would cost `events`."""
     cost = format_duration(float(f"{max(1, SUSPECT_S * events / SUSPECT_EVENTS):.1g}"))
-    return CrossCheckPlan(skipped=TOO_COSTLY.replace("too long", f"about {cost}"), too_costly=True, events=events)
+    reason = f"the reruns would take about {cost}; --cross-check makes them anyway"
+    return CrossCheckPlan(skipped=reason, too_costly=True, events=events)
 
 
 def blocks_per_s(numbers: Mapping[str, float]) -> float:
