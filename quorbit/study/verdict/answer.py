@@ -65,14 +65,11 @@ def write_answer(
     main, *further = results
     main = main if moved else with_traded_rates(main, notes, comparison.runs)
     on_factors = [text for text in further if results[text] is not None]
+    on_main = [text for text in further if results[text] is None]
     offered = [
         *opening,
         Sentence(Importance.ESSENTIAL, main),
-        *(
-            Sentence(Importance.ESSENTIAL if text in moved else Importance.COMPARISON, text)
-            for text in further
-            if text not in on_factors
-        ),
+        *(Sentence(Importance.ESSENTIAL if text in moved else Importance.COMPARISON, text) for text in on_main),
         *(Sentence(Importance.ESSENTIAL, text) for text in measured),
         *(Sentence(Importance.COMPARISON, text) for text in on_factors),
         *following,
@@ -81,7 +78,8 @@ def write_answer(
         *_mention_waiting(writer),
         *_mention_caveats(writer),
     ]
-    chosen = choose_sentences(offered, notes)
+    has_footnote = any(each.text in measured for each in writer.caveats)  # that has only moved up, and takes no place
+    chosen = choose_sentences(offered, notes, MOST_SENTENCES + has_footnote)
     # Caveats can crowd out the sentence on a factor. If its effect is clear, it joins the main sentence.
     left_out = [factor for text, factor in results.items() if factor is not None and text not in chosen]
     effects = "".join(describe_effect(writer, factor) for factor in left_out)
@@ -89,11 +87,13 @@ def write_answer(
     return sentences, [*writer.find_clusters(), *writer.find_wide_intervals()]
 
 
-def choose_sentences(offered: Sequence[Sentence], notes: Sequence[Caveat] = ()) -> list[str]:
+def choose_sentences(
+    offered: Sequence[Sentence], notes: Sequence[Caveat] = (), most: int = MOST_SENTENCES
+) -> list[str]:
     """Keep the most important sentences, in their order. A note that no program ran comes before them all."""
     preface = [Sentence(Importance.ESSENTIAL, note.text) for note in notes if note.kind == "programs"]
     offered = [*preface[:1], *offered]
-    kept = sorted(offered, key=lambda each: -each.importance)[:MOST_SENTENCES]
+    kept = sorted(offered, key=lambda each: -each.importance)[:most]
     return [each.text for each in offered if each in kept]
 
 
