@@ -230,10 +230,10 @@ class _Reruns:
         return sample
 
     def _has_more_timeouts(self, block_log: BlockLog) -> bool:
-        """Return True if more views have timed out than under the scenario's own model. One more may be random."""
+        """Return True if more views have timed out than under the own model. If that has any, one may be random."""
         own = self._own.run.block_log
         expected = len(own.view_changes_ns) / len(own.blocks) * max(len(block_log.blocks), self._plan.blocks)
-        return not self._plan.forks and len(block_log.view_changes_ns) > expected + 1
+        return not self._plan.forks and len(block_log.view_changes_ns) > expected + bool(expected)
 
     def _is_delta_short(self, run: FirstBlocks) -> bool:
         """Return True also if a whole run would blame the transport for the timeouts that a fault causes."""
