@@ -68,6 +68,8 @@ def world_over(plan: DelayMap, scenario: Scenario) -> Any:
         membership=None,
         groups=tuple(number for number, block in enumerate(scenario.committee) for _ in range(block.count or 0)),
         hosts=plan.endpoints,
+        leaders={},
+        faults=scenario.fault,
     )
 
 

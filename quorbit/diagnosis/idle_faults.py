@@ -1,18 +1,23 @@
-"""Warns of faults that began, but changed nothing."""
+"""Warns of faults that changed nothing, or that may have missed the leader."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
 
 from quorbit.measure.block_log import BlockLog
 from quorbit.scenario.fault_kinds import FAULTS
+from quorbit.scenario.quantities import seconds
 from quorbit.world.fault_effects import FaultEffect
 from quorbit.world.run_settings import Setup
+
+if TYPE_CHECKING:
+    from pyarrow import Table
 
 
 def idle_fault_warnings(setup: Setup, begun: Iterable[FaultEffect]) -> Iterator[str]:
     """Yield a warning for each fault that began but had no effect on the run."""
-    rerouted = {each.targets for each in setup.scenario.fault if each.avoid_after_s is not None}
+    rerouted = {each.targets for each in setup.world.faults if each.avoid_after_s is not None}
     for fault in begun:
         from quorbit.node.external.protocol import why_inapplicable
 
@@ -48,3 +53,21 @@ def earlier_fault_warning(setup: Setup, block_log: BlockLog) -> Iterator[str]:
             "a window starts with the first leader, but in a whole run a fault before it may have brought another;"
             " a study with --over leader,chance draws other leaders"
         )
+
+
+def missed_leader_warnings(setup: Setup, blocks: Table, reached_ns: int) -> Iterator[str]:
+    """Warn if the chain had another leader before a fault on the leader than in the trial run, as it may in real time.
+
+    `blocks` is the result's table.
+    """
+    for number, leader in setup.world.leaders.items():
+        begin_ns = seconds(setup.scenario.fault[number].begin_s)
+        if leader.replica is None or leader.previous is None or begin_ns >= reached_ns:
+            continue
+        earlier = blocks["proposer"].to_numpy()[blocks["proposed_ns"].to_numpy() < begin_ns]
+        if len(earlier) and earlier[-1] != leader.previous:
+            yield (
+                f"fault[{number}] may have missed the leader: a simulation chose replica {leader.replica}, but the last"
+                f" block before the fault was replica {leader.previous}'s there, and replica {earlier[-1]}'s here;"
+                " --clock stepped hits the leader exactly"
+            )

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from quorbit.scenario.checks.programs import check_program
 from quorbit.scenario.features import Feature, features_of
 from quorbit.scenario.mistakes import ABSENT, Mistake
+from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
 from quorbit.world.resource_estimate import check_needs
 
@@ -70,6 +71,10 @@ def check_for_emulation(scenario: Scenario) -> None:
     for use in features_of(scenario).outside(SUPPORTS | UP_TO_PROGRAMS):
         text = _REFUSALS.get(use.feature, f"quorbit emulate does not support {use.feature.value}: remove this key")
         mistakes.append(use.refusal(text))
+    for number, fault in enumerate(scenario.fault):
+        if fault.is_on_leader:
+            text = "Quorbit cannot tell which of the real programs leads: name a replica, such as replica/0"
+            mistakes.append(Mistake(("fault", number, "target"), text, LEADER))
     for number, program in enumerate(scenario.program):
         mistakes += check_program(Places(scenario), program, ("program", number))  # a command line may have given it
         path = program.environment.get("PATH", os.environ.get("PATH"))

@@ -39,6 +39,7 @@ from quorbit.node.contract import BreachError, ProtocolError
 from quorbit.node.process.frame_types import Heartbeat, run_name
 from quorbit.node.protocol_registry import load_protocol
 from quorbit.node.signing import SigningKey
+from quorbit.virtual.leader_search import find_leaders
 from quorbit.world.resource_estimate import check_processes
 from quorbit.world.run_settings import Setup
 
@@ -165,7 +166,7 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
     check_for_nodes(scenario, served=options.serving is not None)
     broker = options.broker or broker_named(scenario.mqtt.broker, os.environ)
     options = replace(options, broker=broker)
-    setup = setup_of(world, load_protocol(scenario.consensus.protocol))
+    setup = setup_of(find_leaders(world), load_protocol(scenario.consensus.protocol))
     grouping = group_for(setup, options)
     if setup.scenario.mqtt.time_scale == "auto":
         setup = _with_time_scale(setup, _estimate(setup, grouping, options))

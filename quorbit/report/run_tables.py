@@ -35,6 +35,7 @@ from quorbit.report.number_format import (
     time_text,
 )
 from quorbit.result.outcome import count_blocks, unsent_blocks
+from quorbit.result.stable_leader import sole_leader
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, format_duration, unit_of
 
 if TYPE_CHECKING:
@@ -213,6 +214,11 @@ def lead_in_rows(result: Result) -> Iterator[tuple[str, str]]:
         yield "Lead-in", f"{format_duration(result.engine.lead_in_s)}, which no metric counts; {origin}"
 
 
+def leader_rows(result: Result) -> Iterator[tuple[str, str]]:
+    if (leader := sole_leader(result)) is not None:
+        yield "Leader", f"replica {leader} ({result.replicas['endpoint'][leader]}) throughout"
+
+
 def _finality_rows(result: Result) -> Iterator[tuple[str, str]]:
     if result.running.depth is not None:
         yield "Finality", f"a block counts as final once it is {counted(result.running.depth, 'block')} deep"
@@ -227,6 +233,8 @@ def add_faults(table: Table, result: Result) -> None:
     for fault in result.faults:
         effect = counted_in(fault.effect.count, fault.effect.unit)
         targets = format_targets(fault.target, fault.during)
+        if fault.leader is not None:
+            targets += f" (replica {fault.leader} is the leader)" if fault.target[1:] else " (the leader)"
         if fault.every_s is not None:
             targets += f", for {fault.window_s[1] - fault.window_s[0]:.6g} s every {fault.every_s:g} s"
         table.add_row(f"Fault: {fault.behaviour or fault.kind}", f"{targets}: {effect}")
@@ -266,6 +274,8 @@ def _add_blocks(table: Table, result: Result) -> None:
         f"{number(consensus.stale_blocks)} stale, {kept_back}{number(undecided)} undecided, "
         f"{counted(consensus.view_changes, 'view change')}",
     )
+    for name, text in leader_rows(result):
+        table.add_row(name, text)
     if consensus.reversals is not None or result.bound.fork_rate is not None:  # a longest chain
         table.add_row("Fork rate", describe_rate(consensus.fork_rate, "heights") + describe_interval(consensus))
         table.add_row("Stale rate", describe_rate(consensus.stale_rate, "blocks"))

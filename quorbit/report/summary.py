@@ -34,6 +34,7 @@ from quorbit.report.run_tables import (
     facts_table,
     is_overloaded,
     lead_in_rows,
+    leader_rows,
     times_table,
 )
 from quorbit.report.stake_rows import stake_rows
@@ -106,6 +107,7 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     if result.application is not None:
         yield "Application", describe_application(result.application)
     yield from membership_rows(result)
+    yield from leader_rows(result)
     yield "Traffic", describe_traffic(result)
 
 

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property, partial
 from itertools import chain
@@ -31,6 +31,7 @@ from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.files.contact_files import read_contacts
 from quorbit.scenario.load import load_warnings
 from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.models import LEADER
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.place_names import PlaceNames, city_key
 from quorbit.scenario.quantities import did_you_mean, unknown_name_message
@@ -38,6 +39,7 @@ from quorbit.scenario.unused.keys import unused_key_warnings
 from quorbit.world.bookings import booking_warnings
 from quorbit.world.committee_schedule import Placement, place_hosts
 from quorbit.world.fault_draws import draw_mistakes, draw_warnings, with_drawn_targets
+from quorbit.world.fault_leaders import FaultLeaders, leader_warnings, with_named_leaders
 from quorbit.world.fault_targets import Directory, Target, victims_of
 from quorbit.world.fault_windows import Episodes, episodes_of, outage_in, outages_of, unnoticed_warnings
 from quorbit.world.file_warnings import file_warnings
@@ -75,6 +77,7 @@ class World:
     - `membership`: which hosts vote in which epoch. None if all hosts always vote.
     - `groups`: the number of each host's `[[committee]]` table. It ends before the hosts that only follow.
     - `episodes`: the periods in which each of the scenario's faults is active.
+    - `leaders`: who leads when each fault on the leader begins, by the fault's number. A fault without one is idle.
     """
 
     scenario: Scenario
@@ -88,6 +91,24 @@ class World:
     episodes: tuple[Episodes, ...]
     membership: Membership | None = None
     groups: tuple[int, ...] = ()
+    leaders: FaultLeaders = field(default_factory=dict)
+
+    @property
+    def faults(self) -> tuple[Fault, ...]:
+        """The scenario's faults, with a replica in place of the target "leader"."""
+        return with_named_leaders(self.scenario, self.leaders).fault
+
+    def with_leaders(self, leaders: FaultLeaders) -> "World":
+        """Return a copy of this network in which the faults on the leader hit the replicas in `leaders`."""
+        scenario = self.scenario
+        episodes = episodes_of(with_named_leaders(scenario, leaders), self.directory, self.constellation, to_run=False)
+        outdated = set(leader_warnings(scenario, self.leaders))
+        warnings = (*(each for each in self.warnings if each not in outdated), *leader_warnings(scenario, leaders))
+        world = replace(self, leaders=leaders, episodes=episodes, warnings=warnings)
+        if (outages := outages_of(scenario, episodes)) == outages_of(scenario, self.episodes):
+            return world
+        delays, all_delays = _delay_maps(scenario, self.hosts, len(self.committee_tables), self.topology, outages)
+        return replace(world, delays=delays, all_delays=all_delays)
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -247,7 +268,7 @@ class World:
             changed = (before.delay_ns != now.delay_ns[:, :replicas]) | (before.hops != now.hops[:, :replicas])
             if changed.any():
                 return int(changed.sum())
-        return 0 if self._outage_target_exists(self.scenario.fault[number], times_ns) else None
+        return 0 if self._outage_target_exists(self.faults[number], times_ns) else None
 
     def _delays_without(self, number: int) -> DelayMap:
         """Build the delay map between the same endpoints as if the fault with index `number` did not occur."""
@@ -323,14 +344,11 @@ def build_world(
     if mistakes:
         raise scenario.error(mistakes)
     warnings = [*draw_warnings(written, scenario, directory, isls), *lost_rate_warning(scenario, members)]
-    episodes = episodes_of(scenario, directory, constellation, to_run=to_run)
+    warnings += leader_warnings(scenario, {})
+    episodes = episodes_of(with_named_leaders(scenario, {}), directory, constellation, to_run=to_run)
     outages = outages_of(scenario, episodes)
     begin("linking satellites")
-    places = [client.at for client in scenario.client]
-    # A flood goes over all links, also those that lead to clients.
-    receivers = None if scenario.network.dissemination == Flood.name else len(members)
-    all_delays = build_delay_map(scenario, [*members, *places], topology, outages, receivers)
-    delays = Among(all_delays, len(tables)) if len(tables) < len(all_delays.endpoints) else all_delays
+    delays, all_delays = _delay_maps(scenario, members, len(tables), topology, outages)
     begin("finding routes")
     warnings += [*file_warnings(scenario), *(constellation.warnings if constellation else ())]
     warnings += [*(topology.warnings if topology else ()), *unused_key_warnings(scenario, to_run=to_run)]
@@ -349,6 +367,17 @@ def build_world(
     groups = tuple(numbers[id(table)] for table in (*tables, *placement.later_tables))
     found = tables, tuple(warnings), directory, episodes, placement.membership, groups
     return World(scenario, constellation, topology, delays, all_delays, *found)
+
+
+def _delay_maps(
+    scenario: Scenario, hosts: Sequence[str], voters: int, topology: Topology | None, outages: Sequence[Outage]
+) -> tuple[DelayMap, DelayMap]:
+    """Build `World.delays` and `World.all_delays`. The first committee consists of the first `voters` hosts."""
+    endpoints = [*hosts, *(client.at for client in scenario.client)]
+    # A flood goes over all links, also those that lead to clients.
+    receivers = None if scenario.network.dissemination == Flood.name else len(hosts)
+    all_delays = build_delay_map(scenario, endpoints, topology, outages, receivers)
+    return Among(all_delays, voters) if voters < len(all_delays.endpoints) else all_delays, all_delays
 
 
 def _isls_at_start(topology: Topology | None) -> IntArray:
@@ -424,7 +453,8 @@ def world_for(scenario: Scenario, world: World) -> World:
     if wanted.consensus.delta_ms != built.consensus.delta_ms:
         before = set(short_delta_warning(built, world.delays))
         warnings = (*(each for each in warnings if each not in before), *short_delta_warning(wanted, world.delays))
-    return replace(world, scenario=wanted, warnings=warnings)
+    world = replace(world, scenario=wanted, warnings=warnings)
+    return world.with_leaders({}) if world.leaders else world  # another scenario may have other leaders
 
 
 def _check_network_file(scenario: Scenario) -> None:
@@ -564,7 +594,7 @@ def _fault_mistakes(scenario: Scenario, directory: Directory) -> Iterator[Mistak
             if fault.behaviour is not None and not victims_of(fault.behaviour, directory.resolve([victim])):
                 text = f"names no {BEHAVIOURS[fault.behaviour].aims_at.removesuffix('s')}"
                 yield Mistake(("fault", number, "victims"), text, victim)
-        for target in fault.targets:
+        for target in (name for name in fault.targets if name != LEADER):
             there, kind = directory.resolve([target]), FAULTS[fault.kind]
             of_places = kind.harms in ("places", "relays")
             if of_places and not (there.endpoints or there.links):

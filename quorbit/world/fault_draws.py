@@ -10,6 +10,7 @@ from quorbit.node.random_streams import sample_indices
 from quorbit.scenario import Fault, Scenario
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.scenario.mistakes import Mistake
+from quorbit.scenario.models import LEADER
 from quorbit.world.fault_targets import Directory
 
 
@@ -72,6 +73,8 @@ def _blackhole_of(fault: Fault) -> Fault:
 
 def _candidates(fault: Fault, directory: Directory, isls: Callable[[], IntArray]) -> Sequence[str]:
     """Return the names from which a fault draws, in a fixed order."""
+    if fault.targets == (LEADER,):
+        return [LEADER]
     target = directory.resolve(fault.targets)
     if fault.among in (None, "replicas"):
         return [f"replica/{replica}" for replica in sorted(target.replicas)]

@@ -42,6 +42,8 @@ class FaultEffect:
     every_s: float | None = None
     of_dish: bool = False
     """True for a dish's pause or gap. The user has not written it, so it is no mistake if it meets no message."""
+    leader: int | None = None
+    """The replica that the target "leader" stands for."""
 
     @property
     def name(self) -> str:
@@ -95,7 +97,8 @@ def fault_effects(
         return world.outage_effect(number, until_ns) if kind.harms == "places" else affected.get(number, 0)
 
     end_ns = min(until_ns, seconds(world.scenario.run_s))
-    counts = [effect(number, fault) for number, fault in enumerate(world.scenario.fault)]
+    faults = world.faults
+    counts = [effect(number, fault) for number, fault in enumerate(faults)]
     return [
         FaultEffect(
             kind=fault.kind,
@@ -111,8 +114,9 @@ def fault_effects(
             rate=fault.values.get("rate"),
             every_s=fault.every_s,
             of_dish=bool(fault.of_dish),
+            leader=world.leaders[number].replica if number in world.leaders else None,
         )
-        for fault, count, episodes in zip(world.scenario.fault, counts, world.episodes, strict=True)
+        for number, (fault, count, episodes) in enumerate(zip(faults, counts, world.episodes, strict=True))
     ]
 
 

@@ -220,7 +220,7 @@ def _scenario_manifest(world: World, quorum: float | None) -> dict[str, Any]:
             "target": format_targets(fault.targets, fault.during),
             "window_s": window_s,
         }
-        for fault, episodes in zip(scenario.fault, world.episodes, strict=True)
+        for fault, episodes in zip(world.faults, world.episodes, strict=True)
         for window_s in _times_s(fault, episodes, seconds(scenario.run_s))
     ]
     return {

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from quorbit.consensus.byzantine import BEHAVIOURS
 from quorbit.consensus.byzantine.message_assembler import Habit
+from quorbit.consensus.replica import Dag, LaneCuts
 from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.key_declarations import keys_of
 from quorbit.network.space.conditions import CONDITIONS, Belt
@@ -11,7 +12,7 @@ from quorbit.node.protocol_registry import load_protocol
 from quorbit.scenario.checks.protocol import facts_of, is_lottery
 from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
 from quorbit.scenario.mistakes import Mistake, until_unreadable
-from quorbit.scenario.models import Fault
+from quorbit.scenario.models import LEADER, Fault
 from quorbit.scenario.name_lookup import Places
 from quorbit.scenario.quantities import Choice
 from quorbit.scenario.toml_line_numbers import KeyPath
@@ -136,11 +137,31 @@ def _check_targets(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mist
 
 
 def _check_target(places: Places, fault: Fault, target: str, path: KeyPath) -> Iterator[Mistake]:
-    if target.startswith("link/") and not FAULTS[fault.kind].on_links:
+    if target == LEADER:
+        if (why := _why_no_leader(places, fault)) is not None:
+            yield Mistake(path, why, target)
+    elif target.startswith("link/") and not FAULTS[fault.kind].on_links:
         *some, last = (kind.name for kind in FAULTS.values() if kind.on_links)
         yield Mistake(path, f"links can have {', '.join(some)} or {last}, not {fault.kind}", target)
     elif (why := places.target_mistake(target)) is not None:
         yield Mistake(path, why, target)
+
+
+def _why_no_leader(places: Places, fault: Fault) -> str | None:
+    """Return why the target "leader" does not stand for one replica in this fault, or None if it does."""
+    protocol = places.draft.consensus.protocol
+    facts = facts_of(protocol)
+    if facts is not None and (not facts.has_leaders or isinstance(facts.shape, Dag | LaneCuts)):
+        remedy = 'name a replica, or draw one with target = "all" and count = 1'
+        return f"does not apply to {protocol}, in which any replica may propose a block at any time; {remedy}"
+    for key in ("every_s", "during", "crashes_per_day"):
+        if getattr(fault, key) is not None:
+            remedy = "write one [[fault]] for each time, or name replicas"
+            return f"cannot be combined with {key}, because the leader may differ each time; {remedy}"
+    is_drawn = fault.count is not None or fault.share is not None
+    if is_drawn and (fault.targets != (LEADER,) or fault.among not in (None, "replicas")):
+        return "is one replica, and cannot be drawn among others; give it a [[fault]] of its own, without among"
+    return None
 
 
 def _check_window(places: Places, fault: Fault, path: KeyPath) -> Iterator[Mistake]:

@@ -19,6 +19,7 @@ from quorbit.node.external.process import ProgramError, StartError
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
 from quorbit.result.outcome import UNDECIDED
+from quorbit.result.stable_leader import leader_hits
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.fault_kinds import FAULTS
 from quorbit.stored_format import StoredFormat, installed_version, unchanged
@@ -66,6 +67,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """True if the run used a longest-chain protocol."""
     partitioned: bool = False
     """True if a partition blocked or delayed messages at some time. With a transport, it drops none."""
+    leader_hits: Mapping[str, bool | None] = {}
+    """For each fault target of numbered replicas, whether it led before any fault; None without a stable leader."""
     outcome: str = ""
     """The kind of the result's outcome, such as "stopped"; empty without a result, and in rows of 1.0.0 or earlier."""
     outcome_detail: str = ""
@@ -206,7 +209,7 @@ def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
         probed = dict(flat_numbers({job.probe.statistic: value}))
     if result.engine.out_of_memory:
         return error_row(job, OUT_OF_MEMORY, outside=True)
-    row = row_of(result, job.key, job.variant, job.repetition)
+    row = row_of(result, job.key, job.variant, job.repetition, job.scenario)
     return with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)
 
 
@@ -222,8 +225,11 @@ def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]
     return msgspec.structs.replace(row, numbers=numbers, warnings=warnings, outside=row.outside or bool(problems))
 
 
-def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
-    """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key."""
+def row_of(result: Result, key: str, variant: str, repetition: int, written: Scenario | None = None) -> Row:
+    """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key.
+
+    `written` is the run's scenario before the targets of its faults were drawn.
+    """
     return Row(
         key=key,
         variant=variant,
@@ -241,6 +247,7 @@ def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
         timers="" if result.timers is None else result.timers.cause,
         mined=result.consensus.reversals is not None,
         partitioned=any(FAULTS[fault.kind].divides and fault.effect.count for fault in result.faults),
+        leader_hits=leader_hits(result, (written or result.scenario).fault),
         digest=result.digest,
         cpu_s=result.engine.cpu_s,
         batched=result.engine.is_batched,

@@ -24,6 +24,7 @@ from quorbit.study.design.factors import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning
 from quorbit.study.metrics.metric import Metric, Numbers
 from quorbit.study.runs.row import Row, mean_block_bytes
+from quorbit.study.verdict.spared_leaders import find_spared_leaders
 from quorbit.time_units import format_duration
 
 Runs = Mapping[str, Sequence[Row]]
@@ -96,6 +97,9 @@ def find_caveats(metric: Metric, runs: Runs, design: Design, over: Collection[st
     found += _find_reversals(runs)
     if metric.label.unit == "ms" and "leader" in over:
         found += _find_undrawn_leaders(valid)
+    for caveat in find_spared_leaders(valid, design):
+        found.append(caveat)
+        unranked |= dict.fromkeys(() if caveat.comparable else caveat.variants, "unequal faults")
     found += _collect_run_caveats(metric, runs)
     found += [*_find_failures(metric, runs), *_find_unfilled_blocks(valid, design)]
     if len(runs) > 1:

@@ -132,13 +132,19 @@ def _without_causes(setup: Setup) -> Iterator[tuple[str, World]]:
     if Feature.TRANSPORT in setup.features:
         scenario = _without_transport(scenario)
         if Feature.FULL_NETWORK in setup.features:
-            world = build_world(scenario, before=world, to_run=False, warn=False)
+            world = _rebuilt(world, scenario)
         yield "transport", replace(world, scenario=scenario)
     if Feature.GOSSIP_TIMERS in setup.features:
         scenario = _without_gossip_timers(scenario)
         yield "gossip", replace(world, scenario=scenario)
     if not scenario.network.laboratory and world.network.contacts is None:
-        yield "links", build_world(_without_rates(scenario), before=world, to_run=False, warn=False)
+        yield "links", _rebuilt(world, _without_rates(scenario))
+
+
+def _rebuilt(world: World, scenario: Scenario) -> World:
+    """Build the world of a changed scenario, whose faults hit the same replicas."""
+    rebuilt = build_world(scenario, before=world, to_run=False, warn=False)
+    return rebuilt.with_leaders(world.leaders) if world.leaders else rebuilt
 
 
 def _without_processors(scenario: Scenario) -> Scenario:

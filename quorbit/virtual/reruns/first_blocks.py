@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from quorbit.node.watchdog import HANDLER_TIMEOUT_S
 from quorbit.virtual.assemble import Machine, assemble
 from quorbit.virtual.event_loop import result_of, run_events
+from quorbit.virtual.leader_search import find_leaders
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog
@@ -46,7 +47,7 @@ def rerun_blocks(world: World, enough: Callable[[BlockLog], bool], most_events: 
 
     Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
     """
-    machine = assemble(world)
+    machine = assemble(find_leaders(world))
 
     def is_over() -> bool:
         return machine.clock.scheduled > most_events or enough(machine.watch.block_log)

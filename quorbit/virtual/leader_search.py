@@ -1,0 +1,84 @@
+"""Finds the replicas that faults on the leader hit, with trial runs.
+
+A run is deterministic, so a trial without a fault equals the run until that fault begins. The trial goes on until the
+next proposal, whose proposer is the leader. This needs no help from the protocol.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import redirect_stdout
+from dataclasses import replace
+from io import StringIO
+from typing import TYPE_CHECKING
+
+from quorbit.node.trace_observers import Observer
+from quorbit.node.watchdog import HANDLER_TIMEOUT_S
+from quorbit.scenario.quantities import seconds
+from quorbit.virtual.assemble import assemble
+from quorbit.virtual.event_loop import Progress, run_events
+from quorbit.world.fault_leaders import Leader
+
+if TYPE_CHECKING:
+    from quorbit.consensus.messages import Block, Message
+    from quorbit.consensus.replica import Replica
+    from quorbit.consensus.types import BlockId, ReplicaId
+    from quorbit.world.build import World
+
+
+class _ProposerWatch(Observer):
+    """Notes the proposers before and after the time `begin_ns`."""
+
+    def __init__(self, begin_ns: int) -> None:
+        self._begin_ns = begin_ns
+        self._known: set[BlockId] = set()
+        self.leader = Leader(None)
+
+    def has_leader(self) -> bool:
+        return self.leader.replica is not None
+
+    def proposed(self, now_ns: int, replica: ReplicaId, block: Block, message: Message) -> None:
+        if self.has_leader() or block.id in self._known:  # another replica may pass a proposal on
+            return
+        self._known.add(block.id)
+        if now_ns < self._begin_ns:
+            self.leader = Leader(None, previous=int(replica))
+        else:
+            self.leader = self.leader._replace(replica=int(replica))
+
+
+def find_leaders(
+    world: World,
+    protocol: type[Replica] | None = None,
+    progress: Callable[[Progress], None] | None = None,
+    patience_s: float = HANDLER_TIMEOUT_S,
+    last_resort: Callable[[str], None] | None = None,
+) -> World:
+    """Return `world` with the leader of each fault on the leader. The other arguments are those of `simulate`.
+
+    Faults that begin together hit the same replica. A later one hits the replica that leads after the earlier ones.
+    Raises what `simulate` raises, and KeyboardInterrupt on Ctrl-C.
+    """
+    if protocol is not None and world.leaders:  # they are those of the scenario's own protocol
+        world = world.with_leaders({})
+    faults = enumerate(world.scenario.fault)
+    begins_ns = {
+        number: seconds(fault.begin_s) for number, fault in faults if fault.is_on_leader and number not in world.leaders
+    }
+    for begin_ns in sorted(set(begins_ns.values())):
+        watch = _ProposerWatch(begin_ns)
+        if begin_ns < world.network.duration_ns:
+            with redirect_stdout(StringIO()):  # the run itself shows what a protocol prints
+                machine = assemble(_without_external_application(world), protocol, [watch])
+                run_events(machine, progress, watch.has_leader, patience_s, last_resort)
+        found = {number: watch.leader for number, at_ns in begins_ns.items() if at_ns == begin_ns}
+        world = world.with_leaders({**world.leaders, **found})
+    return world
+
+
+def _without_external_application(world: World) -> World:
+    """Leave out an application that runs as a program of its own, because a trial would change its state."""
+    application = world.scenario.application
+    if application is None or not application.is_external:
+        return world
+    return replace(world, scenario=world.scenario.model_copy(update={"application": None}))

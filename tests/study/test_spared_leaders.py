@@ -1,0 +1,98 @@
+"""Studies in which a fault on a numbered replica hits the leader of only some variants."""
+
+import pytest
+
+from quorbit import simulate
+from quorbit.cli import main
+from quorbit.result.stable_leader import leader_hits
+from quorbit.study.analysis import analyse
+from quorbit.study.runs.row import Row
+from quorbit.study.verdict.spared_leaders import SPARED_LEADER
+from tests.virtual.test_leader_search import fault, lab
+
+STALL = "consensus.longest_pause_ms"
+
+
+def compared(hits, targets=("replica/1", "replica/1")):
+    """Compare "a" with the clearly better "b". `hits` has a letter for each run: Hit, Spared or Rotating."""
+    rows = [
+        Row(
+            key="",
+            variant=name,
+            repetition=number,
+            ok=True,
+            leader_hits={target: {"H": True, "S": False, "R": None}[hit]},
+            numbers={STALL: stall_ms + number, "engine.virtual_s": 6.0},
+        )
+        for name, stall_ms, some, target in zip("ab", (1000, 100), hits, targets, strict=True)
+        for number, hit in enumerate(some)
+    ]
+    findings = analyse(rows, STALL, ("start",), None)
+    return " ".join(findings.sentences), [each for each in findings.caveats if each.kind == SPARED_LEADER]
+
+
+@pytest.mark.parametrize("hits", [("HHHHH", "SSSSS"), ("SSSSS", "HHHHH"), ("HHHHH", "HHHHS"), ("HHSSS", "SSSHS")])
+def test_no_variant_is_ahead_if_their_leaders_fared_differently(hits):
+    verdict, (caveat,) = compared(hits)
+    assert verdict.startswith("No variant can be ranked")
+    assert caveat.variants == ["a", "b"]
+    assert 'target = "leader"' in caveat.text
+
+
+@pytest.mark.parametrize(
+    "hits", [("HHHHH",) * 2, ("SSSSS",) * 2, ("HHHSS", "SSSHH"), ("RRRRR", "HHHHH"), ("RRRRR",) * 2]
+)
+def test_variants_that_fared_alike_are_ranked(hits):
+    verdict, caveats = compared(hits)
+    assert "is ahead" in verdict
+    assert not caveats
+
+
+def test_a_study_may_vary_the_target():
+    assert not compared(("HHHHH", "SSSSS"), targets=("replica/0", "replica/1"))[1]
+
+
+def test_a_spared_leader_beside_leaders_in_turn_is_ranked_with_a_note():
+    verdict, (caveat,) = compared(("RRRRR", "SSSSS"))
+    assert "is ahead" in verdict
+    assert (caveat.variants, caveat.comparable) == (["b"], True)
+
+
+@pytest.mark.parametrize(
+    ("protocol", "faults", "expected"),
+    [
+        ("pbft", [fault("replica/2")], {"replica/2": True}),
+        ("raft", [fault("replica/2", "partition")], {"replica/2": False}),
+        ("hotstuff", [fault("replica/2")], {"replica/2": None}),
+        ("longest_chain", [fault("replica/2")], {"replica/2": None}),
+        ("mysticeti", [fault("replica/2")], {"replica/2": None}),
+        ("raft", [fault("replica/3", begin_s=0)], {"replica/3": True}),
+        ("raft", [fault("replica/2", begin_s=0)], {"replica/2": False}),
+        ("pbft", [fault(["replica/1", "replica/2"], "slow")], {"replica/1, replica/2": True}),
+        ("pbft", [fault(), fault("replica/3", "slow", 0.9)], {"replica/3": False}),
+        ("pbft", [fault("all", share=0.25)], {}),
+    ],
+)
+@pytest.mark.quick_cases(2)
+def test_a_run_knows_whether_its_target_led_before_any_fault(protocol, faults, expected):
+    own = {"consensus": {"parameters": {"block_interval_s": 0.05}}} if protocol == "longest_chain" else {}
+    scenario = lab(*faults, protocol=protocol, duration_s=1.2, **own)
+    assert leader_hits(simulate(scenario), scenario.fault) == expected
+
+
+@pytest.mark.validate
+def test_raft_and_pbft_are_compared_only_if_both_lose_their_leader(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "lab.toml").write_text(lab(fault("replica/3"), duration_s=2).toml())
+    study = ["sweep", "lab.toml", "--vary", "consensus.protocol=raft,pbft", "--metric", STALL, "--repeat", "3"]
+
+    def printed(*options):
+        assert main([*study, "--workers", "1", *options]) == 0
+        return " ".join(capsys.readouterr().out.split())
+
+    numbered = printed("--over", "chance")
+    assert numbered.startswith("No variant can be ranked")
+    assert "hit the leader in 3 of 3 runs with Raft, but in 0 of 3 runs with PBFT" in numbered
+    by_role = printed("--set", "fault.0.target=leader", "--metric", "consensus.view_changes")
+    assert "not ranked" not in by_role
+    assert "tie in view changes at 1" in by_role
