@@ -13,11 +13,18 @@ if TYPE_CHECKING:
 
 
 def sole_leader(result: Result) -> int | None:
-    """Return the replica that proposed all blocks of a run in one view; None if that is not so, or says nothing."""
+    """Return the replica that led from the start to the end of a run, in one view; None if there is none."""
     proposers, views = (set(result.blocks[name].to_pylist()) for name in ("proposer", "view"))
-    # A leader that failed before its first block shows only as a view change.
-    is_stable = len(proposers) == len(views) == 1 < len(result.blocks) and not result.consensus.view_changes
-    return proposers.pop() if is_stable and len(result.replicas) > 1 and result.consensus.reversals is None else None
+    is_stable = len(proposers) == len(views) == 1 < len(result.blocks)
+    has_choice = len(result.replicas) > 1 and result.consensus.reversals is None
+    # A leader that failed before its first block shows only as a view change, and one at the end as a stop.
+    was_lost = result.consensus.view_changes or result.outcome.is_interrupted or proposers & crashed_replicas(result)
+    return proposers.pop() if is_stable and has_choice and not was_lost else None
+
+
+def crashed_replicas(result: Result) -> set[int]:
+    events = result.events.select(["event", "replica"]).to_pylist()
+    return {each["replica"] for each in events if each["event"] == "crash"}
 
 
 def leader_hits(result: Result, written: Sequence[Fault]) -> dict[str, bool | None]:

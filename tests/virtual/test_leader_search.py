@@ -186,6 +186,7 @@ def test_the_summary_names_a_leader_that_led_throughout():
     assert rows(simulate(lab(duration_s=0.4)))["Leader"] == "replica 2 (lab/2) throughout"
     assert "Leader" not in rows(simulate(lab(duration_s=0.4, protocol="hotstuff")))
     assert "Leader" not in rows(simulate(lab(fault(begin_s=0))))
+    assert "Leader" not in rows(simulate(lab(fault(), duration_s=0.4)))
 
 
 @pytest.mark.validate
