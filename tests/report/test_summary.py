@@ -45,7 +45,7 @@ def test_a_recovery_claims_nothing_of_hosts_that_do_not_vote():
         assert "all replicas" not in summary
 
 
-def test_the_summary_has_six_measurements_and_counts_the_checks():
+def test_the_summary_has_six_measurements_and_the_leader_and_counts_the_checks():
     result = run_matrix("pbft", constant(4, 10), 0.5, workload={"transactions_per_s": 1000})
     rows = dict(cells(summary_table(result)))
     assert list(rows) == [
@@ -54,6 +54,7 @@ def test_the_summary_has_six_measurements_and_counts_the_checks():
         "Stale blocks",
         "Throughput",
         "Transaction latency",
+        "Leader",
         "Traffic",
     ]
     assert rows["Finality"] == "median 30 ms, max 30 ms"
