@@ -290,7 +290,10 @@ class ProtocolFacts(msgspec.Struct, frozen=True, kw_only=True):
     verifies_in_batches: bool = False
     """True if its authors' implementation verifies the signatures of a certificate in one batch."""
     forecast_interval_s: float | None = None
-    """The time between two predictions of the delays in `Seat.forecast`; None if the protocol needs no forecast."""
+    """The time between two predictions in `Seat.forecast`; None if the protocol needs no forecast."""
+    forecast_horizon_s: float | None = None
+    """How far the protocol looks ahead at positions and sunlight, which are predicted for that long after the run's
+    end. None if it needs neither."""
     common_coin: bool = False
     """True if each turn's leader is drawn with `Committee.coin`, in proportion to its votes, instead of in rotation."""
     leaderless: bool = False

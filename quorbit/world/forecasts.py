@@ -1,4 +1,4 @@
-"""Predicts the delays of a world without its faults, for protocols that ask for a forecast."""
+"""Predicts the delays and positions of a world without its faults, for protocols that ask for a forecast."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ import numpy as np
 from quorbit.consensus.forecast import Endpoint
 from quorbit.network.arrays import AFTER_ANY_RUN_NS, NO_PLANE, UNREACHABLE, IntArray
 from quorbit.network.model import NetworkModel
-from quorbit.node.forecast_table import ForecastTable
+from quorbit.node.forecast_table import POSITION_COLUMNS, ForecastTable, PositionTable
 from quorbit.scenario.mistakes import ScenarioError
 from quorbit.scenario.name_lookup import ORBIT, place_of
+from quorbit.world.host_positions import HostPositions, named_places
 from quorbit.world.network_objects import build_delay_map, network_model_of
 
 if TYPE_CHECKING:
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 MAX_DELAYS: Final = 1_000_000
 """Limit on the delays that are sent to a real node, or cached in virtual time: 8 MB."""
+MAX_POSITIONS: Final = MAX_DELAYS // POSITION_COLUMNS
+"""The same limit for positions."""
 
 
 def endpoint_of(world: World, name: str) -> Endpoint:
@@ -34,14 +37,21 @@ def endpoint_of(world: World, name: str) -> Endpoint:
 
 
 class Forecaster:
-    """The source of a run's `forecast`. It computes no route until a replica asks for a delay."""
+    """The source of a run's `forecast`. It computes no route and no position until a replica asks for it."""
 
-    def __init__(self, world: World, interval_s: float) -> None:
+    def __init__(self, world: World, interval_s: float, horizon_s: float | None) -> None:
         self._world, n = world, len(world.hosts)
         interval_ns = max(1, round(min(interval_s * 1e9, AFTER_ANY_RUN_NS)))
         steps = max(1, -(-world.network.duration_ns // interval_ns))
-        self._table = ForecastTable([endpoint_of(world, name) for name in world.hosts], interval_ns, steps)
-        self.forecast = self._table.forecast(lru_cache(max(n, MAX_DELAYS // n))(self._row))
+        positions = None
+        if horizon_s is not None:
+            last_ns = world.network.duration_ns + round(min(horizon_s * 1e9, AFTER_ANY_RUN_NS))
+            positions = PositionTable(last_ns // interval_ns + 1, named_places(world))
+        endpoints = [endpoint_of(world, name) for name in world.hosts]
+        self._table = ForecastTable(endpoints, interval_ns, steps, positions=positions)
+        delay_row = lru_cache(max(n, MAX_DELAYS // n))(self._row)
+        position_rows = lru_cache(max(2, MAX_POSITIONS // n))(self._position_rows)
+        self.forecast = self._table.forecast(delay_row, position_rows)
 
     @cached_property
     def _network(self) -> NetworkModel:
@@ -56,8 +66,15 @@ class Forecaster:
         return delay_ns[: len(self._table.endpoints)].astype("<i8")
 
     @cached_property
+    def _positions(self) -> HostPositions:
+        return HostPositions(self._world)
+
+    def _position_rows(self, step: int) -> IntArray:
+        return self._positions.rows(step * self._table.interval_ns / 1e9)
+
+    @cached_property
     def table(self) -> ForecastTable:
-        """All delays of the run, for real nodes. Raises `ScenarioError` if they are too many."""
+        """All delays and positions of the run, for real nodes. Raises `ScenarioError` if they are too many."""
         n, steps = len(self._table.endpoints), self._table.steps
         if steps * n * n > MAX_DELAYS:
             text = (
@@ -65,5 +82,17 @@ class Forecaster:
                 " raise forecast_interval_s in its facts, shorten duration_s, or use fewer replicas"
             )
             raise ScenarioError([text])
+        positions = None if self._table.positions is None else self._filled(self._table.positions)
         rows = (self._row(step, source).tobytes() for step in range(steps) for source in range(n))
-        return msgspec.structs.replace(self._table, delay_ns=b"".join(rows))
+        return msgspec.structs.replace(self._table, delay_ns=b"".join(rows), positions=positions)
+
+    def _filled(self, positions: PositionTable) -> PositionTable:
+        count = positions.steps * len(self._table.endpoints)
+        if count > MAX_POSITIONS:
+            text = (
+                f"the protocol's forecast has {count:,} positions, and real nodes take {MAX_POSITIONS:,} at most;"
+                " raise forecast_interval_s or lower forecast_horizon_s in its facts, or shorten duration_s"
+            )
+            raise ScenarioError([text])
+        rows = (self._position_rows(step).tobytes() for step in range(positions.steps))
+        return msgspec.structs.replace(positions, rows=b"".join(rows))

@@ -116,9 +116,9 @@ class Setup:
 
     @cached_property
     def forecaster(self) -> Forecaster | None:
-        """The source of predicted delays; None unless the protocol asks for them."""
-        interval_s = self.facts.forecast_interval_s
-        return None if interval_s is None else Forecaster(self.planned or self.world, interval_s)
+        """The source of predicted delays and positions; None unless the protocol asks for them."""
+        interval_s, horizon_s = self.facts.forecast_interval_s, self.facts.forecast_horizon_s
+        return None if interval_s is None else Forecaster(self.planned or self.world, interval_s, horizon_s)
 
     @cached_property
     def terms(self) -> Callable[[int], Term]:
