@@ -15,6 +15,11 @@ A term is a view, an entry of the log is a block, and a replica's log is the cha
   no-op, and older blocks, which keep their ids and terms, become final below it.
 - Term, vote and log are persisted before any answer that relies on them.
 
+`transfer_leadership` follows section 3.10 of Ongaro's thesis, and `MsgTransferLeader` in etcd's `raft.go`. The leader
+stops proposing. Once the chosen peer has acknowledged its whole log, it sends `TimeoutNow`. The peer begins an election
+at once, without a pre-vote, and replicas answer although they have just heard a leader. A leader that is still in
+office after a timeout proposes again. Raft never starts a transfer by itself; its variants do.
+
 Known faults of the published protocol: a replica that was cut off comes back with a later term, which deposes a working
 leader; and where some pairs of replicas cannot reach each other, such elections may never end (Howard and Abraham,
 decentralizedthoughts.github.io, 12 December 2020). So three rules of etcd apply unless `prevote` is false: a replica
@@ -29,6 +34,7 @@ Deviations:
 - A leader that has nothing to propose when a block is final announces the commit at once, as etcd does, and not with
   its next heartbeat.
 - A refused vote is not answered, so a candidate that has lost waits for its timeout or for the winner.
+- A follower ignores a call of `transfer_leadership`, which etcd forwards to the leader.
 - There are no replies to clients, no snapshots and no changes of membership.
 - Only a timeout replaces a crashed leader, as in etcd, whose followers ignore `MsgUnreachable` (`raft.go`).
   But its leader also hands over before a planned stop (`Stop` in `server.go`), and its library lets an outside failure
@@ -59,6 +65,7 @@ TIMEOUT_DELTAS = 8.0
 HEARTBEATS = 4
 """Number of heartbeats that an idle leader sends per minimum election timeout, so that two in a row may be lost."""
 ELECTION, HEARTBEAT, _PROPOSE = "election", "heartbeat", "propose"
+_TRANSFER = "transfer_timeout"
 
 
 class AppendEntries(Message, frozen=True, array_like=True, tag=True):
@@ -110,6 +117,25 @@ class RequestVote(Message, frozen=True, array_like=True, tag=True):
     @property
     def kind(self) -> str:
         return "early_request" if self.early else "request_vote"
+
+
+# The next two have explicit tags, because a variant may have messages of its own with these names.
+class TimeoutNow(Message, frozen=True, array_like=True, tag="raft.TimeoutNow"):
+    """The request of the leader of the term `view` that the receiver begin an election at once, to succeed it."""
+
+    view: View
+
+    @property
+    def kind(self) -> str:
+        return "timeout_now"
+
+
+class TransferVote(RequestVote, frozen=True, array_like=True, tag="raft.TransferVote"):
+    """A request for votes that follows a `TimeoutNow`, so that a working leader is no reason to ignore it."""
+
+    @property
+    def kind(self) -> str:
+        return "transfer_request"
 
 
 class Granted(Message, frozen=True, array_like=True, tag=True):
@@ -182,7 +208,10 @@ class Raft(ChainReplica):
     )
     Parameters = RaftParameters
     parameters: RaftParameters
-    messages = (AppendEntries, LeaderHeartbeat, Vote, RequestVote, Granted, Outdated, Behind, Fetch, Ancestors)
+    messages = (
+        *(AppendEntries, LeaderHeartbeat, Vote, RequestVote, Granted, Outdated, Behind, Fetch, Ancestors),
+        *(TimeoutNow, TransferVote),
+    )
 
     def __init__(self, seat: Seat) -> None:
         super().__init__(seat)
@@ -191,6 +220,11 @@ class Raft(ChainReplica):
         self.tip = GENESIS
         """The last block of this replica's log."""
         self.leads = False
+        """True while this replica is the leader, also during a transfer."""
+        self._transferee: ReplicaId | None = None
+        """The peer to which this leader is transferring its leadership, if any."""
+        self._acknowledged: dict[ReplicaId, BlockId] = {}
+        """The block that each replica has last acknowledged to this leader."""
         self._request: RequestVote | None = None
         """This replica's pending request for votes; None unless it is a candidate."""
         self._granted_by: set[ReplicaId] = set()
@@ -236,7 +270,7 @@ class Raft(ChainReplica):
             self._on_append_entries(sender, message)
         elif type(message) is LeaderHeartbeat:
             self._on_heartbeat(sender, message)
-        elif type(message) is RequestVote:
+        elif type(message) is RequestVote or type(message) is TransferVote:
             self._on_request_vote(sender, message)
         elif type(message) is Granted:
             self._on_granted(sender, message)
@@ -246,6 +280,10 @@ class Raft(ChainReplica):
         elif type(message) is Outdated:
             if message.view > self.view:
                 self._enter(message.view)
+        elif type(message) is TimeoutNow:
+            if message.view == self.view:
+                self._enter(View(self.view + 1))
+                self._campaign(TransferVote(self.view, self.tip.view, self.tip.height, early=False))
         else:
             super().on_message(sender, message)
 
@@ -257,6 +295,8 @@ class Raft(ChainReplica):
                 self._broadcast_as_leader(self._heartbeat())
         elif timer == _PROPOSE:
             self._propose()
+        elif timer == _TRANSFER:
+            self._abort_transfer()
         else:
             super().on_timer(timer)
 
@@ -280,7 +320,10 @@ class Raft(ChainReplica):
         """Broadcast a request for votes in the term `view`, and enter that term. If `early`, ask only for pre-votes."""
         if not early:
             self._enter(view)
-        self._request = RequestVote(view, self.tip.view, self.tip.height, early)
+        self._campaign(RequestVote(view, self.tip.view, self.tip.height, early))
+
+    def _campaign(self, request: RequestVote) -> None:
+        self._request = request
         self._heard_ns = None
         self._granted_by.clear()
         self.emit(Broadcast(self._request))
@@ -300,7 +343,7 @@ class Raft(ChainReplica):
         as_new = (request.last_view, request.last_height) >= (self.tip.view, self.tip.height)
         if request.view < self.view or (request.early and request.view == self.view):
             self.emit(Send(sender, Outdated(self.view)))
-        elif self._in_lease():
+        elif self._in_lease() and type(request) is not TransferVote:
             return
         elif request.early:
             if as_new:
@@ -335,7 +378,7 @@ class Raft(ChainReplica):
             self._lead()
 
     def _lead(self) -> None:
-        self.leads, self._request = True, None
+        self.leads, self._request, self._transferee = True, None, None
         self._votes.forget_views(self.view)
         self._watch_followers()
         self._propose()
@@ -348,14 +391,44 @@ class Raft(ChainReplica):
         else:
             self.emit(CancelTimer(ELECTION))
 
+    # Section 3.10 of the thesis: leadership transfer
+
+    def transfer_leadership(self, peer: int) -> None:
+        """Hand the leadership over to the replica `peer`. Call it in a handler; it does nothing unless `leads`.
+
+        No block is proposed until `peer` leads, or the transfer is aborted after one election timeout. A call with the
+        same peer changes nothing meanwhile, one with another peer starts anew, and one with `me` aborts the transfer.
+        """
+        if peer not in range(self.committee.n):
+            raise ValueError(f"cannot transfer the leadership to {peer!r}, only to 0 to {self.committee.n - 1}")
+        if not self.leads or peer == self._transferee:
+            return
+        if peer == self.me:
+            self._abort_transfer()
+            return
+        self._transferee = ReplicaId(int(peer))
+        self.emit(SetTimer(_TRANSFER, self._timeout_ns))
+        if self._acknowledged.get(self._transferee) == self._proposed.id:
+            self.emit(Send(self._transferee, TimeoutNow(self.view)))
+        else:
+            # The peer then fetches what it lacks, and acknowledges it.
+            self.emit(Send(self._transferee, self._heartbeat()))
+
+    def _abort_transfer(self) -> None:
+        if self._transferee is not None:
+            self._transferee = None
+            self._propose()
+
     # Section 5.3: log replication, the leader
 
     def _propose(self) -> bool:
         """Propose the next block, and return True if one was proposed.
 
-        The replica must be the leader. Except for a term's first block, it also waits for the block interval and keeps
-        at most `window` blocks uncommitted.
+        The replica must be the leader, and not be handing over. Except for a term's first block, it also waits for the
+        block interval and keeps at most `window` blocks uncommitted.
         """
+        if self._transferee is not None:
+            return False
         begins = self.tip.view < self.view
         in_flight = self.tip.height - self.tree.final.height
         if not self.leads or not (begins or (self.tip == self._proposed and in_flight < self.parameters.window)):
@@ -384,6 +457,10 @@ class Raft(ChainReplica):
         if not self.leads or vote.view != self.view:
             return
         self._answered.add(sender)
+        self._acknowledged[sender] = vote.block
+        # Heartbeats are acknowledged too, so a `TimeoutNow` that was lost is sent again.
+        if sender == self._transferee and vote.block == self._proposed.id:
+            self.emit(Send(sender, TimeoutNow(self.view)))
         if vote.height > self.tree.final.height and self._votes.add(sender, vote):
             self.commit(self.tree.ancestor(self.tip, vote.height))
             self._votes.forget_heights(vote.height)

@@ -187,6 +187,7 @@ def _count_needless_timeouts(setup: Setup, metrics: BlockMetrics, *, lossy: bool
     """Return how many views timed out without a fault or a lost message, and whether those are many."""
     calm_until_ns = min((seconds(fault.window_s[0]) for fault in setup.scenario.active_faults), default=NEVER_NS)
     changes = 0 if lossy else sum(at_ns < calm_until_ns for at_ns in _own_view_changes_ns(setup, metrics))
+    changes = max(0, changes - sum(at_ns < calm_until_ns for at_ns in metrics.block_log.transfers_ns))
     proposed = int(np.sum(metrics.block_log.proposed_ns < calm_until_ns))
     return changes, changes >= max(FEW_VIEW_CHANGES, FEW_PER_BLOCK * proposed)
 

@@ -17,6 +17,7 @@ import numpy as np
 from quorbit.consensus.messages import GENESIS, AnyPayload, Block, Fetch, LanePayload, Message, UnsentProposal
 from quorbit.consensus.protocols.mysticeti_messages import FetchVertices
 from quorbit.consensus.protocols.pbft import ViewChange
+from quorbit.consensus.protocols.raft import TransferVote
 from quorbit.consensus.types import BlockId, ReplicaId, View
 from quorbit.network.arrays import BoolArray, IntArray
 from quorbit.node.contract import BreachError
@@ -49,6 +50,8 @@ class BlockLog(Observer):
         """Times at which replicas requested missing ancestors of a block."""
         self.view_change_requests_ns: list[int] = []
         """Times at which replicas sent PBFT's request for a view change, also for a view that has begun."""
+        self.transfers_ns: list[int] = []
+        """Times at which a replica began a term of Raft because its leader handed over, and not after a timeout."""
         self.max_reorg_depth = 0
         self._abandoned: set[BlockId] = set()
         self._unsent: set[BlockId] = set()
@@ -235,6 +238,8 @@ class BlockLog(Observer):
             self.fetches_ns.append(now_ns)
         elif type(envelope.message) is ViewChange:
             self.view_change_requests_ns.append(now_ns)
+        elif type(envelope.message) is TransferVote:
+            self.transfers_ns.append(now_ns)
 
     def carried(
         self, now_ns: int, source: int, target: int | None, kind: str, size_bytes: int, due_ns: IntArray

@@ -53,7 +53,16 @@ from quorbit.consensus.protocols.monadbft import (
 from quorbit.consensus.protocols.mysticeti import FetchRounds, FetchVertices, Reference, Vertex, Vertices
 from quorbit.consensus.protocols.orbitbft import InPlane
 from quorbit.consensus.protocols.pbft import NewView, Prepared, PrePrepare, StableCheckpoint, ViewChange
-from quorbit.consensus.protocols.raft import AppendEntries, Behind, Granted, LeaderHeartbeat, Outdated, RequestVote
+from quorbit.consensus.protocols.raft import (
+    AppendEntries,
+    Behind,
+    Granted,
+    LeaderHeartbeat,
+    Outdated,
+    RequestVote,
+    TimeoutNow,
+    TransferVote,
+)
 from quorbit.consensus.protocols.streamlet import Echo
 from quorbit.consensus.protocols.tendermint import NIL, RoundCertificate, Standing, TendermintProposal
 from quorbit.node.protocol_registry import PROTOCOLS, load_protocol
@@ -159,6 +168,8 @@ SAMPLES: dict[type[Message], tuple[Message, int, int]] = {
     AppendEntries: (AppendEntries(BLOCK, Height(0), signature=b"s" * 64), 2048, 1),
     LeaderHeartbeat: (LeaderHeartbeat(View(3), BLOCK.id, Height(1), Height(0), signature=b"s" * 64), 0, 1),
     RequestVote: (RequestVote(View(4), View(3), Height(1), True, signature=b"s" * 64), 0, 1),
+    TimeoutNow: (TimeoutNow(View(3), signature=b"s" * 64), 0, 1),
+    TransferVote: (TransferVote(View(4), View(3), Height(1), False, signature=b"s" * 64), 0, 1),
     Granted: (Granted(View(4), False, signature=b"s" * 64), 0, 1),
     Behind: (Behind(View(4), signature=b"s" * 64), 0, 1),
     Outdated: (Outdated(View(4), signature=b"s" * 64), 0, 1),

@@ -30,7 +30,17 @@ from quorbit.consensus.byzantine import BEHAVIOURS, Adversary, byzantine_member_
 from quorbit.consensus.effects import Broadcast, Committed, Effect, Fact, Persist, Send, Settled
 from quorbit.consensus.forecast import NO_FORECAST, Forecast
 from quorbit.consensus.messages import GENESIS, Block, Message, Payload
-from quorbit.consensus.replica import NOTHING, Dag, ProtocolFacts, Recovered, Seat, StateMachine, leader_schedule
+from quorbit.consensus.protocols.raft import Raft
+from quorbit.consensus.replica import (
+    NOTHING,
+    Dag,
+    ProtocolFacts,
+    Recovered,
+    Replica,
+    Seat,
+    StateMachine,
+    leader_schedule,
+)
 from quorbit.consensus.types import BlockId, Committee, ReplicaId, View
 from quorbit.fuzz.draw import Tables, committee_of
 from quorbit.fuzz.steps.certificates import certificate_fields
@@ -67,6 +77,11 @@ def scenario_tables(script: Script) -> Tables:
     return {"committee": [{"count": script.replicas}], "consensus": consensus}
 
 
+def can_transfer(protocol: type[Replica]) -> bool:
+    """Return True if `protocol` has Raft's leadership transfer, and lists its messages."""
+    return issubclass(protocol, Raft) and set(Raft.messages) <= set(protocol.messages)
+
+
 def check_script(script: Script) -> None:
     """Validate a fuzzer script's protocol, parameters, Byzantine behaviours and steps.
 
@@ -92,6 +107,8 @@ def check_script(script: Script) -> None:
         raise ValueError("only the Byzantine replica can rewind; name it in byzantine, or use restart")
     if any(step.verb == "postdate" and step.sender != script.byzantine for step in script.steps):
         raise ValueError("only the Byzantine replica's messages can be postdated; name their sender in byzantine")
+    if any(step.verb == "transfer" for step in script.steps) and not can_transfer(protocol):
+        raise ValueError("steps: only Raft and its variants can transfer the leadership; remove the transfer steps")
     if len({script.byzantine, *(step.replica for step in script.steps if step.verb == "stop")} - {None}) > 1:
         raise ValueError("at most one replica may be Byzantine or stop; remove a stop step")
     if script.absent:
@@ -237,6 +254,8 @@ class Node:
         self.crashing = False
         """True if the replica is to crash right after its next message."""
         self.down = False
+        self.transferee: int | None = None
+        """The peer to which the replica is to transfer its leadership with its next event."""
         self.writes: list[Persist] = []
         """The log of the replica's writes to its store, kept only for the Byzantine replica."""
         self._cluster = cluster
@@ -297,9 +316,19 @@ class Node:
     def fire(self, timer: str, now_ns: int) -> Sequence[Effect]:
         return self._handle(self._replica.fire, timer, now_ns)
 
+    @property
+    def leads(self) -> bool:
+        """True if the replica is a leader of Raft."""
+        return isinstance(self._replica, Raft) and self._replica.leads
+
     def _handle(self, handler: Callable[..., Sequence[Effect]], *event: object) -> Sequence[Effect]:
         if self.down:
             return NOTHING
+        if self.transferee is not None and isinstance(self._replica, Raft):
+            # The handler returns the transfer's effects before its own.
+            self._replica.now_ns = self.now_ns
+            self._replica.transfer_leadership(self.transferee)
+            self.transferee = None
         if self._byzantine:
             try:
                 actions = [effect for effect in handler(*event) if not isinstance(effect, Fact)]

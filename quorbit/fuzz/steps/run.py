@@ -126,6 +126,9 @@ class Run(Cluster):
             self._carry(step)
         elif verb == "lead":
             self.next_leader = me
+        elif verb == "transfer":
+            self._announce(step.sender, f"is told to transfer its leadership to {me}")
+            self.nodes[step.sender].transferee = me
         elif verb == "fire":
             self._fire(me)
         elif verb == "restart":
@@ -301,7 +304,7 @@ class Run(Cluster):
         self.features |= {COMMITS} if progress.height else set()
         progress.fair, self.next_leader = True, None
         for node in self.nodes:
-            node.crashing = False
+            node.crashing, node.transferee = False, None
         self._announce(-1, f"the network is fair from here on; messages in transit are {script.in_transit}")
         if script.in_transit == "delivered":
             self.outbox += [(to, each) for (_, to, _), waiting in self.in_transit.items() for each in waiting]

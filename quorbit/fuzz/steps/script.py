@@ -16,6 +16,7 @@ from quorbit.scenario.command_keys import resolve_command
 _STEP: Final = re.compile(
     r"(?P<verb>fire|restart|crash|stop|lead) (?P<replica>\d{1,6})"
     r"|rewind (?P<rewound>\d{1,6}) by (?P<writes>\d{1,6})"
+    r"|transfer from (?P<leader>\d{1,6}) to (?P<successor>\d{1,6})"
     r"|(?P<carry>deliver|duplicate|echo|forge|corrupt|postdate|certify) (?P<kind>.+?)"
     r" from (?P<sender>\d{1,6}) to (?P<to>\d{1,6})"
     rf"(?: age (?P<age>\d{{1,6}}))?(?: with (?P<field>\S+) (?P<change>{CHANGE}))?"
@@ -34,6 +35,7 @@ class Step(NamedTuple):
     - `certify`: the Byzantine replica makes a certificate of a vote by `sender`, all equal votes so far and its own.
       It sends that in the field `kind`, such as `Commit.certificate`.
     - `lead`: `replica` takes the next turn as leader that is still unassigned.
+    - `transfer`: with its next event, `sender` begins to transfer Raft's leadership to `replica`.
     - `fire`: the earliest timer of `replica` fires.
     - `restart`: `replica` starts again from its store.
     - `crash`: `replica` restarts in the middle of an event, right after the next message that it sends.
@@ -56,6 +58,8 @@ class Step(NamedTuple):
     """The mutation of the field whose path is `field`: see `mutations.mutate`."""
 
     def __str__(self) -> str:
+        if self.verb == "transfer":
+            return f"transfer from {self.sender} to {self.replica}"
         if not self.kind:
             amount = f" by {self.age}" if self.verb == "rewind" else ""
             return f"{self.verb} {self.replica}{amount}"
@@ -73,6 +77,8 @@ class Step(NamedTuple):
             raise ValueError(f'steps: "{text}" must raise a view; end it with e.g. "with view +4"')
         if found["verb"]:
             return cls(found["verb"], int(found["replica"]))
+        if found["leader"]:
+            return cls("transfer", int(found["successor"]), sender=int(found["leader"]))
         if found["rewound"]:
             return cls("rewind", int(found["rewound"]), age=int(found["writes"]))
         message = found["kind"], int(found["sender"]), int(found["age"] or 0)
