@@ -31,6 +31,8 @@ VARIANT_FILES = {
     "test_my_variant.py": "what it promises",
 }
 """The same for `--from`. These files are in the subfolder `variant`, and are written for HotStuff."""
+_FOR_RAFT = {"my_variant.py": "raft_variant.py", "test_my_variant.py": "test_raft_variant.py"}
+"""The sources that differ for Raft, whose leaders are elected, so that `choose_leaders` decides only the first."""
 _SHARED = {"scenario.toml": "a run of it in orbit", "README.md": "how to run, fuzz and compare it"}
 LANGUAGES = {
     "python": FILES,
@@ -84,7 +86,8 @@ def init(
         raise typer.BadParameter(f"{', '.join(there)} {exist} already; nothing was written", param_hint="DIR")
     with report_write_errors(folder, "DIR"), atomic_folder(folder) as unfinished:
         for name in names:
-            text = starter.joinpath(name).read_text(encoding="utf-8")
+            source = _FOR_RAFT.get(name, name) if base == "raft" else name
+            text = starter.joinpath(source).read_text(encoding="utf-8")
             for old, new in changes.items():
                 text = text.replace(old, new)
             (unfinished / name).write_bytes(text.encode())
@@ -105,4 +108,5 @@ def _changes_for(base: str) -> dict[str, str]:
         why = "has no leaders to choose" if base in BUILT_IN else "is not a built-in protocol"
         raise typer.BadParameter(f"{base} {why}; use one of {', '.join(led)}", param_hint="--from")
     module, _, name = BUILT_IN[base].partition(":")
-    return {"HotStuff": name, "quorbit.consensus.protocols.hotstuff": module, "=hotstuff,": f"={base},"}
+    changes = {"HotStuff": name, "quorbit.consensus.protocols.hotstuff": module, "=hotstuff,": f"={base},"}
+    return changes | {"RaftVariant": "MyVariant"}

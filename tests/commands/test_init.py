@@ -71,8 +71,9 @@ def test_a_variant_derives_from_the_chosen_protocol(variant_of, base):
 
 
 @pytest.mark.validate
-def test_a_variant_passes_its_tests_and_its_study_runs(variant_of):
-    folder = variant_of("hotstuff")
+@pytest.mark.parametrize("base", ["hotstuff", "raft"])
+def test_a_variant_passes_its_tests_and_its_study_runs(variant_of, base):
+    folder = variant_of(base)
     tests = [test for name, test in runpy.run_path(folder / "test_my_variant.py").items() if name.startswith("test_")]
     assert [test() for test in tests] == [None, None]
     study = run_study(folder / "study.toml", set={"duration_s": 2}, repeat=2, out=folder / "out")

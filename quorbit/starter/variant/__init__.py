@@ -1,1 +1,1 @@
-"""The variant that `quorbit init --from` writes. The command replaces HotStuff by the chosen protocol."""
+"""The variants that `quorbit init --from` writes: one of Raft, and one in which it replaces HotStuff by any other."""
