@@ -122,7 +122,7 @@ def test_a_group_is_made_as_shown() -> None:
 @pytest.mark.validate
 def test_a_protocol_is_changed_as_shown(tmp_path: Path) -> None:
     """HotStuff takes seven delays, and three later leaders wait before a block is final."""
-    _, shown, _ = blocks("py")
+    _, shown, *_ = blocks("py")
     (tmp_path / "patient.py").write_text(shown, encoding="utf-8")
     tables = {
         "duration_s": 2,

@@ -6,6 +6,7 @@ is public. A line names one promise: something new is a new line and changes no 
 
 from __future__ import annotations
 
+import dataclasses
 import enum
 import inspect
 import json
@@ -26,6 +27,7 @@ import typer
 import quorbit
 from quorbit import application, cli, protocol
 from quorbit.emulate.emulation_result import EmulationResult
+from quorbit.node.protocol_registry import load_protocol
 from quorbit.result.schema import all_keys
 from quorbit.study.design.study_file import Study
 
@@ -286,6 +288,11 @@ def replicas():
         replica = type("Mine", (base,), handlers | own)(seat)
         yield from ((f"a {base.__name__}", f"self.{name}") for name in sorted(vars(replica)) if name[0] != "_")
     yield from (("a ChainReplica's self.tree", line) for line in members(type(replica.tree)))
+    raft = load_protocol("raft")
+    if hasattr(raft, "transfer_leadership"):  # earlier releases lack it
+        yield from (("a Raft", line) for line in signature(".transfer_leadership", raft.transfer_leadership, skip=1))
+        made = raft(dataclasses.replace(seat, parameters=raft.Parameters()))
+        yield from (("a Raft", f"self.{name}") for name in vars(made) if name == "leads")
 
 
 # -- around it --------------------------------------------------------------------------------------------------------
