@@ -275,6 +275,9 @@ def _fault_in_facts(facts: object) -> str | None:
     interval_s = facts.forecast_interval_s
     if interval_s is not None and not (isinstance(interval_s, int | float) and interval_s > 0):
         return f"of forecast_interval_s {interval_s!r}, which must be a number above 0"
+    horizon_s = facts.forecast_horizon_s
+    if horizon_s is not None and not (isinstance(horizon_s, int | float) and horizon_s >= 0):
+        return f"of forecast_horizon_s {horizon_s!r}, which must be a number from 0"
     return None if facts.resilience in (2, 3, 5) else f"of resilience {facts.resilience!r}, which must be 2, 3 or 5"
 
 
