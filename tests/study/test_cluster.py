@@ -21,7 +21,8 @@ from distributed import Client, LocalCluster, as_completed
 import quorbit
 from quorbit import load_scenario
 from quorbit.cli import main
-from quorbit.study.runs.cluster import _next_done, on_cluster, pack, run_portable_jobs
+from quorbit.study.runs.cluster import _next_done, on_cluster
+from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
 from quorbit.study.runs.row import PROCESS_DIED, run_jobs
 from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from tests.cases import sized

@@ -1,50 +1,26 @@
-"""Runs a study's jobs on the workers of a Dask cluster, which only need Quorbit installed.
-
-Each job is sent with the files that its scenario refers to: element sets, delay tables and protocol modules.
-"""
+"""Runs a study's jobs on the workers of a Dask cluster, which only need Quorbit installed."""
 
 from __future__ import annotations
 
-import os
-import sys
 import time
 import warnings
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError
 from functools import cache
 from pathlib import Path
 from typing import Final
 
-import msgspec
 from distributed import Client, Future, KilledWorker, as_completed
 from distributed.comm.core import CommClosedError
 
-from quorbit.atomic_files import scratch_folder
-from quorbit.launch.dask_client import check_same_code, connect, no_workers
-from quorbit.launch.source_digest import source_digest
-from quorbit.node.external.process import stop_programs
-from quorbit.scenario import ScenarioError, load_scenario
-from quorbit.scenario.files.bundle_files import Portable
-from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row, run_jobs
-from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
+from quorbit.launch.dask_client import connect, no_workers
+from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
+from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row
 
 CHECK_WORKERS_S: Final = 5.0
 """Seconds between two checks that the cluster still has workers."""
 RESTART_S: Final = 30.0
 """Seconds that a cluster may lack workers during a study without a warning, because crashed workers are restarted."""
-
-
-class PortableJob(msgspec.Struct, frozen=True):
-    """A job with its scenario as TOML and the contents of its files, for a worker on another machine."""
-
-    key: str
-    variant: str
-    repetition: int
-    scenario: str
-    files: Mapping[str, bytes]
-    source: Mapping[str, str]
-    """The `source_digest` of the machine that made `key`."""
-    cross_check: CrossCheckPlan | None = None
 
 
 def on_cluster(
@@ -121,41 +97,3 @@ def _next_done(client: Client, waiting: as_completed, without_workers: Callable[
         time.sleep(0.02)
     future: Future[list[Row]] = next(waiting)
     return future
-
-
-def pack(job: Job) -> PortableJob:
-    """Bundle a job with the files that its scenario refers to."""
-    return PortableJob(
-        job.key, job.variant, job.repetition, *Portable.of(job.scenario), source_digest(), job.cross_check
-    )
-
-
-def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
-    """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
-    check_same_code("a worker that joined later", source_digest(), parcels[0].source)
-    with scratch_folder() as folder:
-        try:
-            jobs, refused = [], []
-            for one in parcels:
-                try:
-                    scenario = load_scenario(Portable(one.scenario, one.files).write(folder / one.key))
-                    jobs.append(Job(one.key, one.variant, one.repetition, scenario, cross_check=one.cross_check))
-                except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
-                    why = " ".join(f"on a worker: {error}".replace(f"{folder / one.key}{os.sep}", "").split())
-                    refused.append(
-                        Row(
-                            key=one.key,
-                            variant=one.variant,
-                            repetition=one.repetition,
-                            ok=False,
-                            error=why,
-                            outside=True,
-                        )
-                    )
-            return [*run_jobs(jobs), *refused]
-        finally:
-            stop_programs()
-            # Unload the protocol's modules: the worker is reused, and the next protocol may have the same name.
-            for module, loaded in list(sys.modules.items()):
-                if folder in Path(getattr(loaded, "__file__", None) or "").parents:
-                    del sys.modules[module]
