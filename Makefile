@@ -63,12 +63,13 @@ lint: .venv/ready
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 
-# The oldest versions that pyproject.toml allows run the examples too; some 40 s.
+# The oldest versions that pyproject.toml allows run the examples too, and one of them on nodes; some 50 s.
 lowest: .venv/ready
 	$(BIN)/python -m pip install --quiet --upgrade --target .venv/uv uv
 	.venv/uv/bin/uv venv --quiet --clear --python $(BIN)/python .venv/lowest
 	.venv/uv/bin/uv pip install --quiet --python .venv/lowest/bin/python --resolution lowest-direct --editable .
 	.venv/lowest/bin/python tests/all_examples.py
+	.venv/lowest/bin/quorbit run smoke --bus mqtt --clock stepped --broker amqtt --set duration_s=1 --out .venv/lowest/run
 
 # The pages as a site that needs nothing from elsewhere: build/site/index.html. A link that leads nowhere stops it.
 docs: .venv/docs
