@@ -6,6 +6,7 @@ that ends with a `Question`, the engine's next message is the answer.
 
 from __future__ import annotations
 
+from hashlib import blake2b
 from typing import Any, Final, get_args
 
 import msgspec
@@ -15,7 +16,6 @@ from quorbit.consensus.messages import AnyPayload, Block
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.contract import format_seconds
 from quorbit.node.forecast_table import ForecastTable
-from quorbit.node.keys import fingerprint
 from quorbit.node.run_config import RunConfig
 from quorbit.node.stepped.session import PIECE_BYTES
 
@@ -91,7 +91,8 @@ def describe(encoded: bytes) -> str:
         case Start():
             what = f"the start of replica {step.replica}"
         case Receive():
-            what = f"message {fingerprint(step.message)[:4].hex()} from replica {step.sender} to {step.replica}"
+            name = blake2b(step.message, digest_size=4).hexdigest()
+            what = f"message {name} from replica {step.sender} to {step.replica}"
         case Fire():
             what = f"the timer {step.timer!r} of replica {step.replica}"
         case None:
