@@ -122,11 +122,28 @@ def test_a_run_that_ends_its_process_is_a_row_and_the_others_go_on(
     assert "has ended" in next(row.error for row in rows if not row.ok)
 
 
+def test_after_a_death_only_the_runs_in_progress_are_retried_alone(tmp_path, monkeypatch):
+    groups = [Sweep.of({"pbft": VARIANTS["pbft"]}).jobs(number) for number in range(8)]
+    pools = []
+
+    def run_in_pool(some, file, workers, modules):
+        pools.append([job.repetition for (job,) in some])
+        yield
+        return some[some.index(groups[2]) :] if groups[2] in some else []
+
+    monkeypatch.setattr("quorbit.study.runs.workers._run_in_pool", run_in_pool)
+    rows = Rows(tmp_path / "runs.jsonl")
+    list(run_missing_jobs(groups, rows, partial(on_all_cores, workers=2)))
+    assert pools == [list(range(8)), [2], [3], [4, 5, 6, 7]]
+    assert [(row.repetition, row.outside) for group in groups for row in rows.of(group)] == [(2, True)]
+
+
 def test_a_scenario_that_cannot_run_is_a_row_with_its_sentence() -> None:
     broken = load_scenario("smoke", ["fault.0.kind=crash", "fault.0.target=all", "fault.0.count=40"])
     (row,) = run_jobs(Sweep.of({"broken": broken}).jobs(1))
     assert not row.ok
     assert "must be at most" in row.error
+    assert not row.outside
 
 
 def compared(slower: float = 1.0) -> Findings:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import multiprocessing
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import zip_longest
 from multiprocessing.context import BaseContext
 from pathlib import Path
 from typing import Final
@@ -24,25 +25,34 @@ def on_all_cores(groups: Sequence[Sequence[Job]], file: Path, workers: int | Non
 
     This generator yields about once per second, so that the caller can show progress.
     """
-    # Killing the study loses only the runs in progress. If a worker dies, for example from lack of memory, the affected
-    # jobs are retried one by one. A job that kills its worker again is recorded as an error.
-    suspects: list[Sequence[Job]] = []
-    count, modules = min(pool_size(workers), len(groups) or 1), _modules_for(groups)
-    with _pool(count, modules) as pool:
-        with shield_children_from_ctrl_c():
-            groups_of = {pool.submit(run_jobs, group, file): group for group in groups}
-        waiting = set(groups_of)
+    # Killing the study loses only the runs in progress. If a worker dies, for example from lack of memory, the pool
+    # ends. The jobs that were in progress are retried one by one, and a new pool goes on with the others.
+    count, modules = pool_size(workers), _modules_for(groups)
+    while groups:
+        unfinished = yield from _run_in_pool(groups, file, count, modules)
+        suspects, groups = unfinished[:count], unfinished[count:]  # a pool begins its groups in order
+        for job in (job for group in suspects for job in group):
+            if (yield from _run_in_pool([[job]], file, 1, modules)):
+                append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
+                yield
+
+
+def _run_in_pool(
+    groups: Sequence[Sequence[Job]], file: Path, workers: int, modules: list[str]
+) -> Generator[None, None, list[Sequence[Job]]]:
+    """Run groups of jobs in a new pool, and return those that are unfinished because a worker died."""
+    futures: list[Future[list[Row]]] = []
+    lost: set[Future[list[Row]]] = set()
+    with _pool(min(workers, len(groups)), modules) as pool:
+        with shield_children_from_ctrl_c(), suppress(BrokenProcessPool):
+            for group in groups:
+                futures.append(pool.submit(run_jobs, group, file))
+        waiting = set(futures)
         while waiting:
             done, waiting = wait(waiting, timeout=1)
-            suspects += [groups_of[future] for future in done if _worker_died(future)]
+            lost.update(filter(_worker_died, done))
             yield
-    for job in (job for group in suspects for job in group):  # retry alone to find the job that broke the pool
-        with _pool(1, modules) as pool:
-            with shield_children_from_ctrl_c():
-                alone = pool.submit(run_jobs, [job], file)
-            if _worker_died(alone):
-                append_rows(file, [error_row(job, PROCESS_DIED, outside=True)])
-        yield
+    return [group for group, future in zip_longest(groups, futures) if future is None or future in lost]
 
 
 def _modules_for(groups: Sequence[Sequence[Job]]) -> list[str]:
