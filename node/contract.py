@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 import sys
+import threading
 import traceback
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -38,13 +39,16 @@ def intercept_exits() -> Iterator[None]:
     """Within this context, make `os._exit` raise `SystemExit`, as `sys.exit` does.
 
     Otherwise a protocol could end the run silently, even with exit code 0. Forked child processes keep the real
-    `os._exit`.
+    `os._exit`. So do threads that were there before, such as the one that ends a Dask worker whose parent has died.
     """
     own, before = os.getpid(), os._exit
+    bystanders = set(threading.enumerate()) - {threading.current_thread()}
 
     def leave(status: int) -> NoReturn:
         if os.getpid() != own:
             end_process(status)
+        if threading.current_thread() in bystanders:
+            before(status)
         raise SystemExit(f"os._exit({status})")
 
     os._exit = leave

@@ -6,8 +6,10 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 from typing import Any
@@ -111,6 +113,23 @@ def test_a_process_that_a_protocol_has_forked_may_end_itself() -> None:
         if not child:
             os._exit(7)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
+
+
+def test_a_thread_that_was_there_before_the_run_may_end_the_process(monkeypatch):
+    codes, running = [], threading.Event()
+    monkeypatch.setattr(os, "_exit", lambda code: codes.append(code) or sys.exit())
+
+    def watch_parent():
+        running.wait()
+        with suppress(SystemExit):
+            os._exit(7)
+
+    thread = threading.Thread(target=watch_parent)
+    thread.start()
+    with watched([]):
+        running.set()
+        thread.join()
+    assert codes == [7]
 
 
 LEAVES_A_THREAD = """
