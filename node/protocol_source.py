@@ -113,6 +113,20 @@ def import_protocol(module: str, folder: Path | None) -> ModuleType:
     return sys.modules[module]
 
 
+def unload_modules(folder: Path) -> None:
+    """Forget the modules and packages that were imported from below `folder`, so that their names are free again."""
+
+    def is_inside(module: ModuleType) -> bool:
+        # A package without `__init__.py` has no file, but keeps its modules as attributes.
+        spec = getattr(module, "__spec__", None)
+        places = () if spec is None else (spec.origin, *(spec.submodule_search_locations or ()))
+        return any(str(place).startswith(f"{folder}{os.sep}") for place in places)
+
+    for name in [name for name, module in sys.modules.copy().items() if is_inside(module)]:
+        del sys.modules[name]
+        _SOURCES.pop(name, None)
+
+
 def any_imported() -> bool:
     """Return True if this process has imported a user's protocol or application."""
     return bool(_SOURCES)

@@ -35,7 +35,14 @@ def connect(address: str) -> Client:
 
 
 def no_workers(address: str) -> str:
-    return f"{address}: the scheduler has no workers; start some with: dask worker {address}"
+    return f"{address}: the scheduler has no workers; start some with: {worker_command(address)}"
+
+
+def worker_command(address: str) -> str:
+    """Return the command that starts a worker with one thread for each core of a machine."""
+    # `--nworkers auto` ignores `--nthreads`, and makes threads from five cores on. By default, Dask would also pause or
+    # kill a worker that needs more than its core's share of the memory.
+    return f"dask worker {address} --nworkers -1 --nthreads 1 --memory-limit 0"
 
 
 def check_same_code(worker: str, theirs: Mapping[str, str], ours: Mapping[str, str]) -> None:

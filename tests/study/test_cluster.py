@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import errno
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -16,14 +20,17 @@ from pathlib import Path
 import dask
 import msgspec
 import pytest
+from dask.system import CPU_COUNT
 from distributed import Client, LocalCluster, as_completed
 
 import quorbit
 from quorbit import load_scenario
 from quorbit.cli import main
+from quorbit.launch.dask_client import worker_command
+from quorbit.node.protocol_source import unload_modules
 from quorbit.study.runs.cluster import _next_done, on_cluster
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
-from quorbit.study.runs.row import PROCESS_DIED, run_jobs
+from quorbit.study.runs.row import PROCESS_DIED, read_row, run_jobs
 from quorbit.study.runs.sweep import Rows, Sweep, run_missing_jobs
 from tests.cases import sized
 from tests.dask_clusters import local_cluster
@@ -125,13 +132,13 @@ def test_a_cluster_whose_workers_are_all_restarting_is_waited_for(monkeypatch):
     monkeypatch.setattr("quorbit.study.runs.cluster.RESTART_S", 0)
     with local_cluster(n_workers=0, processes=False) as local, Client(local.scheduler_address) as client:
         waiting = as_completed([client.submit(abs, -7)])
-        assert _next_done(client, waiting, without_workers=lambda: local.scale(1)).result() == 7
+        assert _next_done(lambda: len(client.nthreads()), waiting, without_workers=lambda: local.scale(1)).result() == 7
 
 
 @contextmanager
-def dask_process(*words, **environment):
+def dask_process(*words, folder=None, **environment):
     command = [sys.executable, "-m", "dask", *words, "--host=127.0.0.1", "--no-dashboard"]
-    with subprocess.Popen(command, env=os.environ | environment, stderr=subprocess.DEVNULL) as process:
+    with subprocess.Popen(command, env=os.environ | environment, cwd=folder, stderr=subprocess.DEVNULL) as process:
         try:
             yield process
         finally:
@@ -179,3 +186,124 @@ def test_a_worker_that_joins_later_with_other_libraries_makes_no_row():
     parcel = msgspec.structs.replace(pack(job), source={**pack(job).source, "numpy": "0.1"})
     with pytest.raises(ValueError, match=r"joined later has numpy .*, but this machine has 0\.1"):
         run_portable_jobs([parcel])
+
+
+LATE_IMPORT = """
+from quorbit.consensus.protocols.pbft import Pbft
+
+class Late(Pbft):
+    def on_start(self, recovered):
+        from late_parts import verdict
+        verdict.give()
+        return super().on_start(recovered)
+"""
+LABORATORY = """
+duration_s = 1
+committee = [{ on = "laboratory", count = 4 }]
+consensus.protocol = "late_import:Late"
+network = { model = "fixed", delay_ms = 20 }
+"""
+
+
+@pytest.fixture
+def write_study(tmp_path, monkeypatch):
+    """Write a scenario whose protocol imports from a package without `__init__.py` in a handler."""
+
+    def write(name, statement="pass"):
+        unload_modules(tmp_path)
+        folder = tmp_path / name
+        (folder / "late_parts").mkdir(parents=True)
+        (folder / "late_parts/verdict.py").write_text(f"import time\ndef give():\n    {statement}\n")
+        (folder / "late_import.py").write_text(LATE_IMPORT)
+        (folder / "late.toml").write_text(LABORATORY)
+        monkeypatch.chdir(folder)
+        return folder / "late.toml"
+
+    yield write
+    unload_modules(tmp_path)
+
+
+def comparable(rows):
+    """Leave out what measures the machine."""
+    measured = ("engine.wall_s", "engine.cpu_s", "engine.deliveries_per_s", "engine.peak_rss_mb")
+    return {
+        row.key: msgspec.structs.replace(
+            row,
+            cpu_s=0,
+            warnings=list(row.warnings),
+            numbers={key: value for key, value in row.numbers.items() if key not in measured},
+        )
+        for row in rows
+    }
+
+
+def test_studies_with_modules_of_one_name_share_a_worker_with_threads(write_study, tmp_path, monkeypatch):
+    here, parcels = [], []
+    for name in "ab":
+        file = write_study(name, f"time.sleep(0.05); raise ValueError('of {name}')")
+        jobs = Sweep.of({name: load_scenario(file)}).jobs(1)
+        here += run_jobs(jobs)
+        parcels.append([pack(job) for job in jobs])
+    unload_modules(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    with ThreadPoolExecutor(2) as threads:
+        there = [row for rows in threads.map(run_portable_jobs, parcels) for row in rows]
+    assert comparable(there) == comparable(here)
+    for row, name in zip(there, "ab", strict=True):
+        assert f"ValueError: of {name} (late_import.py:7" in row.error
+        assert not row.outside
+
+
+@pytest.mark.parametrize("settings", [["mqtt.time_scale=3"], ["fault=[{kind='crash', target='all', count=40}]"]])
+def test_a_worker_gives_the_warnings_and_errors_of_this_machine(settings):
+    jobs = Sweep.of({"one": load_scenario("smoke", ["duration_s=0.3", *settings])}).jobs(1)
+    (here,) = run_jobs(jobs)
+    assert settings[0].partition("=")[0] in " ".join([here.error, *here.warnings])
+    assert comparable(run_portable_jobs([pack(job) for job in jobs])) == comparable([here])
+
+
+def test_a_worker_with_a_full_disk_gives_rows_that_are_repeated(monkeypatch):
+    def write(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr("quorbit.scenario.files.bundle_files.Portable.write", write)
+    (row,) = run_portable_jobs([pack(job) for job in Sweep.of({"one": load_scenario("smoke")}).jobs(1)])
+    assert (row.outside, row.error) == (True, "on a worker: OSError: [Errno 28] No space left on device")
+
+
+def manuals_commands(page):
+    text = (Path(__file__).parents[2] / "docs" / page).read_text(encoding="utf-8")
+    return [line.split() for line in re.findall(r"^dask [^#\n]*", text, re.MULTILINE)]
+
+
+@pytest.mark.parametrize("page", ["studies.md", "real-nodes.md"])
+def test_the_manual_starts_workers_as_the_warnings_advise(page):
+    assert manuals_commands(page) == [["dask", "scheduler"], worker_command("tcp://host:8786").split()]
+
+
+@pytest.mark.validate
+def test_the_manuals_cluster_and_a_worker_with_threads_give_the_rows_of_this_machine(write_study, tmp_path, capsys):
+    def study(out, *options):
+        assert main(["sweep", "late.toml", "--repeat=6", "--cross-check", f"--out={out}", *options]) == 0
+        file = Path(out, "runs.jsonl")
+        rows = filter(None, (read_row(line, file) for line in file.read_bytes().splitlines()))
+        return comparable(rows), capsys.readouterr().err.count("has several threads")
+
+    write_study("mine", "time.sleep(0.02)")
+    here, _ = study("here", "--workers=1")
+    assert sum(row.ok and not row.cross_check for row in here.values()) == 6
+    (_, *scheduler), (_, worker, _, *options) = manuals_commands("studies.md")
+    ports = "--port=0", "--dashboard-address=127.0.0.1:0"
+    with (
+        dask_process(*scheduler, *ports, "--scheduler-file=s.json", folder=tmp_path),
+        Client(scheduler_file=str(tmp_path / "s.json"), set_as_default=False) as client,
+    ):
+        address = client.scheduler.address
+        with dask_process(worker, address, *options, folder=tmp_path):
+            client.wait_for_workers(CPU_COUNT)
+            assert study("manual", f"--scheduler={address}") == (here, 0)
+        while client.nthreads():
+            time.sleep(0.05)
+        with dask_process(worker, address, "--nthreads=3", folder=tmp_path):
+            client.wait_for_workers(1)
+            assert study("threads", f"--scheduler={address}") == (here, 1)

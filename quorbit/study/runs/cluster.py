@@ -13,7 +13,7 @@ from typing import Final
 from distributed import Client, Future, KilledWorker, as_completed
 from distributed.comm.core import CommClosedError
 
-from quorbit.launch.dask_client import connect, no_workers
+from quorbit.launch.dask_client import connect, no_workers, worker_command
 from quorbit.study.runs.portable_jobs import pack, run_portable_jobs
 from quorbit.study.runs.row import PROCESS_DIED, Job, Row, append_rows, error_row
 
@@ -31,7 +31,8 @@ def on_cluster(
     `address` is the scheduler's address, such as tcp://host:8786. A job that repeatedly crashes its worker is recorded
     as an error. Raises ValueError if the cluster cannot be used, or is lost.
 
-    A cluster without workers is waited for, because it may start them on demand. `warn` is told so once.
+    A cluster without workers is waited for, because it may start them on demand. `warn` is told so once, and
+    also if workers have several threads.
     """
     if groups:
         with connect(address) as client:
@@ -60,15 +61,26 @@ def _run_groups(
     def say_waiting() -> None:
         warn(f"{no_workers(address)}. The study waits for them, since a cluster may start its workers on demand")
 
+    @cache
+    def say_threads() -> None:
+        found = "a worker has several threads, but makes one run at a time, which may leave cores idle"
+        warn(f"{address}: {found}; start the workers with: {worker_command(address)}")
+
+    def count_workers() -> int:
+        threads = client.nthreads()
+        if any(count > 1 for count in threads.values()):
+            say_threads()
+        return len(threads)
+
     try:
-        if not client.nthreads():
+        if not count_workers():
             say_waiting()
         begin(groups)
         while groups_of or suspects:
             if not groups_of:
                 alone = True
                 begin([[suspects.pop()]])
-            future = _next_done(client, waiting, say_waiting)
+            future = _next_done(count_workers, waiting, say_waiting)
             group = groups_of.pop(future.key)
             if not isinstance(future.exception(), KilledWorker):
                 yield future.result()
@@ -84,13 +96,15 @@ def _run_groups(
         raise ValueError(f"{address}: the scheduler was lost; restart it, and the same command resumes") from error
 
 
-def _next_done(client: Client, waiting: as_completed, without_workers: Callable[[], None]) -> Future[list[Row]]:
+def _next_done(
+    count_workers: Callable[[], int], waiting: as_completed, without_workers: Callable[[], None]
+) -> Future[list[Row]]:
     """Wait for the next group to end. Meanwhile call `without_workers` if the cluster lacks workers for `RESTART_S`."""
     check_at_s = seen_at_s = time.monotonic()
     while not waiting.has_ready():
         if time.monotonic() >= check_at_s:
             check_at_s += CHECK_WORKERS_S
-            if client.nthreads():
+            if count_workers():
                 seen_at_s = time.monotonic()
             elif time.monotonic() - seen_at_s >= RESTART_S:
                 without_workers()

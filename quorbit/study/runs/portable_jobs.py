@@ -1,4 +1,4 @@
-"""Packs a study's jobs for another machine, and runs them there.
+"""Packs a study's jobs for another machine, and runs them there so that they give the rows of this one.
 
 Each job is sent with the files that its scenario refers to: element sets, delay tables and protocol modules.
 """
@@ -6,20 +6,31 @@ Each job is sent with the files that its scenario refers to: element sets, delay
 from __future__ import annotations
 
 import os
-import sys
+import re
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
 from quorbit.atomic_files import scratch_folder
 from quorbit.launch.dask_client import check_same_code
 from quorbit.launch.source_digest import source_digest
+from quorbit.node.contract import error_text
 from quorbit.node.external.process import stop_programs
+from quorbit.node.protocol_source import unload_modules
 from quorbit.scenario import ScenarioError, load_scenario
-from quorbit.scenario.files.bundle_files import Portable
+from quorbit.scenario.files.bundle_files import PROTOCOL_FOLDER, Portable
 from quorbit.study.runs.row import Job, Row, run_jobs
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
+
+_ONE_AT_A_TIME: Final = threading.Lock()
+"""A run needs its process for itself: the modules, `sys.path`, the replica programs and the clock of CPU time are
+common to all threads of a worker, whichever study they serve."""
+_PROVENANCE: Final = ("_sources", "_excused", "_without_nodes")
+"""The attributes of a scenario that say which keys the user wrote, and where. Its warnings and errors depend on them,
+and its TOML text does not have them."""
 
 
 class PortableJob(msgspec.Struct, frozen=True):
@@ -30,6 +41,7 @@ class PortableJob(msgspec.Struct, frozen=True):
     repetition: int
     scenario: str
     files: Mapping[str, bytes]
+    provenance: Mapping[str, object]
     source: Mapping[str, str]
     """The `source_digest` of the machine that made `key`."""
     cross_check: CrossCheckPlan | None = None
@@ -37,37 +49,53 @@ class PortableJob(msgspec.Struct, frozen=True):
 
 def pack(job: Job) -> PortableJob:
     """Bundle a job with the files that its scenario refers to."""
-    return PortableJob(
-        job.key, job.variant, job.repetition, *Portable.of(job.scenario), source_digest(), job.cross_check
-    )
+    text, files = Portable.of(job.scenario)
+    provenance = {name: getattr(job.scenario, name) for name in _PROVENANCE}
+    return PortableJob(job.key, job.variant, job.repetition, text, files, provenance, source_digest(), job.cross_check)
 
 
 def run_portable_jobs(parcels: Sequence[PortableJob]) -> list[Row]:
     """Unpack jobs and their bundled files on a cluster worker, run the jobs, and return a result row for each."""
     check_same_code("a worker that joined later", source_digest(), parcels[0].source)
-    with scratch_folder() as folder:
-        try:
-            jobs, refused = [], []
-            for one in parcels:
-                try:
-                    scenario = load_scenario(Portable(one.scenario, one.files).write(folder / one.key))
-                    jobs.append(Job(one.key, one.variant, one.repetition, scenario, cross_check=one.cross_check))
-                except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
-                    why = " ".join(f"on a worker: {error}".replace(f"{folder / one.key}{os.sep}", "").split())
-                    refused.append(
-                        Row(
-                            key=one.key,
-                            variant=one.variant,
-                            repetition=one.repetition,
-                            ok=False,
-                            error=why,
-                            outside=True,
-                        )
-                    )
-            return [*run_jobs(jobs), *refused]
-        finally:
-            stop_programs()
-            # Unload the protocol's modules: the worker is reused, and the next protocol may have the same name.
-            for module, loaded in list(sys.modules.items()):
-                if folder in Path(getattr(loaded, "__file__", None) or "").parents:
-                    del sys.modules[module]
+    try:
+        with _ONE_AT_A_TIME, scratch_folder() as folder:
+            return [_without_folder(row, folder) for row in _run_in(folder, parcels)]
+    except (OSError, MemoryError) as error:  # such as a full disk
+        return [_refused(parcel, error_text(error)) for parcel in parcels]
+
+
+def _run_in(folder: Path, parcels: Sequence[PortableJob]) -> list[Row]:
+    jobs, refused = [], []
+    try:
+        for parcel in parcels:
+            try:
+                jobs.append(_unpack(parcel, folder / parcel.key))
+            except ScenarioError as error:  # this machine lacks something, such as the program's interpreter
+                refused.append(_refused(parcel, " ".join(str(error).split())))
+        return [*run_jobs(jobs), *refused]
+    finally:
+        stop_programs()
+        unload_modules(folder)  # the worker is reused, and the next protocol may have the same name
+
+
+def _unpack(parcel: PortableJob, folder: Path) -> Job:
+    scenario = load_scenario(Portable(parcel.scenario, parcel.files).write(folder))
+    for name, value in parcel.provenance.items():
+        setattr(scenario, name, value)
+    return Job(parcel.key, parcel.variant, parcel.repetition, scenario, cross_check=parcel.cross_check)
+
+
+def _refused(parcel: PortableJob, why: str) -> Row:
+    """Return the row of a job that this worker could not begin."""
+    error = f"on a worker: {why}"
+    return Row(
+        key=parcel.key, variant=parcel.variant, repetition=parcel.repetition, ok=False, error=error, outside=True
+    )
+
+
+def _without_folder(row: Row, folder: Path) -> Row:
+    """Remove the temporary folder from the names of files in a row's texts. It is gone when the user reads them."""
+    separator = re.escape(os.sep)
+    prefix = re.compile(rf"[^\s(']*{re.escape(folder.name)}{separator}\w+{separator}({PROTOCOL_FOLDER}{separator})?")
+    warnings = [prefix.sub("", warning) for warning in row.warnings]
+    return msgspec.structs.replace(row, error=prefix.sub("", row.error), warnings=warnings)
