@@ -116,13 +116,19 @@ def with_cross_check(result: Result, *, forced: bool) -> Result:
     return msgspec.structs.replace(result, cross_check=check, caveats=caveats, warnings=warnings)
 
 
-def run_cross_check(scenario: Scenario, plan: CrossCheckPlan) -> CrossCheck:
-    """Make the planned reruns. One that fails is reported as skipped, because the run itself is still right."""
+def run_cross_check(
+    scenario: Scenario, plan: CrossCheckPlan, on_skip: Callable[[Exception], None] = lambda _: None
+) -> CrossCheck:
+    """Make the planned reruns. One that fails is reported as skipped, because the run itself is still right.
+
+    `on_skip` gets an exception for each skipped rerun, whose context is the error that ended it, if any.
+    """
     if not plan.parts:
         return plan.without_reruns()
     try:
         reruns = _Reruns(scenario, plan)
     except _SkippedError as error:
+        on_skip(error)
         return CrossCheck(skipped=str(error), too_costly=isinstance(error, _TooCostlyError))
     skipped = [plan.skipped] if plan.skipped else []
 
@@ -130,6 +136,7 @@ def run_cross_check(scenario: Scenario, plan: CrossCheckPlan) -> CrossCheck:
         try:
             rerun = reruns.compare(name, settings) if part in plan.parts else None
         except _SkippedError as error:
+            on_skip(error)
             skipped.append(f"with {name}, {error}")
             return None
         if rerun is not None and plan.compares_tables and not rerun.losses:

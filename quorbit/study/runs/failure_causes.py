@@ -1,0 +1,37 @@
+"""Tells a run's own failure, which a study keeps, from one that resuming the study must repeat."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from quorbit.node.contract import ProtocolError
+from quorbit.node.external.process import KilledError, ProgramError, StartError
+from quorbit.node.protocol_registry import BUILT_IN
+from quorbit.scenario import Scenario, ScenarioError
+from quorbit.world.resource_estimate import NoMemoryError
+
+_OF_THE_MACHINE: Final = (MemoryError, NoMemoryError, OSError, ImportError, SystemError, StartError, KilledError)
+"""Errors that depend on what a run's key does not cover: memory, disks, files, libraries and the interpreter. That
+holds also if they arise in a protocol's handler."""
+
+
+def is_outside(error: BaseException, scenario: Scenario) -> bool:
+    """Return True if the machine or Quorbit caused an error, rather than the scenario or the user's code."""
+    runs_only_our_code = scenario.consensus.protocol in BUILT_IN and scenario.application is None
+    for each in _with_causes(error):
+        if isinstance(each, _OF_THE_MACHINE):
+            return True
+        if isinstance(each, ProtocolError) and runs_only_our_code:
+            return True
+        if isinstance(each, ScenarioError) and isinstance(each.__cause__, LookupError):
+            return True  # the protocol cannot be loaded, but it could when the study was planned
+        if isinstance(each, ProgramError):
+            break  # a broken pipe is only how the program's own exit was noticed
+    return False
+
+
+def _with_causes(error: BaseException | None) -> Iterator[BaseException]:
+    while error is not None:
+        yield error
+        error = error.__cause__ or error.__context__
