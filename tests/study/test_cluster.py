@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
+from itertools import count
 from pathlib import Path
 
 import dask
@@ -260,6 +261,14 @@ def test_a_worker_gives_the_warnings_and_errors_of_this_machine(settings):
     (here,) = run_jobs(jobs)
     assert settings[0].partition("=")[0] in " ".join([here.error, *here.warnings])
     assert comparable(run_portable_jobs([pack(job) for job in jobs])) == comparable([here])
+
+
+def test_the_cpu_time_of_a_run_leaves_out_a_workers_other_threads(monkeypatch):
+    others_s = count(step=1000)
+    monkeypatch.setattr(time, "process_time", lambda: time.thread_time() + next(others_s))
+    (row,) = run_jobs(Sweep.of({"one": load_scenario("smoke", ["duration_s=0.3"])}).jobs(1))
+    assert row.ok
+    assert row.cpu_s < 1000
 
 
 def test_a_worker_with_a_full_disk_gives_rows_that_are_repeated(monkeypatch):

@@ -26,8 +26,8 @@ from quorbit.study.runs.row import Job, Row, run_jobs
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 
 _ONE_AT_A_TIME: Final = threading.Lock()
-"""A run needs its process for itself: the modules, `sys.path`, the replica programs and the clock of CPU time are
-common to all threads of a worker, whichever study they serve."""
+"""A run needs its process for itself: the modules, `sys.path` and the replica programs are common to all threads of a
+worker, whichever study they serve."""
 _PROVENANCE: Final = ("_sources", "_excused", "_without_nodes")
 """The attributes of a scenario that say which keys the user wrote, and where. Its warnings and errors depend on them,
 and its TOML text does not have them."""
