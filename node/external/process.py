@@ -49,6 +49,10 @@ class StartError(ProgramError):
     """A replica program could not be started, for a reason that does not depend on the scenario."""
 
 
+class KilledError(ProgramError):
+    """A replica program was ended from outside, as by a kernel that is out of memory."""
+
+
 class ProgramProcess:
     """A running replica program. It holds any number of replicas, each identified by a seat number."""
 
@@ -120,13 +124,13 @@ class ProgramProcess:
             self._hinted.add(doubt)
             print(f"warning: the program {doubt}", file=sys.stderr, flush=True)
 
-    def fail(self, fault: str) -> NoReturn:
+    def fail(self, fault: str, kind: type[ProgramError] = ProgramError) -> NoReturn:
         """Kill the program and raise a `ProgramError`: "the program", `fault` and the end of its stderr."""
         self._read_stderr()
         self._process.kill()
         self.stop()
         self.failure = f"the program {fault}; {_describe_stderr(self._stderr)}"
-        raise ProgramError(self.failure) from None
+        raise kind(self.failure) from None
 
     def _write_and_read(self, line: bytes, deadline_s: float | None) -> bytes:
         unsent, answer = self._write(line), b""
@@ -184,7 +188,8 @@ class ProgramProcess:
             code = self._process.wait(_EXIT_WAIT_S)
         except subprocess.TimeoutExpired:
             self.fail(f"closed its stdin or stdout{after}")
-        self.fail(f"exited with code {code}{after}" if code >= 0 else f"was killed by signal {-code}{after}")
+        kind = KilledError if -code in (signal.SIGKILL, signal.SIGTERM) else ProgramError
+        self.fail(f"exited with code {code}{after}" if code >= 0 else f"was killed by signal {-code}{after}", kind)
 
 
 def _unread_bytes(pipe: int) -> int:

@@ -15,7 +15,6 @@ from quorbit.diagnosis.cross_check import CrossCheck
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
-from quorbit.node.external.process import ProgramError, StartError
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
 from quorbit.result.outcome import UNDECIDED
@@ -27,13 +26,13 @@ from quorbit.study.metrics.functions import MetricFunction
 from quorbit.study.metrics.metric import SUCCESS, Metric, Numbers
 from quorbit.study.metrics.success import judge_success
 from quorbit.study.published_statistics import Probe
+from quorbit.study.runs.failure_causes import is_outside
 from quorbit.study.runs.run_costs import CostReporter
 from quorbit.study.runs.run_key import user_code
 from quorbit.virtual.reruns.cross_check import run_cross_check
 from quorbit.virtual.reruns.cross_check_plan import CrossCheckPlan
 from quorbit.virtual.simulation import simulate
 from quorbit.world.build import World, build_world, world_for
-from quorbit.world.resource_estimate import NoMemoryError
 
 PROCESS_DIED: Final = "the process that ran it has ended, or was out of memory"
 """The error text of a run whose process was killed. It must not change, because it identifies such runs in
@@ -164,11 +163,10 @@ def run_jobs(jobs: Sequence[Job], file: Path | None = None) -> list[Row]:
                 world = _world(job.scenario, world)
                 row = _run(job, world, None if file is None else CostReporter(file, job.variant))
             else:
-                check = run_cross_check(job.scenario, job.cross_check)
-                row = Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, cross_check=check)
+                row = _cross_check(job, job.cross_check)
         except (ScenarioError, ProtocolError, TimeStandsStillError, MemoryError, OSError) as error:
             why = " ".join(str(error).split()) or type(error).__name__
-            row = error_row(job, why, outside=_is_outside(error))
+            row = error_row(job, why, outside=is_outside(error, job.scenario))
         rows.append(row)
         if file is not None:
             append_rows(file, [row])
@@ -180,13 +178,11 @@ def error_row(job: Job, why: str, *, outside: bool) -> Row:
     return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=False, error=why, outside=outside)
 
 
-def _is_outside(error: BaseException) -> bool:
-    """Return True if the machine caused an error, as with lack of memory, rather than the scenario or the protocol."""
-    if isinstance(error, ProtocolError):
-        return isinstance(error.__cause__, MemoryError | StartError)
-    if isinstance(error, ScenarioError) and isinstance(error.__cause__, LookupError):
-        return isinstance(error.__cause__.__cause__, ProgramError)  # it had started when the study was planned
-    return isinstance(error, (MemoryError, NoMemoryError, OSError))
+def _cross_check(job: Job, plan: CrossCheckPlan) -> Row:
+    errors: list[Exception] = []
+    check = run_cross_check(job.scenario, plan, errors.append)
+    outside = any(is_outside(error, job.scenario) for error in errors)
+    return Row(key=job.key, variant=job.variant, repetition=job.repetition, ok=True, outside=outside, cross_check=check)
 
 
 def _world(scenario: Scenario, before: World | None) -> World:
