@@ -55,6 +55,13 @@ def test_an_error_in_a_handler_is_repeated_only_if_the_machine_decides_it(failin
     assert row.error.startswith("protocol failing_handler:Failing")
 
 
+def test_a_handler_that_exceeds_the_users_limit_is_repeated(failing, monkeypatch):
+    monkeypatch.setenv("QUORBIT_PATIENCE_S", "0.05")
+    (row,) = run_jobs(failing("while True: pass"))
+    assert (row.ok, row.outside) == (False, True)
+    assert "0.05 s" in row.error
+
+
 def test_a_protocol_that_no_longer_loads_is_repeated(failing, tmp_path):
     jobs = failing("pass")
     unload_modules(tmp_path)

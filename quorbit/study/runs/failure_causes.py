@@ -7,6 +7,7 @@ from typing import Final
 
 from quorbit.node.contract import ProtocolError
 from quorbit.node.external.process import KilledError, ProgramError, StartError
+from quorbit.node.handler_timeout import is_overdue
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.world.resource_estimate import NoMemoryError
@@ -18,6 +19,8 @@ holds also if they arise in a protocol's handler."""
 
 def is_outside(error: BaseException, scenario: Scenario) -> bool:
     """Return True if the machine or Quorbit caused an error, rather than the scenario or the user's code."""
+    if is_overdue(error):  # the limit is in wall time, which a faster machine or `QUORBIT_PATIENCE_S` may meet
+        return True
     runs_only_our_code = scenario.consensus.protocol in BUILT_IN and scenario.application is None
     for each in _with_causes(error):
         if isinstance(each, _OF_THE_MACHINE):

@@ -5,6 +5,7 @@ A scenario is stored as it ran, after the draw and with its files and code. So n
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from quorbit.node.handler_timeout import patience_s
 from quorbit.report.replay import check_application_loaded, loaded_protocol
 from quorbit.scenario import Scenario
 from quorbit.scenario.files.bundle_files import SCENARIO_FILE, Portable
@@ -82,7 +84,7 @@ def check_repeatable(scenario: Scenario) -> None:
 
 def repeat_run(scenario: Scenario, row: Row, progress: Callable[[Progress], None] | None = None) -> Result:
     """Repeat the run of `row`, once `check_repeatable` has passed. Raises KeyboardInterrupt if Ctrl-C stops it."""
-    result = simulate(scenario, progress=progress)
+    result = simulate(scenario, progress=progress, patience_s=patience_s(os.environ))
     if result.partial and not result.engine.out_of_memory:
         raise KeyboardInterrupt
     # Some caveats depend on which keys the user wrote, and a stored scenario has them all.

@@ -15,6 +15,7 @@ from quorbit.diagnosis.cross_check import CrossCheck
 from quorbit.measure.result_structs import flat_numbers
 from quorbit.network.clock import TimeStandsStillError
 from quorbit.node.contract import ProtocolError
+from quorbit.node.handler_timeout import patience_s
 from quorbit.report.run_tables import is_overloaded
 from quorbit.result.model import Result
 from quorbit.result.outcome import UNDECIDED
@@ -199,7 +200,7 @@ def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
     if edited := [module for module, digest in job.code.items() if loaded.get(module, digest) != digest]:
         return error_row(job, f"{edited[0]} was edited after it was loaded; reload it, or start again", outside=True)
     if job.probe is None:
-        result, probed = simulate(job.scenario, sky=world, progress=progress), {}
+        result, probed = simulate(job.scenario, sky=world, progress=progress, patience_s=patience_s(os.environ)), {}
     else:
         result, value = job.probe.run(job.scenario, world)
         probed = dict(flat_numbers({job.probe.statistic: value}))
