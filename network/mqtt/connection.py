@@ -29,7 +29,7 @@ _LONGEST_PAUSE_S = 1.0
 _KEEPALIVE_S = 20
 _DISCONNECT_TIMEOUT_S = 2.0
 _SUBSCRIBE_TIMEOUT_S = 3.0
-"""Timeout for a subscription to be acknowledged. One supported broker drops some when many clients connect at once."""
+"""Timeout for a subscription to be acknowledged. A lost connection does not end the wait for it."""
 _SAFE_BYTES = 1 << 16
 """A size of message that brokers take by default. The smallest such limit that we know of, AWS IoT's, is twice that."""
 _SMALL_BYTES = 1 << 12

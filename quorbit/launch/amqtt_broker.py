@@ -12,6 +12,7 @@ import json
 import logging
 import sys
 import warnings
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypedDict
@@ -78,6 +79,20 @@ class AccountPlugin(BaseAuthPlugin, BaseTopicPlugin):  # type: ignore[misc]
         return any(covers(one, topic) for one in allowed)
 
 
+class Subscriptions(dict[str, list[tuple[Session, int]]]):
+    """amqtt's subscribers by topic filter, which may change while it iterates over them.
+
+    amqtt 0.12 awaits within such loops. If another client subscribed meanwhile, a plain dictionary would raise an
+    error, which closes a new client's connection or loses the message that is being passed on.
+    """
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(list(self.keys()))
+
+    def items(self) -> Any:
+        return [(topic, list(subscribers)) for topic, subscribers in super().items()]
+
+
 async def serve(settings: Settings) -> None:
     """Serve until the process is ended."""
     broker = Broker(
@@ -86,6 +101,7 @@ async def serve(settings: Settings) -> None:
             "plugins": {f"{__name__}.{AccountPlugin.__name__}": {"users": settings["users"]}},
         }
     )
+    broker._subscriptions = Subscriptions()
     await broker.start()
     await asyncio.Event().wait()
 

@@ -53,3 +53,24 @@ async def test_a_probe_ignores_what_else_amqtt_delivers(tmp_path):
         assert [await passes(address, topics.probe_at_launcher("run"), 9000) for _ in range(20)] == [True] * 20
         running.cancel()
         await asyncio.wait([running])
+
+
+@pytest.mark.validate
+async def test_amqtt_keeps_new_clients_while_others_subscribe(tmp_path):
+    """Each retained message prolongs amqtt's loop over the subscriptions, which each further client then changes."""
+
+    async def join(number):
+        await asyncio.sleep(0.002 * number)
+        link = MqttLink(address, lambda *_: None, patience_s=math.inf)
+        running = asyncio.create_task(link.run())
+        await link.connected.wait()
+        link.publish(topics.node_config("run", number), b"retained", retain=True)
+        await link.subscribe(topics.node_config("run", number))
+        running.cancel()
+        await asyncio.wait([running])
+
+    with CleanupProcess.start(tmp_path / "broker") as cleanup:
+        address = open_broker(Amqtt(), "run", [], cleanup).launcher
+        await join(0)
+        await asyncio.gather(*map(join, range(1, 30)))
+        assert "changed size" not in cleanup.log.read_text()
