@@ -83,7 +83,7 @@ def _emulate_programs(
     from quorbit.emulate.isolation import IsolationError
     from quorbit.emulate.requirements import check_for_emulation
     from quorbit.emulate.running_emulations import FolderError, check_folder
-    from quorbit.launch.launcher import Interruption
+    from quorbit.launch.interruption import Interruption
     from quorbit.world.build import build_world
 
     check_for_emulation(scenario)

@@ -5,10 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-import select
-import signal
 import sys
-import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -23,6 +20,7 @@ from quorbit.launch.access import broker_named, by_hand_sentences, check_permiss
 from quorbit.launch.brokers import LOOPBACK, Amqtt, Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.grouping import Grouping, group_replicas
+from quorbit.launch.interruption import Interruption
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
@@ -108,49 +106,6 @@ class Options:
     """If set, the nodes answer RPC requests, and Ctrl-C is the ordinary end of the run."""
     keep: Callable[[Result], None] = lambda result: None
     """Callback that receives the blocks so far as a partial result, before the error that ended a served chain."""
-
-
-class Interruption:
-    """A context in which SIGINT, SIGTERM and SIGHUP do nothing but set `requested` and call `on_request`.
-
-    After SIGHUP, output to a closed terminal or pipe is discarded, so that printing cannot lose the result.
-    """
-
-    def __init__(self, on_request: Callable[[], None] = lambda: None) -> None:
-        self._on_request = on_request
-        self.requested = self._hung_up = False
-
-    def __enter__(self) -> Interruption:
-        # Python lets only the main thread handle signals.
-        main = threading.current_thread() is threading.main_thread()
-        numbers = [signal.SIGINT, signal.SIGTERM] if main else []
-        if main and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
-            numbers.append(signal.SIGHUP)
-        self._before = {number: signal.signal(number, self._request) for number in numbers}
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for number, handler in self._before.items():
-            signal.signal(number, handler)
-        if self._hung_up:
-            _discard_closed_output()
-
-    def _request(self, number: int, frame: object) -> None:
-        self.requested = True
-        self._on_request()
-        if number == signal.SIGHUP:
-            self._hung_up = True
-            _discard_closed_output()
-
-
-def _discard_closed_output() -> None:
-    """Redirect stdout and stderr to the null device if their other end is closed."""
-    outputs = select.poll()
-    for descriptor in (1, 2):
-        outputs.register(descriptor, select.POLLHUP | select.POLLERR)
-    with open(os.devnull, "wb") as null:
-        for descriptor, _ in outputs.poll(0):
-            os.dup2(null.fileno(), descriptor)
 
 
 def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None = None) -> Result:

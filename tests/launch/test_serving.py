@@ -13,7 +13,7 @@ import pytest
 
 from quorbit.cli import main
 from quorbit.launch.cleanup_process import RestartedCommand
-from quorbit.launch.launcher import Interruption
+from quorbit.launch.interruption import Interruption
 from quorbit.launch.launcher_channel import SERVED_RECORD_BYTES, SERVED_RECORDS, _latest_records
 from quorbit.launch.node_configs import node_configs
 from quorbit.launch.serving import ServedRun, Serving, claim_ports
