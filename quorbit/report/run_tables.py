@@ -11,6 +11,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from quorbit.launch.supported_on_nodes import needs_stepping
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
     from quorbit.measure.metrics import ConsensusMetrics
     from quorbit.measure.network_load import NetworkMetrics
     from quorbit.measure.recovery import FaultRecovery
-    from quorbit.result.model import EngineMetrics, Result
+    from quorbit.result.model import Result
     from quorbit.scenario.models import Consensus
 
 DEPTHS = 6
@@ -203,7 +204,7 @@ def facts_table(result: Result) -> Table:
         "Engine",
         f"{number(engine.deliveries)} deliveries in {engine.cpu_s:.1f} CPU-s, {number(engine.peak_rss_mb)} MB",
     )
-    add_nodes(table, engine)
+    add_nodes(table, result)
     table.add_row("Digest", result.digest[:16])
     return table
 
@@ -487,10 +488,12 @@ def _add_load(table: Table, network: NetworkMetrics) -> None:
         )
 
 
-def add_nodes(table: Table, engine: EngineMetrics) -> None:
+def add_nodes(table: Table, result: Result) -> None:
     """For a run on real processes, add rows on late messages, broker outages and killed processes."""
+    engine = result.engine
     if engine.clock == "stepped":
-        table.add_row("Clock", "stepped: times are modelled; --clock wall measures them")
+        advice = "" if needs_stepping(result.scenario) else "; --clock wall measures them"
+        table.add_row("Clock", f"stepped: times are modelled{advice}")
         kills = f"; {number(engine.node_deaths)} killed" if engine.node_deaths else ""
         events = f"{number(engine.node_events)} events over {engine.broker}"
         table.add_row("Nodes", Text(f"{counted_in(engine.processes or 0, 'node processes')} handled {events}{kills}"))
@@ -515,11 +518,9 @@ def add_nodes(table: Table, engine: EngineMetrics) -> None:
     if engine.undelivered:
         table.add_row("Undelivered", f"{number(engine.undelivered)} messages that were due never arrived")
     if engine.node_deaths:
-        table.add_row("Nodes", f"{number(engine.node_deaths)} processes killed")
+        table.add_row("Nodes", f"{counted_in(engine.node_deaths, 'processes')} killed")
     if engine.frames_refused:
         table.add_row("Frames refused", _reasons(engine.frames_refused))
-    if engine.invalid:
-        table.add_row(Text("INVALID", BAD), engine.invalid)
 
 
 def _cpu(compute: ComputeMetrics) -> str:

@@ -79,7 +79,7 @@ def summary_table(result: Result) -> Table:
         for name, text in lead_in_rows(result):
             table.add_row(name, text)
     add_faults(table, result)
-    add_nodes(table, result.engine)
+    add_nodes(table, result)
     return table
 
 
@@ -147,6 +147,11 @@ def status_marks(*, partial: bool, invalid: str | None) -> str:
     return f"{late}{'  PARTIAL: stopped before its end' if partial else ''}"
 
 
+def untold_invalidity(result: Result) -> list[str]:
+    """Return the reason why a run is invalid, unless its answer gives it. A failed check takes its place there."""
+    return [result.invalid] if result.invalid and result.invalid not in answer(result).text else []
+
+
 def count_checks(result: Result) -> str:
     """Say how many of the checks that apply to a run have passed."""
     applied = [check for check in result.safety.checks if check.applies]
@@ -187,5 +192,7 @@ def _check_lines(result: Result, verbose: bool) -> Iterator[Text]:
             yield Text.assemble(("cross-check", "dim"), f": {measured}")
         if stall:
             yield Text(stall, "yellow")
+    for reason in untold_invalidity(result):
+        yield Text.assemble(("INVALID", BAD), f" {reason}")
     for violation in safety.violations:
         yield Text.assemble(("FAILED", BAD), f" {violation_text(violation)}")

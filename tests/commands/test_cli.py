@@ -348,7 +348,7 @@ def test_nodes_are_a_table_with_a_row_for_each():
     now = time.monotonic()
     nodes = [
         node_status(0),
-        node_status(1, ready=True, up=True, view=12, height=9, deliveries=1234, lateness_ms=0.5, heard_s=now),
+        node_status(1, ready=True, up=True, view=12, height=9, deliveries=1234, lateness_ms=0.5, heard_s=now, pid=4711),
         node_status(2, ready=True, up=False, heard_s=now, restarts=2),
         node_status(3, ready=True, up=True, heard_s=now - 60),
     ]
@@ -360,7 +360,7 @@ def test_nodes_are_a_table_with_a_row_for_each():
     assert "late p99, ms" in header
     assert [row.split() for row in rows] == [
         ["0", "sat/s1/00/00", "starting", "0", "0", "0", "0.00", "0"],
-        ["1", "sat/s1/00/01", "up", "12", "9", "1,234", "0.50", "0"],
+        ["1", "4711", "sat/s1/00/01", "up", "12", "9", "1,234", "0.50", "0"],
         ["2", "sat/s1/00/02", "down", "0", "0", "0", "0.00", "2"],
         ["3", "sat/s1/00/03", "silent", "0", "0", "0", "0.00", "0"],
     ]
