@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import os
 import signal
+import sqlite3
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -48,6 +49,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return runner.run(_run_node(assignment))
     except* (NodeError, BrokerError) as errors:
         print(f"quorbit node: {_first(errors)}", file=sys.stderr)
+    except* sqlite3.OperationalError as errors:
+        folder = assignment.replicas[0].store.absolute().parent
+        print(f"quorbit node: cannot write to its store in {folder}: {_first(errors)}", file=sys.stderr)
     except* ProtocolError as errors:
         code = MISTAKE
         print(format_protocol_error(_first(errors), os.environ), file=sys.stderr)

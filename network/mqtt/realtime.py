@@ -47,6 +47,11 @@ class RealTimeClock:
         return int((time.monotonic_ns() - self._origin_ns) / self._scale)
 
     @property
+    def done_ns(self) -> int:
+        """The time up to which all scheduled actions have run. A clock that is late is behind `passed_ns`."""
+        return min(self.passed_ns, self._heap[0][0]) if self._heap else self.passed_ns
+
+    @property
     def end_ns(self) -> int:
         return self._end_ns
 

@@ -134,6 +134,8 @@ class RunStatus(msgspec.Struct, frozen=True, array_like=True, tag=6):
     """The time since the start at which a stopped run ends; None for at once."""
     violation: str = ""
     """The safety violation after which the nodes of a served chain confirm no transactions; empty without one."""
+    copied: dict[int, int] = {}
+    """For each replica whose store the launcher cannot read, the position up to which it has a copy of the trace."""
 
 
 class LastWill(msgspec.Struct, frozen=True, array_like=True, tag=8):
@@ -156,6 +158,17 @@ class RetainedRequest(msgspec.Struct, frozen=True, array_like=True, tag=9):
     """Frames dropped so far, by reason."""
 
 
+class TraceCopy(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    """The next records of a trace, for the partial result in case a node that the user has started is lost."""
+
+    after: int
+    """The position in the node's store after which the records begin."""
+    records: list[bytes]
+    position: int
+    counters: list[bytes]
+    """Empty if the store has more records than fit into this frame."""
+
+
 Body = (
     MessageFrame
     | Greeting
@@ -167,6 +180,7 @@ Body = (
     | LastWill
     | NodeConfigFrame
     | RetainedRequest
+    | TraceCopy
 )
 
 

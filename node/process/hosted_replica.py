@@ -13,7 +13,15 @@ from pathlib import Path
 import msgspec
 
 from quorbit.node.applications.history import AppliedBlock
-from quorbit.node.process.frame_types import LAUNCHER, Body, Heartbeat, Piece, RetainedRequest
+from quorbit.node.process.frame_types import (
+    LAUNCHER,
+    MAX_FRAME_BYTES,
+    Body,
+    Heartbeat,
+    Piece,
+    RetainedRequest,
+    TraceCopy,
+)
 from quorbit.node.process.node_config import NodeConfig
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
 from quorbit.node.process.replica_runner import ReplicaRunner
@@ -22,6 +30,8 @@ from quorbit.node.process.sqlite_store import SqliteStore
 from quorbit.node.signing import SigningKey
 
 PIECE_BYTES = 256 << 10
+COPY_BYTES = 100_000
+"""The size of records after which a `TraceCopy` takes no more, so that sending it does not make the node late."""
 RETAINED_REQUEST_S = 1.0
 """Minimum time between two `RetainedRequest`s, because another client may overwrite the retained messages
 repeatedly."""
@@ -93,6 +103,12 @@ class HostedReplica:
         runner.progress.executions.clear()
         runner.forget_old_messages()
         self.tell_launcher(heartbeat)
+
+    def send_trace_copy(self, after: int) -> None:
+        """Send the launcher the trace records that follow the position `after`, unless they exceed a frame."""
+        chunk = self.store.chunk(after, COPY_BYTES)
+        if sum(map(len, chunk.records)) < MAX_FRAME_BYTES - COPY_BYTES:
+            self.tell_launcher(TraceCopy(after, *chunk))
 
     def report_applied(self, applied: AppliedBlock) -> None:
         """Send a heartbeat at once if a block has transactions, so that diverged states are noticed before the next."""

@@ -218,6 +218,8 @@ class Node:
             for replica in self._replicas:
                 self._save(replica)
                 replica.send_heartbeat()
+                if (position := self._status.copied.get(replica.number)) is not None:
+                    replica.send_trace_copy(position)
                 await asyncio.sleep(interval_s)
 
     def _save(self, replica: HostedReplica) -> None:
@@ -229,6 +231,8 @@ class Node:
             offset_ns = self._clock_offset_ns
             counters.outages = [(begin_ns - offset_ns, end_ns - offset_ns) for begin_ns, end_ns in self._link.outages]
             counters.verifications = 0 if self._shared is None else self._shared.notary.verifications
+        if self._clock is not None:
+            replica.counters.saved_ns = self._clock.done_ns
         replica.save()
 
     async def _send_reports(self) -> None:

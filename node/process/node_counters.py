@@ -42,6 +42,8 @@ class NodeCounters(msgspec.Struct, kw_only=True):
     """CPU time of the process itself."""
     peak_rss_mb: float = 0.0
     gossip: GossipCounters = msgspec.field(default_factory=GossipCounters)
+    saved_ns: int = 0
+    """The time in the run up to which the trace was complete when these counters were saved."""
 
     def refuse(self, reason: str) -> None:
         self.refused[reason] = self.refused.get(reason, 0) + 1
@@ -98,6 +100,7 @@ def total(several: Iterable[NodeCounters]) -> NodeCounters:
         affected.update(counters.affected)
         result.outages += counters.outages
         result.peak_rss_mb = max(result.peak_rss_mb, counters.peak_rss_mb)
+        result.saved_ns = max(result.saved_ns, counters.saved_ns)
     result.refused, result.affected = dict(refused), dict(affected)
     return result
 

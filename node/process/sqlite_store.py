@@ -9,6 +9,7 @@ because that would occasionally stall the node for tens of milliseconds.
 
 from __future__ import annotations
 
+import math
 import sqlite3
 import sys
 import time
@@ -110,6 +111,10 @@ class SqliteStore:
         for (records,) in self._database.execute("SELECT records FROM trace ORDER BY place"):
             yield from _decode_records(records)
 
+    def chunk(self, after: int, enough_bytes: int) -> TraceChunk:
+        """Return the committed records that follow the position `after`, until they have `enough_bytes`."""
+        return _read_chunk(self._database, after, enough_bytes)
+
     def save_counters(self, counters: bytes) -> None:
         """Save the encoded `counters` of the current process, replacing those that this process saved earlier."""
         self._database.execute("UPDATE incarnations SET counters = ? WHERE number = ?", (counters, self.incarnation))
@@ -150,7 +155,7 @@ class TraceChunk(NamedTuple):
     """Some consecutive records of a replica's event log (trace), as read from its SQLite store.
 
     Pass `position` to the next read to continue after these records. `counters` has the process statistics saved in the
-    store.
+    store, unless further records follow.
     """
 
     records: list[bytes]
@@ -164,10 +169,27 @@ def read_trace(file: Path, after: int) -> TraceChunk:
     Raises sqlite3.Error if the store does not exist yet, or is open and not shared.
     """
     with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as database:
-        rows = database.execute("SELECT place, records FROM trace WHERE place > ? ORDER BY place", (after,)).fetchall()
-        counters = [counters for (counters,) in database.execute(_COUNTERS)]
-    records = [record for _, batch in rows for record in _decode_records(batch)]
-    return TraceChunk(records, rows[-1][0] if rows else after, counters)
+        return _read_chunk(database, after)
+
+
+def read_abandoned_trace(file: Path) -> TraceChunk:
+    """Read all trace records from a store whose process has ended, even on a full disk. Raises sqlite3.Error."""
+    with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=rw", uri=True)) as database:
+        database.execute("PRAGMA locking_mode = EXCLUSIVE")  # any other reader must create a file for the log's index
+        return _read_chunk(database, 0)
+
+
+def _read_chunk(database: sqlite3.Connection, after: int, enough_bytes: float = math.inf) -> TraceChunk:
+    # The counters say up to when the trace is complete, so they must not be newer than the records.
+    counters = [counters for (counters,) in database.execute(_COUNTERS)]
+    records: list[bytes] = []
+    position, size_bytes = after, 0
+    for place, batch in database.execute("SELECT place, records FROM trace WHERE place > ? ORDER BY place", (after,)):
+        if size_bytes >= enough_bytes:
+            return TraceChunk(records, position, [])
+        records += _decode_records(batch)
+        position, size_bytes = place, size_bytes + len(batch)
+    return TraceChunk(records, position, counters)
 
 
 def _known_type(name: str) -> type[msgspec.Struct]:

@@ -55,7 +55,7 @@ def serve(
     if find_spec("aiohttp") is None:
         raise typer.BadParameter("serving needs the package aiohttp: pip install aiohttp")
     from quorbit.launch.access import broker_named
-    from quorbit.launch.launcher import ENDED_BY_ERROR, Options
+    from quorbit.launch.launcher import Options
     from quorbit.launch.supported_on_nodes import check_for_nodes
     from quorbit.report.globe.scene import why_no_globe
     from quorbit.world.build import build_world
@@ -85,8 +85,8 @@ def serve(
             return store(launch_with_progress(loaded, world, options, view, announcement.warned))
         finally:
             for result in kept:  # the error is printed after its partial result
-                printed = (*world.warnings, *announcement.warned, ENDED_BY_ERROR)
-                warn(warning for warning in result.warnings if not warning.startswith(printed))
+                printed = (*world.warnings, *announcement.warned, *filter(None, [result.engine.failure]))
+                warn(warning for warning in result.warnings if not warning.endswith(printed))
                 store(result)
 
 

@@ -11,7 +11,7 @@ import os
 import secrets
 import signal
 import time
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
@@ -25,6 +25,7 @@ from quorbit.launch.brokers import LOOPBACK
 from quorbit.launch.clock_offset import ClockOffset, Probe, estimate_offset
 from quorbit.launch.dask_client import connect, no_workers
 from quorbit.launch.node_process import NodeSpec
+from quorbit.launch.silence import TICK_S, Stopwatch
 from quorbit.launch.worker_report import WorkerReport
 from quorbit.launch.worker_session import LEASE_S, NodeBundle, RunBundle, WorkerSession, call_session, open_session
 from quorbit.network.mqtt.broker_address import BrokerAddress
@@ -142,6 +143,19 @@ def _event_loop(client: Client) -> asyncio.AbstractEventLoop:
     return loop
 
 
+async def _within(timeout_s: float | None, call: Awaitable[Answer]) -> Answer:
+    """Await `call`, or raise TimeoutError. A suspension of this machine does not use up the time."""
+    answer, stopwatch = asyncio.ensure_future(call), Stopwatch()
+    try:
+        while not answer.done():
+            if timeout_s is not None and stopwatch.read_s() > timeout_s:
+                raise TimeoutError
+            await asyncio.wait([answer], timeout=TICK_S)
+        return answer.result()
+    finally:
+        answer.cancel()
+
+
 class _Worker:
     """The launcher's connection to one Dask worker. Its coroutines must run on the Dask client's event loop."""
 
@@ -157,7 +171,6 @@ class _Worker:
         self._bundle = bundle
         self._session = secrets.token_hex(16)
         self._positions: dict[int, int] = {}
-        self._copied_unix_ns = 0
         self._copying = asyncio.Lock()
         self._poller: asyncio.Task[None] | None = None
 
@@ -172,8 +185,8 @@ class _Worker:
     async def _run(self, function: Callable[..., Any], *arguments: object, timeout_s: float | None) -> Any:
         if self.loss is None:
             try:
-                async with asyncio.timeout(timeout_s):
-                    return (await self._client.run(function, *arguments, workers=[self.address]))[self.address]
+                answers = await _within(timeout_s, self._client.run(function, *arguments, workers=[self.address]))
+                return answers[self.address]
             except Exception as error:  # Dask passes on any error of the worker, the scheduler or a connection
                 self.loss = self.loss or f"worker {self.address} was lost ({_describe(error)})"
         raise WorkerLostError(self.loss)
@@ -210,14 +223,13 @@ class _Worker:
         """Fetch the newest event records of this worker's replicas into `self.copies`, in case the worker is lost
         later."""
         async with self._copying:
-            asked_ns, after = time.time_ns(), {replica: self._positions.get(replica, 0) for replica in self.copies}
+            after = {replica: self._positions.get(replica, 0) for replica in self.copies}
             chunks = await self.call(WorkerSession.read_traces, after)
             if chunks is not None:
                 for replica, chunk in chunks.items():
                     self.copies[replica].records.extend(chunk.records)
                     self.copies[replica].counters[:] = chunk.counters
                     self._positions[replica] = chunk.position
-                self._copied_unix_ns = asked_ns
 
     async def report(self) -> WorkerReport:
         """Return this Dask worker's end-of-run report, with a new measurement of its clock offset."""
@@ -225,7 +237,7 @@ class _Worker:
         loss, clock_at_end = self.loss, None
         with suppress(WorkerLostError):
             clock_at_end = await self._measure_clock()
-        return WorkerReport(self.address, sorted(self.copies), self.clock, clock_at_end, loss, self._copied_unix_ns)
+        return WorkerReport(self.address, sorted(self.copies), self.clock, clock_at_end, loss)
 
     async def close(self) -> None:
         """End the run's processes on the Dask worker.
@@ -272,6 +284,12 @@ class RemoteProcess:
     def send_signal(self, number: int) -> None:
         if self.pid is not None:
             self._worker.submit(self._worker.call(WorkerSession.send_signal, self._spec.number, int(number)))
+
+    async def read_cpu_ns(self) -> int | None:
+        with suppress(WorkerLostError):
+            cpu_ns: int | None = await self._call(WorkerSession.read_cpu_ns, self._spec.number)
+            return cpu_ns
+        return None
 
     async def read_log(self, *, complete: bool = False) -> str:
         with suppress(WorkerLostError):

@@ -15,7 +15,7 @@ from quorbit.consensus.messages import Message
 from quorbit.consensus.types import ReplicaId
 from quorbit.measure.block_log import BlockLog
 from quorbit.network.bus import Directions
-from quorbit.node.process.frame_types import UNDECODABLE, Piece
+from quorbit.node.process.frame_types import UNDECODABLE, Piece, TraceCopy
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, decode_counters
 from quorbit.node.process.trace_log import (
@@ -46,6 +46,13 @@ class ReportAssembler:
     def __init__(self) -> None:
         self._pieces: dict[int, bytes] = {}
         self.node_report: NodeReport | None = None
+        self.copy = NodeReport([], [])
+        """What a node that the user has started has sent of its trace during the run."""
+
+    def add_copy(self, copy: TraceCopy) -> None:
+        self.copy.records.extend(copy.records)
+        if copy.counters:
+            self.copy.counters[:] = copy.counters
 
     def add(self, piece: Piece) -> bool:
         """Add a piece of the report, and return whether it completes the report. Duplicates are harmless."""
@@ -157,7 +164,8 @@ def undelivered(traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int) 
     for replica, records in traces.items():
         dues = np.array(due_ns[replica], dtype=np.int64)
         began_ns = 0
-        for stopped_ns, began_ns in _windows_down(records, end_ns):
+        for stopped_ns, restarted_ns in downtimes(records):
+            began_ns = end_ns + 1 if restarted_ns is None else restarted_ns
             down += int(((stopped_ns <= dues) & (dues < began_ns)).sum())
         dues = np.append(dues, np.array(control_ns[replica], dtype=np.int64))
         # Count from the last restart only, because a crash can lose the records of earlier deliveries.
@@ -178,10 +186,10 @@ def _targets(
     return listed or directions.targets(sender, record.to).tolist()
 
 
-def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple[int, int]]:
+def downtimes(records: Sequence[TraceRecord]) -> Iterator[tuple[int, int | None]]:
     """Yield (stop time, restart time) in ns for each period in which a node was down, given its trace `records`.
 
-    If the node stayed down to the end, the restart time is `end_ns` + 1.
+    If the node stayed down to the end, the restart time is None.
     """
     stopped_ns: int | None = None
     for record in records:
@@ -191,7 +199,7 @@ def _windows_down(records: Sequence[TraceRecord], end_ns: int) -> Iterator[tuple
             yield stopped_ns, record.now_ns
             stopped_ns = None
     if stopped_ns is not None:
-        yield stopped_ns, end_ns + 1
+        yield stopped_ns, None
 
 
 def _records_since_restart(records: Sequence[TraceRecord]) -> Iterator[TraceRecord]:

@@ -19,6 +19,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.access import broker_named, by_hand_sentences, check_permissions, node_arguments, open_broker
 from quorbit.launch.brokers import LOOPBACK, Amqtt, Broker
 from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.launch.failures import Failures
 from quorbit.launch.grouping import Grouping, group_replicas
 from quorbit.launch.interruption import Interruption
 from quorbit.launch.launcher_channel import LauncherChannel, NodeStatus
@@ -26,6 +27,7 @@ from quorbit.launch.node_configs import node_configs
 from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
 from quorbit.launch.nodes_result import Gathered, fold_nodes
 from quorbit.launch.serving import ServedRun, Serving
+from quorbit.launch.silence import Stopwatch
 from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
 from quorbit.launch.supported_on_nodes import check_for_nodes
 from quorbit.launch.time_scale import Machine, estimate_time_scale
@@ -43,6 +45,7 @@ from quorbit.world.run_settings import Setup
 
 if TYPE_CHECKING:
     from quorbit.launch.cluster import Cluster
+    from quorbit.node.process.hosted_replica import NodeReport
     from quorbit.result.model import Result
     from quorbit.scenario import Scenario
     from quorbit.world.build import World
@@ -56,14 +59,12 @@ LEAD_S = 1.0
 REPORT_TIMEOUT_S = 120.0
 """Time that nodes may take to send their reports once the run is over."""
 INTERRUPTED_REPORT_TIMEOUT_S = 5.0
-"""Time that nodes may take to send their reports after Ctrl-C, before these are read from their stores."""
+"""Time that nodes may take to send their reports after Ctrl-C or a failure, before their stores are read."""
 BY_HAND_REPORT_TIMEOUT_S = 30.0
 """The same if the user has started nodes, whose stores the launcher cannot read."""
 EXIT_TIMEOUT_S = 5.0
 """Time that processes may take to exit; the cleanup process ends those that are left."""
 PROGRESS_INTERVAL_S = 0.5
-ENDED_BY_ERROR = "an error ended the chain: "
-"""The beginning of the warning in the partial result of a served chain that has failed."""
 
 
 @dataclass(frozen=True)
@@ -105,17 +106,17 @@ class Options:
     serving: Serving | None = None
     """If set, the nodes answer RPC requests, and Ctrl-C is the ordinary end of the run."""
     keep: Callable[[Result], None] = lambda result: None
-    """Callback that receives the blocks so far as a partial result, before the error that ended a served chain."""
+    """Callback that receives the blocks so far as a partial result, before a served chain's `ProtocolError`."""
 
 
 def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None = None) -> Result:
     """Run a scenario in real time on node processes that talk through an MQTT broker, and return the result.
 
-    Ctrl-C or the loss of a Dask worker ends the run early. The result then covers the time until that moment, and has
-    `partial` set.
+    Ctrl-C ends the run early, and so does the loss of a node, a Dask worker or the broker, which `engine.failure` then
+    names. The result covers the time until that moment, and has `partial` set.
 
-    Raises `LaunchError` if the broker is unreachable, or a node fails or never gets ready. Raises `ProtocolError` if
-    the protocol caused the failure, and ValueError for an invalid choice of broker.
+    Raises `LaunchError` if the run fails before it has anything to report. Raises `ProtocolError` if the protocol
+    caused the failure, and ValueError for an invalid choice of broker.
     """
     options = options or Options()
     check_for_nodes(scenario, served=options.serving is not None)
@@ -135,18 +136,28 @@ def simulate_on_nodes(scenario: Scenario, world: World, options: Options | None 
             by_protocol = errors.subgroup(ProtocolError)
             message = run.explain(by_protocol or errors)
             asyncio.run(run.show_output(message))
-            with suppress(LaunchError, BreachError):  # the first error is the one to report
-                run.keep_blocks(message)
             raise (LaunchError if by_protocol is None else ProtocolError)(message) from None
-        asyncio.run(run.show_output())
+        asyncio.run(run.show_output(run.failures.protocol_error or run.failures.reason or ""))
         if gathered is None:
             raise KeyboardInterrupt
         if not gathered.partial and run.served is None:
             gathered = replace(gathered, estimate_scale=partial(_estimate, setup, grouping, options))
-        try:
-            return fold_nodes(setup if run.served is None else run.served.setup, gathered)
-        except BreachError as error:
-            raise ProtocolError(f"protocol {scenario.consensus.protocol}: a replica {error}") from None
+        setup = setup if run.served is None else run.served.setup
+        if run.failures.protocol_error is None:
+            return _fold(setup, gathered)
+        with suppress(LaunchError, ProtocolError):  # the first error is the one to report
+            if len((result := _fold(setup, gathered)).blocks):
+                options.keep(result)
+        raise ProtocolError(run.failures.protocol_error)
+
+
+def _fold(setup: Setup, gathered: Gathered) -> Result:
+    try:
+        return fold_nodes(setup, gathered)
+    except BreachError as error:
+        if gathered.failure is not None:  # a trace has a gap, which is not the protocol's fault
+            raise LaunchError(gathered.failure) from None
+        raise ProtocolError(f"protocol {setup.scenario.consensus.protocol}: a replica {error}") from None
 
 
 def group_for(setup: Setup, options: Options) -> Grouping:
@@ -210,6 +221,8 @@ class _Run:
         self._down = setup.down
         self._stopped_unix_ns = math.inf
         """The time at which the run was stopped early, if it was."""
+        self._unsent: dict[int, int] = {}
+        """The value of `Gathered.unsent`."""
         self._is_external = isinstance(broker, BrokerAddress)
         self._broker_warning = "" if isinstance(broker, BrokerAddress) else broker.warning
         key, keys = SigningKey.generate(), [SigningKey.generate() for _ in range(self._n)]
@@ -231,9 +244,10 @@ class _Run:
         first_configs = list(configs()) if self.served is None else self.served.configs_at(0)
         self._channel = LauncherChannel(self._access.launcher, run, key, first_configs)
         self._channel.on_heartbeat = self._inspect
+        self.failures = Failures(self._channel, self.served, options.tell)
         self._by_hand: dict[int, list[str]] = {}
         """The arguments of `quorbit node` for each replica that the user starts."""
-        self._nodes: list[NodeSupervisor] = []
+        self._nodes: dict[tuple[int, ...], NodeSupervisor] = {}
         self._supervisors: dict[int, NodeSupervisor] = {}
         """The supervisor of each replica's node, unless the user starts that node."""
         for group, address in zip(self._grouping.groups, self._access.nodes, strict=True):
@@ -242,10 +256,10 @@ class _Run:
                 self._by_hand[spec.number] = node_arguments(cleanup.folder, run, spec.keys, address)
                 continue
             process = LocalProcess(spec, cleanup) if cluster is None else cluster.place(spec)
-            self._nodes.append(NodeSupervisor(spec.number, process, partial(self._have_reported, group)))
-            self._supervisors |= dict.fromkeys(group, self._nodes[-1])
+            self._nodes[group] = supervisor = NodeSupervisor(spec.number, process, partial(self._have_reported, group))
+            self._supervisors |= dict.fromkeys(group, supervisor)
             if self.served is not None:
-                self._nodes[-1].before_restart = partial(self.served.restart_applications, group)
+                supervisor.before_restart = partial(self.served.restart_applications, group)
 
     def explain(self, errors: BaseExceptionGroup[BaseException]) -> str:
         """Return the message of the first error that ended the run.
@@ -253,34 +267,20 @@ class _Run:
         If the message names an ABCI application, the end of that application's log is appended.
         """
         message = _first_error_message(errors)
-        if self._broker_warning and self._channel.start_unix_ns and errors.subgroup(LaunchError):
-            message += f"\n{self._broker_warning}"  # reports have not arrived
         return message if self.served is None else message + self.served.application_log(message)
 
     async def show_output(self, reported: str = "") -> None:
         """Show what the nodes have printed, apart from the error message `reported`."""
-        for node in self._nodes:
+        for node in self._nodes.values():
             show_output(node.number, await node.process.read_log(complete=True), self._options.tell, reported)
-
-    def keep_blocks(self, error: str) -> None:
-        """Pass the blocks in the nodes' stores to `Options.keep`, after `error` has ended a served chain."""
-        if self.served is None or not self._channel.start_unix_ns:
-            return
-        self._stopped_unix_ns = time.time_ns()
-        self.served.end(self._channel.start_unix_ns)
-        for i, supervisor in self._supervisors.items():
-            collection = self._channel.collections[i]
-            collection.node_report = collection.node_report or asyncio.run(supervisor.process.read_report(i))
-        warnings = [ENDED_BY_ERROR + error.partition("\n")[0], *self._warnings]
-        result = fold_nodes(self.served.setup, replace(self._gathered(partial=True), warnings=warnings, killed=True))
-        if len(result.blocks):
-            self._options.keep(result)
 
     @property
     def _warnings(self) -> list[str]:
         return [] if self.served is None else list(self.served.warnings.values())
 
     def _inspect(self, replica: int, heartbeat: Heartbeat) -> None:
+        if replica in self._supervisors:
+            self._supervisors[replica].failed_starts = 0
         if self.served is not None and (violation := self.served.inspect(replica, heartbeat)) is not None:
             self._channel.halt(violation)
             self._options.tell(
@@ -295,21 +295,24 @@ class _Run:
         channel, cluster = self._channel, self._cluster
         asyncio.get_running_loop().set_exception_handler(ignore_closed_sockets)
         async with asyncio.TaskGroup() as group:
-            background = [group.create_task(channel.link.run()), group.create_task(self._show_progress())]
+            connection = self.failures.catch(channel.link.run())
+            background = [group.create_task(connection), group.create_task(self._show_progress())]
             if not await self._until_connected():
                 for task in background:
                     task.cancel()
                 return None
             if self._is_external:
                 await check_permissions(self._access, channel.run, CONNECT_TIMEOUT_S, for_nodes=bool(self._nodes))
-                background.append(group.create_task(SizeCheck(channel.link).repeat()))
+                background.append(group.create_task(self.failures.catch(SizeCheck(channel.link).repeat())))
             if cluster is not None:
                 await cluster.prepare(self._access.launcher)
             for sentence in by_hand_sentences(self._by_hand):
                 self._options.tell(sentence)
-            nodes = [group.create_task(supervisor.run()) for supervisor in self._nodes]
+            nodes = [
+                group.create_task(self.failures.catch(each.run(), replicas)) for replicas, each in self._nodes.items()
+            ]
             complete = await self._until_reported(group, background)
-            for supervisor in self._nodes:
+            for supervisor in self._nodes.values():
                 supervisor.released = True
                 if not channel.start_unix_ns:
                     supervisor.terminate()
@@ -322,8 +325,11 @@ class _Run:
             if cluster is not None and cluster.loss:
                 raise LaunchError(f"{cluster.loss} before the run began")
             return None
-        gathered = self._gathered(partial=not complete)
-        return gathered if cluster is None else replace(gathered, workers=await cluster.report(complete=complete))
+        if cluster is None:
+            return self._gathered(partial=not complete)
+        if not complete:
+            self.failures.reason = self.failures.reason or cluster.loss
+        return replace(self._gathered(partial=not complete), workers=await cluster.report(complete=complete))
 
     def _gathered(self, *, partial: bool) -> Gathered:
         channel, supervisors = self._channel, [self._supervisors.get(i) for i in range(self._n)]
@@ -342,6 +348,10 @@ class _Run:
             outages=list(channel.link.outages),
             grouping=self._grouping,
             warnings=self._warnings,
+            unplanned=[death for each in self._nodes.values() for death in each.unplanned],
+            failure=self.failures.reason,
+            unsent=self._unsent,
+            served=self.served is not None,
         )
 
     def _executed_crashes_ns(self, replica: int) -> list[int]:
@@ -383,7 +393,10 @@ class _Run:
             channel.stop()
             return False
         start_unix_ns = time.time_ns() + round(LEAD_S * 1e9)
-        channel.start(start_unix_ns)
+        channel.start(start_unix_ns, copied=self._by_hand)
+        for replicas in self._grouping.groups:
+            process = self._nodes[replicas].process if replicas in self._nodes else None
+            background.append(group.create_task(self.failures.watch(replicas, process)))
         for i, supervisor in self._supervisors.items():
             for begin_ns, _ in self._down[i]:
                 if begin_ns and i not in self._grouping.simulated:
@@ -392,15 +405,31 @@ class _Run:
         if self.served is not None:
             background.append(group.create_task(self.served.renew_delays(channel)))
         lasts_s = LEAD_S + self._config.duration_ns * self._time_scale / 1e9
-        if await self._until_all(channel.has_report, "send their traces", lasts_s + REPORT_TIMEOUT_S):
+        try:
+            ended = await self._until_all(self._reported_or_lost, "send their traces", lasts_s + REPORT_TIMEOUT_S)
+        except LaunchError as error:
+            self.failures.end_run("; ".join(filter(None, (str(error), self._broker_warning))))
+            ended = False
+        if ended and self.failures.reason is None and self._have_reported(range(self._n)):
             return True
+        if not ended or self._has_failed:
+            ended = await self._stop_early()
+        await self._read_missing_reports()
+        return ended and not self._has_failed
+
+    @property
+    def _has_failed(self) -> bool:
+        return self.failures.reason is not None or (self._cluster is not None and self._cluster.loss is not None)
+
+    async def _stop_early(self) -> bool:
+        """Stop the nodes, and wait briefly for their reports. Returns True at the ordinary end of a served chain."""
         self._stopped_unix_ns = time.time_ns()
-        end_ns = None if self.served is None else self.served.end(start_unix_ns)
-        channel.stop(end_ns)
+        self.failures.stopping = True
+        end_ns = None if self.served is None else self.served.end(self._channel.start_unix_ns)
+        self._channel.stop(end_ns)
         with suppress(LaunchError):
             timeout_s = BY_HAND_REPORT_TIMEOUT_S if self._by_hand else INTERRUPTED_REPORT_TIMEOUT_S
             await self._until_all(self._reported_or_lost, "send their traces", timeout_s, interruptible=False)
-        await self._read_missing_reports()
         return end_ns is not None
 
     def _is_ready(self, replica: int) -> bool:
@@ -410,7 +439,9 @@ class _Run:
         return self._channel.nodes[replica].ready
 
     def _reported_or_lost(self, replica: int) -> bool:
-        return self._channel.has_report(replica) or (self._cluster is not None and self._cluster.is_lost(replica))
+        if self._channel.has_report(replica) or self.failures.is_lost(replica):
+            return True
+        return self._cluster is not None and self._cluster.is_lost(replica)
 
     async def _until_all(
         self, done: Callable[[int], bool], what: str, timeout_s: float, *, interruptible: bool = True
@@ -419,20 +450,16 @@ class _Run:
 
         Raises `LaunchError` after `timeout_s`. `what` names the awaited action for that error, such as "get ready".
         """
-        # If `interruptible` is set, Ctrl-C and the loss of a Dask worker interrupt the wait.
-        deadline_s, told = time.monotonic() + timeout_s, False
+        # If `interruptible` is set, Ctrl-C and a failure interrupt the wait.
+        stopwatch, told = Stopwatch(), False
         while late := [i for i in range(self._n) if not done(i)]:
-            if interruptible and (self._interruption.requested or (self._cluster is not None and self._cluster.loss)):
+            if interruptible and (self._interruption.requested or self._has_failed):
                 return False
-            if time.monotonic() > deadline_s and not told:
+            if stopwatch.read_s() > timeout_s and not told:
                 ours = [i for i in late if i in self._supervisors]
                 names = ", ".join(map(str, ours or late))
-                if ours:
-                    log = await self._supervisors[ours[0]].process.read_log()
-                    sentence = f"nodes {names} did not {what} within {timeout_s:.0f} s{self._channel.refusals}"
-                    raise LaunchError(f"{sentence}; the log of the first ends:\n{log}")
-                if not interruptible:
-                    raise LaunchError(f"nodes {names} did not {what}: there is nothing to report without them")
+                if ours or not interruptible:
+                    raise LaunchError(f"nodes {names} did not {what} within {timeout_s:.0f} s{self._channel.refusals}")
                 # Nodes that the user starts manually have no timeout while the wait is interruptible.
                 self._options.tell(f"waiting for nodes {names}, which are started by hand; Ctrl-C ends it")
                 told = True
@@ -440,23 +467,23 @@ class _Run:
         return True
 
     async def _read_missing_reports(self) -> None:
-        """Read the reports that nodes failed to send from those nodes' storage on disk.
+        """Take the reports that nodes failed to send from their stores, or from the copies of nodes started by hand.
 
-        Raises `LaunchError` if such a node has no readable storage.
+        Raises `LaunchError` if a store cannot be read.
         """
-        for i in range(self._n):
-            if self._channel.has_report(i):
-                continue
-            report, supervisor = None, self._supervisors.get(i)
-            if supervisor is not None:
+        channel = self._channel
+        self._unsent = {i: channel.heard_unix_ns[i] for i in range(self._n) if not channel.has_report(i)}
+        for i in self._unsent:
+            report: NodeReport | None = channel.collections[i].copy
+            if (supervisor := self._supervisors.get(i)) is not None:
                 supervisor.released = True
                 supervisor.kill()
                 while supervisor.process.pid is not None:
                     await asyncio.sleep(0.02)
                 report = await supervisor.process.read_report(i)
             if report is None:
-                raise LaunchError(f"node {i} did not send its trace: there is nothing to report without it")
-            self._channel.add_report(i, report)
+                raise LaunchError(self.failures.reason or f"node {i} sent no trace, and its store cannot be read")
+            channel.add_report(i, report)
 
     async def _show_progress(self) -> None:
         channel, duration_s = self._channel, self._config.duration_ns / 1e9

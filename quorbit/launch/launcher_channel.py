@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import accumulate
@@ -28,6 +28,7 @@ from quorbit.node.process.frame_types import (
     Refused,
     RetainedRequest,
     RunStatus,
+    TraceCopy,
     parse_frame,
 )
 from quorbit.node.process.hosted_replica import NodeReport
@@ -88,6 +89,8 @@ class LauncherChannel:
         """Number of frames that the launcher has dropped, by reason."""
         self.refused_by: dict[int, Mapping[str, int]] = {}
         """Frames that each node has dropped, by reason."""
+        self.heard_unix_ns = [0] * len(configs)
+        """The time at which the latest frame of each replica has arrived."""
         self.on_heartbeat: Callable[[int, Heartbeat], None] = lambda replica, heartbeat: None
         self._members = dict(enumerate(configs[0].members))
         self._signer = FrameSigner(run, LAUNCHER, time.time_ns(), key)
@@ -129,9 +132,10 @@ class LauncherChannel:
         self.collections[replica].node_report = report
         self._confirm_report(replica)
 
-    def start(self, start_unix_ns: int) -> None:
-        """Tell all nodes when the run starts."""
-        self._update(msgspec.structs.replace(self._status, start_unix_ns=start_unix_ns))
+    def start(self, start_unix_ns: int, copied: Iterable[int] = ()) -> None:
+        """Tell all nodes when the run starts. The replicas in `copied` are to send their traces during the run."""
+        positions = dict.fromkeys(copied, 0)
+        self._update(msgspec.structs.replace(self._status, start_unix_ns=start_unix_ns, copied=positions))
 
     def stop(self, end_ns: int | None = None) -> None:
         """Tell all nodes to end the run at `end_ns` after its start, or now if that is None."""
@@ -195,10 +199,13 @@ class LauncherChannel:
         except Refused as refused:
             self.refused[refused.reason.name.lower()] += 1
             return
+        self.heard_unix_ns[frame.sender] = time.time_ns()
         if isinstance(frame.body, Heartbeat):
             self._on_heartbeat(frame.sender, frame.body)
         elif isinstance(frame.body, RetainedRequest):
             self._publish_again(frame.sender, frame.body)
+        elif isinstance(frame.body, TraceCopy):
+            self._on_trace_copy(frame.sender, frame.body)
         elif isinstance(frame.body, Piece) and self.collections[frame.sender].add(frame.body):
             self._confirm_report(frame.sender)
 
@@ -215,6 +222,12 @@ class LauncherChannel:
             self._republished_s[replica] = time.monotonic()
             self.link.publish(topics.node_config(self.run, replica), self._configs[replica], retain=True)
             self._publish_status()
+
+    def _on_trace_copy(self, replica: int, copy: TraceCopy) -> None:
+        # After a lost frame or a lost confirmation, the node begins again at the position in the latest status.
+        if copy.after == self._status.copied.get(replica):
+            self.collections[replica].add_copy(copy)
+            self._update(msgspec.structs.replace(self._status, copied=self._status.copied | {replica: copy.position}))
 
     def _on_heartbeat(self, replica: int, heartbeat: Heartbeat) -> None:
         self.on_heartbeat(replica, heartbeat)

@@ -5,17 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Protocol
 
 from quorbit.launch.access import node_arguments
 from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.network.mqtt.broker_address import CA_FILE, PASSWORD, USER, BrokerAddress
-from quorbit.node.process.hosted_replica import NodeReport, report_from
-from quorbit.node.process.sqlite_store import SqliteStore
+from quorbit.node.process.hosted_replica import NodeReport
+from quorbit.node.process.sqlite_store import read_abandoned_trace
 from quorbit.node.signing import SigningKey
 
 
@@ -53,18 +55,21 @@ class NodeProcess(Protocol):
     def send_signal(self, number: int) -> None:
         """Send the signal `number` to the process, if it is running."""
 
+    async def read_cpu_ns(self) -> int | None:
+        """Return the CPU time of the process's main thread; None if it is not running. Only Linux reports it."""
+
     async def read_log(self, *, complete: bool = False) -> str:
         """Return the last lines that the process has printed, or all lines if `complete` is set."""
 
     async def read_report(self, replica: int) -> NodeReport | None:
-        """Read the report of `replica` from its store, after the process has ended. Returns None without a store."""
+        """Read the report of `replica` from its store, after the process has ended; None if it is unreadable."""
 
 
 def show_output(node: int, log: str, tell: Callable[[str], None], reported: str = "") -> None:
     """Show what a node has printed, without the lines that the error message `reported` has."""
-    known = set(reported.splitlines())
+    known = reported.splitlines()
     for line in log.splitlines():
-        if line not in known:
+        if not any(each == line or each.endswith(f": {line}") for each in known):
             tell(f"node {node}: {line}")
 
 
@@ -76,7 +81,6 @@ class LocalProcess:
 
         The process is not started until `run` is called. `cleanup` supplies the temporary folder for the files.
         """
-        self._run = spec.run
         self._process_group = cleanup.process_group
         self.log = cleanup.folder / f"{spec.number}.log"
         # -P, because the folder in which we run may have a package named quorbit.
@@ -133,6 +137,12 @@ class LocalProcess:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._process.pid, number)
 
+    async def read_cpu_ns(self) -> int | None:
+        try:
+            return int(Path(f"/proc/{self.pid}/schedstat").read_bytes().split()[0])
+        except (OSError, IndexError):
+            return None
+
     async def read_log(self, *, complete: bool = False) -> str:
         return self.whole_log() if complete else tail(self.log)
 
@@ -140,7 +150,8 @@ class LocalProcess:
         return self.log.read_text(encoding="utf-8", errors="replace") if self.log.exists() else ""
 
     async def read_report(self, replica: int) -> NodeReport | None:
-        if not self.stores[replica].exists():
+        try:
+            chunk = read_abandoned_trace(self.stores[replica])
+        except sqlite3.Error:
             return None
-        with contextlib.closing(SqliteStore(self.stores[replica], f"{self._run}/{replica}")) as store:
-            return report_from(store)
+        return NodeReport(chunk.records, chunk.counters)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -17,18 +17,21 @@ from quorbit.consensus.types import ReplicaId
 from quorbit.launch import LaunchError
 from quorbit.launch.brokers import Amqtt
 from quorbit.launch.client_traffic import client_traffic
-from quorbit.launch.collect import ReportAssembler, cut_trace, replay, undelivered, with_stops
+from quorbit.launch.collect import ReportAssembler, cut_trace, downtimes, replay, undelivered, with_stops
+from quorbit.launch.deaths import Death, death_warnings
 from quorbit.launch.grouping import Grouping
 from quorbit.launch.time_scale import scale_after_late_run
-from quorbit.launch.worker_report import WorkerReport, complete_until_unix_ns, worker_warnings
+from quorbit.launch.worker_report import WorkerReport, worker_warnings
 from quorbit.network.arrays import IntArray
 from quorbit.network.bus import Directions
 from quorbit.network.delivery.channel_stack import channels
 from quorbit.network.delivery.forwarding import UNDER_WAY
 from quorbit.network.delivery.meter import Meter
 from quorbit.network.traffic_statistics import NetworkUsage, RouteCounter, with_endpoint_bytes
+from quorbit.node.contract import format_seconds
 from quorbit.node.keys import Ed25519, Modelled, Notary, SignatureScheme
 from quorbit.node.process.frame_types import UNDECODABLE
+from quorbit.node.process.lifecycle import HEARTBEAT_S
 from quorbit.node.process.node_counters import Lateness, NodeCounters, total
 from quorbit.node.process.shared_parts import domain
 from quorbit.node.process.trace_log import (
@@ -60,6 +63,8 @@ if TYPE_CHECKING:
     from quorbit.scenario import Mqtt
 
 MIN_SLOW_HANDLERS = 3
+UNSAVED_S = 1.5 * HEARTBEAT_S
+"""The greatest age, in wall time, of a delivery that is not yet in its node's store. Nodes save at every heartbeat."""
 _encode = msgspec.msgpack.Encoder().encode
 
 
@@ -90,8 +95,13 @@ class Gathered:
     workers: Sequence[WorkerReport] = ()
     """The Dask workers on which nodes ran; empty for a run on one machine."""
     warnings: Sequence[str] = ()
-    killed: bool = False
-    """True if an error ended the run, so that the nodes' traces end at different times."""
+    unplanned: Sequence[Death] = ()
+    """The deaths of the launcher's nodes that the scenario did not cause, with their Unix times."""
+    failure: str | None = None
+    """How a node, a worker or the broker has ended the run, if one has."""
+    unsent: Mapping[int, int] = field(default_factory=dict)
+    """For each replica whose report comes from its store or from a copy, the Unix time at which it was last heard."""
+    served: bool = False
 
 
 class _CountTraffic(Observer):
@@ -140,8 +150,9 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
         return round((unix_ns - gathered.start_unix_ns) / mqtt.fixed_scale)
 
     traces = _decode_traces(setup, gathered, emulated_ns)
-    if gathered.partial and (until_unix_ns := complete_until_unix_ns(gathered.workers)) is not None:
-        gathered, traces = _cut_at_loss(gathered, traces, emulated_ns(until_unix_ns))
+    deaths = list(_unplanned_deaths(gathered, traces, emulated_ns, config.duration_ns))
+    gathered, traces = _without_gaps(gathered, traces, emulated_ns, config.duration_ns)
+    planned, setup = setup, replace(setup, observed_down=[tuple(downtimes(each)) for each in traces.values()])
     reached_ns = config.duration_ns
     if gathered.partial:
         reached_ns = min(reached_ns, max((records[-1].now_ns for records in traces.values() if records), default=0))
@@ -150,10 +161,11 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
     watch, usage = _observe(setup, gathered, mempool, traces if clients is None else traces | clients.traces)
     accounts = [total(collection.accounts()) for collection in gathered.collections]
     counters = total(accounts if clients is None else [*accounts, clients.counters])
-    missed = undelivered(traces, _deliveries_known_until_ns(traces) if gathered.killed else reached_ns)
+    unsaved_ns = round(UNSAVED_S * 1e9 / mqtt.fixed_scale) if gathered.unsent else 0
+    missed = undelivered(traces, reached_ns - unsaved_ns)
     down = missed.down + (0 if clients is None else clients.down)
     lateness = _lateness(traces)
-    outages = [(emulated_ns(a) / 1e9, emulated_ns(b) / 1e9) for a, b in [*gathered.outages, *counters.outages]]
+    outages = list(_outages_s([*gathered.outages, *counters.outages], emulated_ns, reached_ns))
     result = build_result(
         setup,
         watch,
@@ -177,25 +189,28 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
             effects=fault_effects(setup.world, counters.affected, gathered.executed_ns, reached_ns),
             more={"name": "nodes", **_engine_report(mqtt, gathered, counters, outages, lateness, missed.missing)},
             warnings=[
+                *_failure_warnings(gathered, counters, reached_ns),
                 *gathered.warnings,
+                *deaths,
                 *_late_starts(traces, gathered.windows_down),
                 *simulated_crashes(gathered.grouping),
                 *_slow_handlers(mqtt, counters, len(watch.block_log.blocks)),
-                *worker_warnings(gathered.workers, reached_ns, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
+                *worker_warnings(gathered.workers, mqtt.lateness_budget_ms * 1e6 * mqtt.fixed_scale),
             ],
             records=list(_kept_records(traces)),
         ),
     )
-    return with_predicted_losses(result, setup)
+    return with_predicted_losses(result, planned)
 
 
-def _deliveries_known_until_ns(traces: Mapping[ReplicaId, Sequence[TraceRecord]]) -> int:
-    """Return the time up to which all nodes had stored their deliveries when they were killed."""
-    last = (
-        next((each for each in reversed(records) if isinstance(each, DeliveredRecord)), None)
-        for records in traces.values()
-    )
-    return min((record.now_ns for record in last if record is not None), default=0) - 1
+def _outages_s(
+    outages: Sequence[tuple[int, int]], emulated_ns: Callable[[int], int], reached_ns: int
+) -> Iterator[tuple[float, float]]:
+    """Yield those parts of the `outages`, which have Unix times, that lie within the run."""
+    for begin_unix_ns, end_unix_ns in outages:
+        begin_ns, end_ns = max(0, emulated_ns(begin_unix_ns)), min(emulated_ns(end_unix_ns), reached_ns)
+        if begin_ns < end_ns:
+            yield begin_ns / 1e9, end_ns / 1e9
 
 
 def _observe(
@@ -237,19 +252,55 @@ def _decode_traces(
     return traces
 
 
-def _cut_at_loss(
-    gathered: Gathered, traces: Mapping[ReplicaId, Sequence[TraceRecord]], end_ns: int
+def _without_gaps(
+    gathered: Gathered, traces: dict[ReplicaId, list[TraceRecord]], emulated_ns: Callable[[int], int], duration_ns: int
 ) -> tuple[Gathered, dict[ReplicaId, list[TraceRecord]]]:
-    """Shorten a run's data after a Dask worker was lost, by dropping all events and crashes after `end_ns`.
+    """Account for the traces that end early, because their nodes could not send a report.
 
-    `end_ns` is the last time for which all event logs are complete. Raises `LaunchError` if nothing is left.
+    A served chain has gone on without such a replica, which counts as down. Any other run is cut at the last time for
+    which all traces are complete. Raises `LaunchError` if nothing is left.
     """
-    # Later events of the other replicas would refer to proposals and votes that are in no trace.
+    saved_ns = {}
+    for i in map(ReplicaId, gathered.unsent):
+        last_ns = max((record.now_ns for record in traces[i]), default=0)
+        saved_ns[i] = max(last_ns, total(gathered.collections[i].accounts()).saved_ns)
+    if gathered.served or not saved_ns:
+        stopped = {i: [*traces[i], StoppedRecord(at_ns)] for i, at_ns in saved_ns.items() if at_ns < duration_ns}
+        return gathered, traces | stopped
+    # Later events may refer to proposals that are in no trace. A node that has lost the broker goes on saving.
+    end_ns = min(*saved_ns.values(), emulated_ns(min(gathered.unsent.values()) + round(HEARTBEAT_S * 1e9)))
     if end_ns <= 0:
-        loss = next(worker.loss for worker in gathered.workers if worker.loss)
-        raise LaunchError(f"{loss} before any of its traces had come back: there is nothing to report")
+        raise LaunchError(gathered.failure or f"node {min(saved_ns)} sent no trace: there is nothing to report")
     executed_ns = [[at_ns for at_ns in each if at_ns <= end_ns] for each in gathered.executed_ns]
     return replace(gathered, executed_ns=executed_ns), {i: cut_trace(each, end_ns) for i, each in traces.items()}
+
+
+def failure_warning(reached_ns: int, failure: str) -> str:
+    return f"the run ended at {format_seconds(reached_ns)} s, because {failure}"
+
+
+def _failure_warnings(gathered: Gathered, counters: NodeCounters, reached_ns: int) -> Iterator[str]:
+    if gathered.failure is None:
+        return
+    warning = failure_warning(round(reached_ns, -6), gathered.failure)
+    if not gathered.served and (counters.work.busy_ns or any(counters.affected.values())):
+        warning += "; the totals of CPU work and of fault effects include later events"
+    yield warning
+
+
+def _unplanned_deaths(
+    gathered: Gathered,
+    traces: Mapping[ReplicaId, Sequence[TraceRecord]],
+    emulated_ns: Callable[[int], int],
+    duration_ns: int,
+) -> Iterator[str]:
+    """Return the warnings about nodes that died during the run, although the scenario did not crash them."""
+    down = [list(downtimes(records)) for records in traces.values()]
+    deaths = [death._replace(at_ns=emulated_ns(death.at_ns)) for death in gathered.unplanned]
+    for node, *_ in gathered.grouping.groups:
+        if not gathered.deaths_ns[node] and not gathered.windows_down[node]:  # only the trace shows deaths by hand
+            deaths += (Death(node, stopped_ns, None) for stopped_ns, _ in down[node])
+    return death_warnings([death for death in deaths if 0 < death.at_ns < duration_ns], down)
 
 
 def simulated_crashes(grouping: Grouping) -> Iterator[str]:
@@ -350,6 +401,7 @@ def _engine_report(
         "frames_resent": counters.resent,
         "broker_outages_s": [[round(begin_s, 3), round(end_s, 3)] for begin_s, end_s in merge_intervals(outages)],
         "node_deaths": sum(len(gathered.deaths_ns[group[0]]) for group in gathered.grouping.groups),
+        "failure": gathered.failure,
         "workers": [worker.metrics() for worker in gathered.workers] or None,
     }
 

@@ -10,7 +10,7 @@ import asyncio
 import shutil
 import socket
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -100,7 +100,7 @@ class ServedRun:
         self._restarted: set[int] = set()
         """The replicas whose application was restarted together with their node."""
         self.warnings: dict[str, str] = {}
-        """A warning for each kind of answer of the application that has been ignored."""
+        """A warning for each kind of answer of the application that has been ignored, and for each lost node."""
         self._executions, self._safe = RecentExecutions(setup.honest), True
         self._genesis = Genesis(
             chain_id="quorbit",
@@ -153,6 +153,14 @@ class ServedRun:
                 self._safe = False
                 return violation
         return None
+
+    def has_quorum_without(self, replicas: Collection[int]) -> bool:
+        committee = self.setup.committee
+        return committee.votes([ReplicaId(i) for i in range(committee.n) if i not in replicas]) >= committee.quorum
+
+    def warn_of_loss(self, reason: str, start_unix_ns: int) -> None:
+        warning = f"at {self._passed_ns(start_unix_ns) / 1e9:.1f} s, the chain goes on without a node: {reason}"
+        self.warnings[warning] = warning
 
     def end(self, start_unix_ns: int) -> int | None:
         """Make the run end shortly from now, and return its new end time in ns since the start.

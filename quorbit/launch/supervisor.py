@@ -7,6 +7,7 @@ import signal
 import time
 from collections.abc import Callable
 
+from quorbit.launch.deaths import Death, describe_exit
 from quorbit.launch.node_process import NodeProcess
 from quorbit.node.contract import TRACEBACK, ProtocolError
 
@@ -14,11 +15,13 @@ MISTAKE = 2
 """A node's exit code for a mistake in its arguments or in its protocol. The launcher made the arguments, so here it
 means the protocol."""
 MAX_DEATHS = 100
-"""Number of restarts after which a node is considered broken, and the run fails."""
+"""Number of unplanned deaths after which a node is considered broken."""
+MAX_FAILED_STARTS = 10
+"""The same for deaths in a row, between which the node has sent no heartbeat."""
 
 
 class NodeFailedError(Exception):
-    """A node's process ended with an error. The message includes the last lines of the node's log."""
+    """A node's process has ended with an error, keeps dying, or is silent. The message is one line."""
 
 
 class NodeSupervisor:
@@ -36,17 +39,23 @@ class NodeSupervisor:
         """The scenario's crashes that killed a process, in ns after the start."""
         self.deaths_ns: list[int] = []
         """Unix times at which a process was found dead."""
+        self.unplanned: list[Death] = []
+        """Those deaths that the scenario did not cause, with their Unix times."""
+        self.failed_starts = 0
+        """Number of unplanned deaths since the launcher last set this to 0, which it does at each heartbeat."""
         self.released = False
         """True once the launcher lets the node exit, whether it has finished or not."""
         self.restarts = 0
         self.before_restart: Callable[[], None] = lambda: None
         """A function that is called when the process has died, before it is started again."""
         self._finished = finished
+        self._crashing = False
 
     def crash(self, planned_ns: int) -> None:
         """Kill the node's process to carry out the crash that the scenario schedules for `planned_ns`."""
         if self.process.pid is not None:
             self.crashes_ns.append(planned_ns)
+            self._crashing = True
             self.kill()
 
     def kill(self) -> None:
@@ -67,19 +76,27 @@ class NodeSupervisor:
             if code == MISTAKE:
                 raise ProtocolError(await self._error_message())
             if code > 0:
-                raise await self._failure(f"failed (exit code {code})")
+                reason = (await self.process.read_log()).rpartition("\n")[2]
+                raise NodeFailedError(f"node {self.number} failed (exit code {code}): {reason}")
             self.deaths_ns.append(time.time_ns())
+            if not self._crashing:
+                self._note_unplanned_death(code)
+            self._crashing = False
             self.restarts += 1
-            if self.restarts > MAX_DEATHS:
-                raise await self._failure(f"died {self.restarts} times")
             self.before_restart()
+
+    def _note_unplanned_death(self, code: int) -> None:
+        self.unplanned.append(Death(self.number, self.deaths_ns[-1], code))
+        self.failed_starts += 1
+        if self.failed_starts >= MAX_FAILED_STARTS:
+            how = f"{describe_exit(code)} {self.failed_starts} times in a row"
+            raise NodeFailedError(f"node {self.number} cannot restart: it {how}")
+        if len(self.unplanned) > MAX_DEATHS:
+            raise NodeFailedError(f"node {self.number} has died {len(self.unplanned)} times")
 
     @property
     def _may_exit(self) -> bool:
         return self.released or self._finished()
-
-    async def _failure(self, what: str) -> NodeFailedError:
-        return NodeFailedError(f"node {self.number} {what}; its log ends:\n{await self.process.read_log()}")
 
     async def _error_message(self) -> str:
         """Return the last line of the node's log, or the whole log if the user asked for tracebacks."""

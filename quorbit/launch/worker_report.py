@@ -4,13 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final
 
 from quorbit.launch.clock_offset import ClockOffset
-from quorbit.node.process.lifecycle import HEARTBEAT_S
-
-UNSAVED_NS: Final = round(1.5 * HEARTBEAT_S * 1e9)
-"""The greatest age, in wall time, of an event that is not yet in its node's store. Nodes save at every heartbeat."""
 
 
 @dataclass(frozen=True)
@@ -25,8 +20,6 @@ class WorkerReport:
     """The measurement after the run; None if the worker was lost."""
     loss: str | None
     """A description of how the worker was lost; None if it was not."""
-    copied_unix_ns: int
-    """The time at which the launcher last copied the traces from the worker's stores."""
 
     def metrics(self) -> dict[str, object]:
         """Return the worker's entry for `engine.workers` in the result."""
@@ -39,24 +32,10 @@ class WorkerReport:
         }
 
 
-def complete_until_unix_ns(workers: Sequence[WorkerReport]) -> int | None:
-    """Return the Unix time up to which the event logs of all lost Dask workers were saved; None if none was lost."""
-    return min((each.copied_unix_ns - UNSAVED_NS for each in workers if each.loss), default=None)
-
-
-def worker_warnings(workers: Sequence[WorkerReport], reached_ns: int, budget_ns: float) -> Iterator[str]:
-    """Yield a warning for each Dask worker that was lost, whose clock drifted, or whose clock is too uncertain.
-
-    `reached_ns` is the time in the run at which the result ends. `budget_ns` is the largest acceptable clock
-    uncertainty.
-    """
+def worker_warnings(workers: Sequence[WorkerReport], budget_ns: float) -> Iterator[str]:
+    """Yield a warning for each Dask worker whose clock drifted, or is more uncertain than `budget_ns`."""
     # `budget_ns` is the limit on how late messages may be, in wall time.
     for each in workers:
-        if each.loss:
-            yield (
-                f"{each.loss}: the result ends at {reached_ns / 1e9:.2f} s, up to which all traces had come back; "
-                "its totals of CPU work and of fault effects may include later events"
-            )
         if each.clock.uncertainty_ns > budget_ns:
             yield (
                 f"the clock of worker {each.address} is known only to ±{each.clock.uncertainty_ns / 1e6:.1f} ms, and "

@@ -21,6 +21,7 @@ from typing import Any, Final
 from quorbit.atomic_files import scratch_folder
 from quorbit.launch.cleanup import CleanupProcess
 from quorbit.launch.node_process import LocalProcess, NodeSpec
+from quorbit.launch.silence import TICK_S, Stopwatch
 from quorbit.network.mqtt.broker_address import CA_FILE, BrokerAddress
 from quorbit.node.process.sqlite_store import TraceChunk, read_trace
 from quorbit.node.signing import SigningKey
@@ -68,7 +69,7 @@ async def call_session(name: str, method: Callable[..., Any], *arguments: object
     """Call `method` on this worker's session `name`, which keeps it from expiring, and return the result."""
     if name not in _SESSIONS:
         raise LookupError(f"it was restarted, or had no call from the launcher for {LEASE_S:g} s")
-    _SESSIONS[name].called_s = time.monotonic()
+    _SESSIONS[name].uncalled = Stopwatch()
     answer = method(_SESSIONS[name], *arguments)
     return await answer if inspect.isawaitable(answer) else answer
 
@@ -85,8 +86,8 @@ class WorkerSession:
             self._cleanup = stack.enter_context(CleanupProcess.start(stack.enter_context(scratch_folder())))
             self._scenario_folder = bundle.scenario.write(self._cleanup.folder / "scenario").parent
             self._resources = stack.pop_all()
-        self.called_s = time.monotonic()
-        """Time of the launcher's latest call, by the monotonic clock."""
+        self.uncalled = Stopwatch()
+        """Measures the time since the launcher's latest call."""
         self._name = name
         self._bundle = bundle
         self._processes: dict[int, LocalProcess] = {}
@@ -97,9 +98,9 @@ class WorkerSession:
     async def _clean_up_at_end(self) -> None:
         """Once the session is closed or the launcher goes silent, end its processes and remove its folder."""
         try:
-            while not self._closing.is_set() and (left_s := self.called_s + LEASE_S - time.monotonic()) > 0:
+            while not self._closing.is_set() and self.uncalled.read_s() < LEASE_S:
                 with suppress(TimeoutError):
-                    await asyncio.wait_for(self._closing.wait(), left_s)
+                    await asyncio.wait_for(self._closing.wait(), TICK_S)
         finally:
             del _SESSIONS[self._name]
             await asyncio.to_thread(self._resources.close)
@@ -154,6 +155,9 @@ class WorkerSession:
     def send_signal(self, number: int, signal: int) -> None:
         """Send `signal` to the node process `number`, if it is running."""
         self._processes[number].send_signal(signal)
+
+    async def read_cpu_ns(self, number: int) -> int | None:
+        return await self._processes[number].read_cpu_ns()
 
     async def read_log(self, number: int, complete: bool) -> str:
         """Return the last lines that the node process `number` has printed, or all lines if `complete` is set."""

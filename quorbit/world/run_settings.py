@@ -54,6 +54,8 @@ class Setup:
     protocol: type[Replica]
     planned: World | None = None
     """The world as it was planned, if a served run has been cut short since. Forecasts remain those of the plan."""
+    observed_down: list[tuple[tuple[int, int | None], ...]] | None = None
+    """The downtimes in the traces of a finished run on real nodes, which replace the planned ones in `down`."""
 
     @property
     def scenario(self) -> Scenario:
@@ -99,7 +101,7 @@ class Setup:
     def down(self) -> list[tuple[tuple[int, int | None], ...]]:
         """For each replica, the periods in which it is down, as (begin, end) in ns. The end is None if it never
         restarts."""
-        return list(_downtimes(self.world))
+        return list(_downtimes(self.world)) if self.observed_down is None else self.observed_down
 
     @property
     def committee(self) -> Committee:

@@ -38,8 +38,8 @@ def test_a_clock_that_jumps_during_the_measurement_is_uncertain_by_the_jump():
     ],
 )
 def test_a_clock_that_drifts_or_is_too_uncertain_gives_a_warning(before, after, expected):
-    report = WorkerReport("tcp://a:1", [0], ClockOffset(*before), ClockOffset(*after), None, 0)
-    for warning, words in zip(worker_warnings([report], 0, 5e6), expected, strict=True):
+    report = WorkerReport("tcp://a:1", [0], ClockOffset(*before), ClockOffset(*after), None)
+    for warning, words in zip(worker_warnings([report], 5e6), expected, strict=True):
         assert words in warning
 
 

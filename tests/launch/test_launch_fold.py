@@ -12,13 +12,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorbit.checks import catching_up
 from quorbit.launch import LaunchError
 from quorbit.launch.brokers import Amqtt
 from quorbit.launch.clock_offset import ClockOffset
 from quorbit.launch.collect import ReportAssembler
+from quorbit.launch.deaths import Death
 from quorbit.launch.grouping import group_replicas
 from quorbit.launch.nodes_result import Gathered, fold_nodes, merge_intervals, too_late
-from quorbit.launch.worker_report import UNSAVED_NS, WorkerReport
+from quorbit.launch.worker_report import WorkerReport
 from quorbit.node.cpu import Work
 from quorbit.node.process.hosted_replica import NodeReport
 from quorbit.node.process.node_counters import NodeCounters, encode_counters
@@ -302,14 +304,16 @@ def test_a_run_that_was_interrupted_came_as_far_as_its_last_event(honest: Run) -
 
 
 def with_lost_worker(virtual: Result, logs: Logs, until_ns: int) -> Gathered:
-    """Replicas 0 and 1 were on a worker whose traces are complete only up to `until_ns`, and end a little later."""
+    """Replicas 0 and 1 were on a worker whose traces are complete only up to `until_ns`."""
     clock = ClockOffset(0, 1000)
-    lost = WorkerReport("tcp://a:1", [0, 1], clock, None, "worker a was lost", unix_ns(until_ns) + UNSAVED_NS)
-    everything = gathered(virtual, logs, partial=True, workers=[lost])
+    lost = WorkerReport("tcp://a:1", [0, 1], clock, None, "worker a was lost")
+    unsent = dict.fromkeys((0, 1), unix_ns(until_ns))
+    everything = gathered(virtual, logs, partial=True, workers=[lost], failure=lost.loss, unsent=unsent)
     decode = record_decoder(load_protocol(virtual.scenario.consensus.protocol).messages)
     for collection in everything.collections[:2]:
-        *events, deliveries = collection.node_report.records
-        collection.node_report.records[:] = [*(e for e in events if decode(e).now_ns <= until_ns + MS), deliveries]
+        records = collection.node_report.records
+        records[:] = [each for each in records if decode(each).now_ns <= until_ns and until_ns]
+        collection.node_report.counters.append(encode_counters(NodeCounters(saved_ns=until_ns)))
     return everything
 
 
@@ -320,12 +324,57 @@ def test_a_result_ends_where_the_traces_of_a_lost_worker_do(honest: Run) -> None
     assert 0 < result.consensus.committed_blocks < virtual.consensus.committed_blocks
     assert [fault.effect.count for fault in result.faults[:2]] == [0, 1]  # replica 2 crashed after the end
     assert result.engine.workers[0].lost
-    assert any(each.startswith("worker a was lost: the result ends at 0.60 s") for each in result.warnings)
+    assert any(each.startswith("the run ended at 0.6 s, because worker a was lost") for each in result.warnings)
 
 
 def test_a_worker_that_is_lost_at_once_leaves_no_result(honest: Run) -> None:
-    with pytest.raises(LaunchError, match="worker a was lost before any of its traces had come back"):
+    with pytest.raises(LaunchError, match="worker a was lost"):
         folded(honest[1], with_lost_worker(*honest, 0))
+
+
+def test_a_served_chain_counts_a_replica_without_a_report_as_down(honest: Run) -> None:
+    virtual, logs = honest
+    everything = gathered(virtual, logs, served=True, unsent={1: 0})
+    result = folded(logs, everything)
+    assert (result.partial, result.engine.virtual_s) == (False, DURATION_S)
+    assert (1, "crash") in zip(*(result.events[name].to_pylist() for name in ("replica", "event")), strict=True)
+
+
+def test_a_run_that_has_lost_its_broker_ends_when_the_nodes_were_last_heard(honest: Run) -> None:
+    virtual, logs = honest
+    everything = gathered(virtual, logs, partial=True, failure="no broker", unsent={0: unix_ns(200 * MS)})
+    result = folded(logs, everything)
+    assert result.engine.virtual_s == pytest.approx(0.2 + 1 / SCALE, abs=0.02)
+    assert (result.engine.failure, result.invalid) == ("no broker", None)
+
+
+def test_an_outage_counts_only_within_the_run(honest: Run) -> None:
+    virtual, logs = honest
+    outages = [(unix_ns(a * MS), unix_ns(b * MS)) for a, b in ((-4020, -3962), (-5, 100), (9000, 9100))]
+    assert folded(logs, gathered(virtual, logs, outages=outages)).engine.broker_outages_s == [(0.0, 0.1)]
+
+
+@pytest.mark.parametrize(
+    ("code", "how"), [(-11, "was killed by SIGSEGV at"), (0, "was shut down at"), (None, "died after")]
+)
+def test_an_unplanned_death_gets_a_warning(honest: Run, code: int | None, how: str) -> None:
+    virtual, logs = honest
+    everything = gathered(virtual, logs, windows_down=[[], [], [], WINDOWS_DOWN[3]])
+    if code is None:  # started by hand
+        everything = replace(everything, deaths_ns=[[], [], [], everything.deaths_ns[3]])
+    else:
+        everything = replace(everything, unplanned=[Death(2, unix_ns(-1), -9), Death(2, unix_ns(707 * MS), code)])
+    told = [each for each in folded(logs, everything).warnings if "not by the scenario" in each]
+    assert told == [f"node 2 {how} 0.7 s, not by the scenario, and was back at 0.9 s"]
+
+
+def test_checks_get_the_downtimes_of_the_traces(honest: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    virtual, logs = honest
+    everything = gathered(virtual, logs)
+    everything.deaths_ns[1].append(unix_ns(round(DURATION_S * 1e9) - 1))
+    monkeypatch.setattr(catching_up, "_why_not_applicable", lambda setup, *_: str(setup.down[1:3]))
+    (check,) = (each for each in folded(logs, everything).safety.checks if each.name == catching_up.CATCHING_UP)
+    assert check.detail.endswith("[((1499999999, None),), ((707100000, 909300000),)]")
 
 
 def test_deaths_outside_the_run_are_none_of_its_deaths(honest: Run) -> None:

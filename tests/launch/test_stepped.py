@@ -203,7 +203,9 @@ def test_a_scenario_that_real_time_refuses_runs_stepped_unless_a_clock_is_given(
         assert main([*ON_NODES, *options, *shreds]) == 2
         assert "use --clock stepped" in capsys.readouterr().err
     assert main([*ON_NODES, *shreds]) == 0
-    assert "running with --clock stepped, because" in capsys.readouterr().err
+    printed = capsys.readouterr()
+    assert "running with --clock stepped, because" in printed.err
+    assert "--clock wall" not in printed.out
     assert Result.read("out").scenario.mqtt.clock == "stepped"
 
 
@@ -220,7 +222,9 @@ def test_a_run_of_over_five_minutes_suggests_stepping(scale, suggested, capsys, 
 @pytest.mark.validate
 def test_an_invalid_run_suggests_stepping(capsys):
     assert main([*ON_NODES, "--set", "duration_s=1", "mqtt.lateness_budget_ms=0.000001"]) != 0
-    assert "with --clock stepped, no message is late" in capsys.readouterr().err
+    printed = capsys.readouterr()
+    assert "with --clock stepped, no message is late" in printed.err
+    assert (printed.out + printed.err).count("(mqtt.lateness_budget_ms)") == 1
 
 
 def test_what_needs_real_time_refuses_the_stepped_clock(capsys):

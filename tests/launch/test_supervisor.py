@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from quorbit.launch.node_process import LocalProcess, NodeSpec
-from quorbit.launch.supervisor import NodeFailedError, NodeSupervisor
+from quorbit.launch.supervisor import MAX_DEATHS, NodeFailedError, NodeSupervisor
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.node.contract import TRACEBACK, ProtocolError
 from quorbit.node.signing import SigningKey
@@ -54,5 +54,17 @@ async def test_the_callback_runs_between_a_death_and_the_restart(tmp_path: Path)
 
 
 async def test_any_other_exit_code_is_a_failure_of_the_node(tmp_path: Path) -> None:
-    with pytest.raises(NodeFailedError, match=r"node 2 failed \(exit code 1\); its log ends:\n.*ours"):
+    with pytest.raises(NodeFailedError, match=r"node 2 failed \(exit code 1\): ours$"):
         await supervisor(tmp_path, "raise SystemExit('ours')").run()
+
+
+async def test_a_node_that_keeps_dying_is_given_up_but_planned_crashes_do_not_count() -> None:
+    async def run():
+        if node.restarts < 2 * MAX_DEATHS:
+            node.crash(node.restarts)
+        return -11
+
+    node = NodeSupervisor(2, SimpleNamespace(run=run, pid=1, send_signal=lambda _: None), lambda: False)
+    with pytest.raises(NodeFailedError, match="node 2 cannot restart: it was killed by SIGSEGV 10 times in a row"):
+        await node.run()
+    assert (len(node.crashes_ns), len(node.unplanned)) == (2 * MAX_DEATHS, 10)

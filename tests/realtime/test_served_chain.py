@@ -190,7 +190,8 @@ def test_an_error_of_the_application_leaves_the_blocks_so_far(tmp_path):
     assert result.blocks["final"].to_numpy().sum() >= int(confirmed["height"])
     assert "never arrived" not in chain.log()
     assert re.search("failed in Commit.*neither PrepareProposal", chain.log())
-    assert any(each.startswith("an error ended the chain") for each in result.warnings)
+    assert "failed in Commit" in result.engine.failure
+    assert any(each.startswith("the run ended at") for each in result.warnings)
 
 
 @pytest.mark.tolerant

@@ -17,13 +17,14 @@ from quorbit.launch.cleanup import CleanupProcess, tail
 from quorbit.launch.launcher import CONNECT_TIMEOUT_S, READY_TIMEOUT_S, READY_TIMEOUT_S_PER_NODE
 from quorbit.launch.launcher_channel import RECONNECT_TIMEOUT_S
 from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
+from quorbit.launch.silence import describe_silence
 from quorbit.launch.supervisor import MISTAKE, NodeFailedError
 from quorbit.network.mqtt.broker_address import BrokerAddress
 from quorbit.network.mqtt.connection import RAISE_LIMIT, BrokerError
 from quorbit.network.mqtt.mailbox import TICK_S, Mailbox
 from quorbit.network.mqtt.probe import passes
 from quorbit.node.contract import ProtocolError
-from quorbit.node.handler_timeout import TIMEOUT_VARIABLE, unqueued_time_s
+from quorbit.node.handler_timeout import unqueued_time_s
 from quorbit.node.process import topics
 from quorbit.node.process.frame_types import LAUNCHER, NodeConfigFrame, Refusal, Refused, parse_frame, run_name
 from quorbit.node.process.signed_frames import check_sender
@@ -203,8 +204,7 @@ class NodePool:
     def _blame_silence(self, node: NodeHandle, timeout_s: float) -> BrokerError | NodeFailedError:
         if not self._passes(self._config.piece_bytes + _FRAME_BYTES):
             return BrokerError(f"the broker {self.broker_name} no longer passes on our messages")
-        silence = f"has not answered for {timeout_s:g} s"
-        return NodeFailedError(f"node {node.replicas[0]} {silence}; if it is only slow, raise {TIMEOUT_VARIABLE}")
+        return NodeFailedError(describe_silence(node.replicas[0], timeout_s))
 
     def _accept(self, topic: str, payload: bytes) -> None:
         try:
