@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Final, NamedTuple
 
 MAX_LISTED: Final = 5
-"""Number of deaths that get a warning of their own."""
+"""Number of unplanned downtimes that get a warning of their own."""
 
 
 class Death(NamedTuple):
@@ -30,11 +31,14 @@ def describe_exit(code: int | None) -> str:
 
 
 def death_warnings(deaths: Sequence[Death], down: Sequence[Sequence[tuple[int, int | None]]]) -> Iterator[str]:
-    """Yield a warning for each of the first `deaths`. `down` has each replica's downtimes, in the same time."""
-    for node, at_ns, code in sorted(deaths, key=lambda death: death.at_ns)[:MAX_LISTED]:
-        back_ns = next((up_ns for _, up_ns in down[node] if up_ns is not None and up_ns >= at_ns), None)
+    """Yield a warning for each of the first downtimes that `deaths` caused. `down` has all of each replica."""
+    first: dict[tuple[int, int | None], Death] = {}
+    for death in sorted(deaths, key=lambda each: each.at_ns):
+        back_ns = next((up_ns for _, up_ns in down[death.node] if up_ns is not None and up_ns >= death.at_ns), None)
+        first.setdefault((death.node, back_ns), death)
+    for (node, back_ns), (_, at_ns, code) in islice(first.items(), MAX_LISTED):
         when = f"{'after' if code is None else 'at'} {at_ns / 1e9:.1f} s"
         back = "did not come back" if back_ns is None else f"was back at {back_ns / 1e9:.1f} s"
         yield f"node {node} {describe_exit(code)} {when}, not by the scenario, and {back}"
-    if len(deaths) > MAX_LISTED:
-        yield f"nodes died {len(deaths):,} times in all without the scenario planning it"
+    if len(first) > MAX_LISTED:
+        yield f"nodes went down {len(first) - MAX_LISTED:,} more times, not by the scenario; the table events has all"

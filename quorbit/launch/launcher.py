@@ -270,7 +270,8 @@ class _Run:
         return message if self.served is None else message + self.served.application_log(message)
 
     async def show_output(self, reported: str = "") -> None:
-        """Show what the nodes have printed, apart from the error message `reported`."""
+        """Show what the nodes have printed, apart from the error message `reported` and the warnings so far."""
+        reported = "\n".join((reported, *self._warnings))
         for node in self._nodes.values():
             show_output(node.number, await node.process.read_log(complete=True), self._options.tell, reported)
 

@@ -363,7 +363,8 @@ def test_an_unplanned_death_gets_a_warning(honest: Run, code: int | None, how: s
     if code is None:  # started by hand
         everything = replace(everything, deaths_ns=[[], [], [], everything.deaths_ns[3]])
     else:
-        everything = replace(everything, unplanned=[Death(2, unix_ns(-1), -9), Death(2, unix_ns(707 * MS), code)])
+        deaths = [Death(2, unix_ns(at_ms * MS), each) for at_ms, each in ((-1, -9), (707, code), (800, -9))]
+        everything = replace(everything, unplanned=deaths)
     told = [each for each in folded(logs, everything).warnings if "not by the scenario" in each]
     assert told == [f"node 2 {how} 0.7 s, not by the scenario, and was back at 0.9 s"]
 
