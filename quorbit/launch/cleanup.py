@@ -116,5 +116,10 @@ def tail(log: Path) -> str:
         lines = []
     if any(lines):
         return "\n".join(lines[-TAIL_LINES:])
-    full = log.parent.exists() and shutil.disk_usage(log.parent).free < FULL_BYTES
-    return f"(it has printed nothing: the disk with {log.parent} is full)" if full else "(it has printed nothing)"
+    if is_disk_full(log.parent):
+        return f"(it has printed nothing: the disk with {log.parent} is full)"
+    return "(it has printed nothing)"
+
+
+def is_disk_full(folder: Path) -> bool:
+    return folder.exists() and shutil.disk_usage(folder).free < FULL_BYTES

@@ -1,9 +1,11 @@
 """`quorbit run --clock stepped` with real processes. `tests/laws/test_stepped_nodes.py` compares its results."""
 
 import json
+import os
 import re
 import shutil
 import signal
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -13,7 +15,7 @@ from quorbit.cli import main
 from quorbit.launch import LaunchError
 from quorbit.launch.brokers import BROKERS
 from quorbit.launch.launcher import Options
-from quorbit.launch.stepped.comparison import NAME
+from quorbit.launch.stepped.comparison import NAME, Action, ActionLog
 from quorbit.launch.stepped.prediction import VirtualRun
 from quorbit.launch.stepped.processes import NodePool
 from quorbit.launch.stepped.run import UNFINISHED, simulate_stepped
@@ -225,6 +227,22 @@ def test_an_invalid_run_suggests_stepping(capsys):
     printed = capsys.readouterr()
     assert "with --clock stepped, no message is late" in printed.err
     assert (printed.out + printed.err).count("(mqtt.lateness_budget_ms)") == 1
+
+
+def test_the_log_of_actions_survives_a_disk_that_is_full_for_a_while(tmp_path, monkeypatch):
+    def write(descriptor, data, offset, really=os.pwrite):
+        if next(attempts) % 3:
+            raise OSError("no space")
+        return really(descriptor, data[:1001], offset)
+
+    attempts, actions = count(), [Action((i, 0), i, 1, "x" * 500) for i in range(400)]
+    monkeypatch.setattr(os, "pwrite", write)
+    with (tmp_path / "log").open("w+b") as file:
+        log = ActionLog(file)
+        for action in actions:
+            log.add(action)
+        assert list(log.read(400)) == actions
+    assert (tmp_path / "log").stat().st_size > 50_000
 
 
 def test_what_needs_real_time_refuses_the_stepped_clock(capsys):

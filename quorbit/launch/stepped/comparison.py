@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from itertools import takewhile, zip_longest
 from typing import IO, Final, NamedTuple
 
@@ -22,6 +23,7 @@ from quorbit.node.wire import Envelope
 from quorbit.virtual.assemble import Machine
 
 NAME: Final = "same as virtual time"
+_BLOCK_BYTES: Final = 1 << 16
 _AFTER_RESTART: Final = (
     "state in a variable of a class or module, which only a real crash loses, or a value that was changed after Persist"
 )
@@ -89,26 +91,39 @@ def _digest(machine: Machine) -> str:
 
 
 class ActionLog:
-    """The actions of a run, in a file, because a long run has millions."""
+    """The actions of a run, in a file, because a long run has millions.
+
+    What a full disk does not take stays in memory, so that the run keeps its result when the nodes fail of it.
+    """
 
     def __init__(self, file: IO[bytes]) -> None:
-        self._file = file
+        self._descriptor = file.fileno()
+        self._written_bytes = 0
+        self._unwritten = bytearray()
 
     def add(self, action: Action) -> None:
-        self._file.write(msgspec.json.encode(action) + b"\n")
+        self._unwritten += msgspec.json.encode(action) + b"\n"
+        if len(self._unwritten) >= _BLOCK_BYTES:
+            with suppress(OSError):
+                size_bytes = os.pwrite(self._descriptor, self._unwritten, self._written_bytes)
+                self._written_bytes += size_bytes
+                del self._unwritten[:size_bytes]
 
     def read(self, until_ns: float, add_more: Callable[[], bool] = lambda: False) -> Iterator[Action]:
         """Yield the actions of the events before `until_ns`. The log ends once `add_more()` is False."""
         return takewhile(lambda action: action.turn[0] < until_ns, self._read(add_more))
 
     def _read(self, add_more: Callable[[], bool]) -> Iterator[Action]:
-        offset, lines = 0, [b""]
-        while lines or add_more():
-            self._file.seek(offset)
-            lines = self._file.readlines(1 << 20)
-            offset = self._file.tell()
-            self._file.seek(0, os.SEEK_END)
+        offset, unfinished = 0, b""
+        while (data := self._bytes_from(offset)) or add_more():
+            offset += len(data)
+            *lines, unfinished = (unfinished + data).split(b"\n")
             yield from map(_decode_action, lines)
+
+    def _bytes_from(self, offset: int) -> bytes:
+        if offset < self._written_bytes:
+            return os.pread(self._descriptor, _BLOCK_BYTES, offset)
+        return bytes(self._unwritten[offset - self._written_bytes :])
 
 
 class Comparison(Observer):

@@ -13,7 +13,7 @@ import msgspec
 
 from quorbit.launch.access import check_permissions, open_broker
 from quorbit.launch.brokers import Broker
-from quorbit.launch.cleanup import CleanupProcess, tail
+from quorbit.launch.cleanup import CleanupProcess, is_disk_full, tail
 from quorbit.launch.launcher import CONNECT_TIMEOUT_S, READY_TIMEOUT_S, READY_TIMEOUT_S_PER_NODE
 from quorbit.launch.launcher_channel import RECONNECT_TIMEOUT_S
 from quorbit.launch.node_process import LocalProcess, NodeSpec, show_output
@@ -83,7 +83,9 @@ class NodeHandle:
         last_line = tail(self.program.log).rpartition("\n")[2]
         if code == MISTAKE:
             raise ProtocolError(last_line)
-        raise NodeDiedError(f"node {self.replicas[0]} failed (exit code {code}): {last_line}")
+        # A full disk is not the fault of an order, so a second attempt would only lose what the first has reached.
+        error = NodeFailedError if is_disk_full(self.program.log.parent) else NodeDiedError
+        raise error(f"node {self.replicas[0]} failed (exit code {code}): {last_line}")
 
     def unqueued_time_s(self) -> float:
         assert self.child is not None, "start() comes first"
