@@ -353,7 +353,7 @@ def test_nodes_are_a_table_with_a_row_for_each():
         node_status(3, ready=True, up=True, heard_s=now - 60),
     ]
     out = StringIO()
-    Console(file=out, width=100).print(nodes_table(NodesProgress(3.25, 60, nodes)))
+    Console(file=out, width=80).print(nodes_table(NodesProgress(3.25, 60, nodes)))
     title, header, *rows = out.getvalue().splitlines()
     assert title.strip() == "3.2 / 60 s"
     assert header.split("  ")[0].strip() == "node"
