@@ -85,6 +85,7 @@ FIRST = NodeCounters(
     outages=[(5, 6)],
     cpu_s=1.5,
     peak_rss_mb=50.0,
+    saved_ns=8,
 )
 SECOND = NodeCounters(
     verifications=1,
@@ -114,6 +115,7 @@ def test_a_total_adds_everything_up_and_takes_the_most_memory() -> None:
         outages=[(5, 6), (1, 2), (7, 8)],
         cpu_s=1.75,
         peak_rss_mb=70.0,
+        saved_ns=8,
     )
     assert total([SECOND, FIRST]).peak_rss_mb == 70.0
 
