@@ -131,7 +131,8 @@ class RunFiles(msgspec.Struct, frozen=True):
                 table = tables[name].replace_schema_metadata(about)
                 # Times rarely repeat, so a dictionary of them is slower to write and makes the file larger.
                 repeating = [column for column in table.column_names if not column.endswith("_ns")]
-                parquet.write_table(table, unfinished / f"{name}.parquet", compression="zstd", use_dictionary=repeating)
+                file = unfinished.absolute() / f"{name}.parquet"  # pyarrow takes a relative path with a colon for a URI
+                parquet.write_table(table, file, compression="zstd", use_dictionary=repeating)
             portable = Portable.of(scenario, files)
             portable.write(unfinished)
         return portable

@@ -151,7 +151,9 @@ def test_an_invalid_run_answers_nothing_else() -> None:
     text = StringIO()
     Console(file=text, width=120).print(render_summary(late, verbose=True))
     assert "INVALID: too late to say anything about its network" in text.getvalue().splitlines()[0]
-    assert "<strong>INVALID</strong>" in report_page(late, Path("here"))
+    assert text.getvalue().count("messages were late") == 1
+    assert "<strong>INVALID</strong>" in (page := report_page(late, Path("here")))
+    assert page.count("messages were late") == 1
     assert ", INVALID, digest" in repr(late)
 
 

@@ -34,7 +34,7 @@ from quorbit.report.number_format import counted, number, time_text
 from quorbit.report.page.glossary import Glossary
 from quorbit.report.run_tables import cells, facts_table, head, times_table
 from quorbit.report.stored_report_parts import failure_excerpt, finality_parts_ms
-from quorbit.report.summary import count_checks, describe_period
+from quorbit.report.summary import count_checks, describe_period, untold_invalidity
 from quorbit.result.outcome import SPLIT, UNEVEN
 from quorbit.scenario import Scenario, ScenarioError
 from quorbit.scenario.assumptions import list_assumptions
@@ -178,7 +178,7 @@ def _header_context(result: Result) -> dict[str, Any]:
         "options": full_run_options(result),
         "cross_check": summarise_cross_check(result),
         "run": f"{run}, seed {result.seed}{', stopped before its end' if result.partial else ''}",
-        "warnings": [*other_warnings(result), *([result.invalid] if result.invalid else []), *no_blocks],
+        "warnings": [*other_warnings(result), *untold_invalidity(result), *no_blocks],
     }
 
 
