@@ -10,6 +10,9 @@ from typing import Final
 
 from quorbit.consensus.float_sums import sum_in_order
 
+LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"
+"""Name of the environment variable that lifts the limits, if it is "off"."""
+LIFT_LIMIT_HINT: Final = f"{LIMITS_VARIABLE}=off lifts this limit"
 ASSUMED_FREE_BYTES: Final = 8e9
 """Free memory to assume if the operating system does not report it."""
 _MEMORY_FILES: Final = (

@@ -238,7 +238,8 @@ def _check_span(scenario: "Scenario", until_s: float, *, delays: bool) -> None:
 
     If `delays` is set, the cost of computing the delays is included.
     """
-    from quorbit.world.resource_estimate import LIFT_LIMIT_HINT, LIMITS_VARIABLE, change_needs, require_resources
+    from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE
+    from quorbit.world.resource_estimate import change_needs, require_resources
 
     interval_s = scenario.network.reconfiguration_interval_s
     if scenario.shell and until_s > _MOST_CHOICES * interval_s and os.environ.get(LIMITS_VARIABLE) != "off":

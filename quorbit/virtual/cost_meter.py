@@ -11,8 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from quorbit.network.routes.route_cache import ROUTE_CACHE
-from quorbit.node.capacity import free_bytes, mapped_and_resident_bytes
-from quorbit.world.resource_estimate import LIMITS_VARIABLE
+from quorbit.node.capacity import LIMITS_VARIABLE, free_bytes, mapped_and_resident_bytes
 
 MEMORY_SHARE: Final = 0.8
 """Share of the free memory that a run may take. The rest is needed to compute and store its result."""

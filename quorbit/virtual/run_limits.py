@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from quorbit.network.arrays import SECOND_NS
+from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE
 from quorbit.scenario.mistakes import ABSENT, Mistake
 from quorbit.time_units import format_duration, three_digits
-from quorbit.world.resource_estimate import LIFT_LIMIT_HINT, LIMITS_VARIABLE
 
 if TYPE_CHECKING:
     from quorbit.measure.block_log import BlockLog

@@ -27,7 +27,7 @@ from quorbit.network.delivery.faults import NETWORK_FAULTS
 from quorbit.network.space.constants import DAY_S
 from quorbit.network.spreading.gossip import Gossip, GossipRules
 from quorbit.network.spreading.shreds import ShredRules, Shreds
-from quorbit.node.capacity import free_bytes
+from quorbit.node.capacity import LIFT_LIMIT_HINT, LIMITS_VARIABLE, free_bytes
 from quorbit.node.protocol_registry import BUILT_IN
 from quorbit.scenario import Scenario
 from quorbit.scenario.checks.epochs import EPOCHS
@@ -38,9 +38,6 @@ from quorbit.scenario.network_keys import Walker
 from quorbit.scenario.shared_parameters import shared_parameters
 from quorbit.scenario.toml_line_numbers import KeyPath
 
-LIMITS_VARIABLE: Final = "QUORBIT_LIMITS"
-"""Name of the environment variable that lifts the limits, if it is "off"."""
-LIFT_LIMIT_HINT: Final = f"{LIMITS_VARIABLE}=off lifts this limit"
 LONGEST_DAYS: Final = 7
 LONGEST_EXTREME_S: Final = 5
 
