@@ -6,12 +6,18 @@ are in the past tense and are only recorded. Metrics and checks are computed fro
 
 from __future__ import annotations
 
+import reprlib
 from enum import Enum
+from typing import Final
 
 import msgspec
 
 from quorbit.consensus.messages import Block, Message
 from quorbit.consensus.types import ReplicaId, View
+
+MAX_NAME_LENGTH: Final = 100
+MAX_VALUE: Final = 1e100
+"""The largest magnitude of a `Measured` value. Studies add up squares, which must not overflow."""
 
 
 class Persist(msgspec.Struct, frozen=True):
@@ -147,7 +153,37 @@ class Rejected(msgspec.Struct, frozen=True):
     reason: Reason
 
 
+class Measured(msgspec.Struct, frozen=True):
+    """A report of a number that only the protocol knows, such as a reputation or an adaptive timeout.
+
+    Names that differ only after their last slash, such as "reputation/3", are drawn together. Any real number or bool
+    becomes a float. Raises ValueError for other values, and for a name that cannot be printed on one line.
+    """
+
+    name: str
+    value: float
+
+    def __post_init__(self) -> None:
+        name = self.name
+        if type(name) is not str or not (name.strip() and len(name) <= MAX_NAME_LENGTH and name.isprintable()):
+            wanted = f"a str of 1 to {MAX_NAME_LENGTH} printable characters"
+            raise ValueError(f"the name of a measured value must be {wanted}, not {reprlib.repr(name)}")
+        if type(self.value) is not float:
+            msgspec.structs.force_setattr(self, "value", _as_float(name, self.value))
+        if not abs(self.value) <= MAX_VALUE:
+            raise ValueError(f"the value of {name!r} must be finite and within ±{MAX_VALUE:g}, not {self.value}")
+
+
+def _as_float(name: str, value: object) -> float:
+    if isinstance(value, str | bytes) or not hasattr(value, "__float__"):
+        raise ValueError(f"the value of {name!r} must be a number, not {reprlib.repr(value)}")
+    try:
+        return float(value)
+    except OverflowError:
+        raise ValueError(f"the value of {name!r} must be within ±{MAX_VALUE:g}") from None
+
+
 Request = Persist | Send | Broadcast | SetTimer | CancelTimer
-Fact = Entered | Held | Adopted | Speculated | Committed | Restored | Settled | Rejected
+Fact = Entered | Held | Adopted | Speculated | Committed | Restored | Settled | Rejected | Measured
 Effect = Request | Fact | Proposed
 """`Proposed` is listed apart from the other facts, because it is recorded for Byzantine replicas too."""

@@ -21,6 +21,7 @@ from quorbit.consensus.effects import (
     CancelTimer,
     Committed,
     Effect,
+    Measured,
     Persist,
     Reason,
     Rejected,
@@ -177,6 +178,8 @@ class Group:
                 return Rejected(self.members[effect.sender], effect.reason)
             case Committed():
                 return Settled(self.members, self._name, effect.block)
+            case Measured():
+                return effect
         return None
 
     def _wrapped(self, message: Message) -> Message:

@@ -23,6 +23,7 @@ from quorbit.consensus.membership import Membership
 from quorbit.consensus.replica import Replica
 from quorbit.consensus.types import ReplicaId
 from quorbit.node.effect_validation import EffectValidator, short_repr
+from quorbit.node.value_limit import ValueLimit
 
 TRACEBACK = "QUORBIT_TRACEBACK"
 """Name of the environment variable that enables printing the full traceback of a protocol's exception."""
@@ -84,6 +85,7 @@ class Contract:
         self.voters = n if membership is None else len(membership.committees[0])
         self.checked: set[type] = set()
         """The types of messages and persisted values of which one instance has been validated."""
+        self.value_limit = ValueLimit()
         self._name = name
         self._grammar = EffectValidator(wire_messages(protocol.messages, membership), n)
         self._file = getattr(sys.modules.get(protocol.__module__), "__file__", None)

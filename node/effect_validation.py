@@ -20,6 +20,7 @@ from quorbit.consensus.effects import (
     Committed,
     Entered,
     Held,
+    Measured,
     Persist,
     Proposed,
     Rejected,
@@ -60,6 +61,8 @@ class EffectValidator:
                 return _fault_in_block(effect.block)
             case CancelTimer() | Rejected():
                 return _fault_in_fields(effect)
+            case Measured():  # its constructor has checked it
+                return None
             case _:
                 return "which is not an effect"
 

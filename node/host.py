@@ -36,6 +36,7 @@ from quorbit.consensus.effects import (
     Effect,
     Entered,
     Held,
+    Measured,
     Multicast,
     Persist,
     Proposed,
@@ -538,6 +539,11 @@ class Host:
     def _record_rejected(self, fact: Rejected) -> None:
         self._trace.rejected(self._now_ns, self.me, fact.sender, fact.reason.name.lower())
 
+    def _record_measured(self, fact: Measured) -> None:
+        if (excess := self.contract.value_limit.count(fact.name)) is not None:
+            raise BreachError(excess)
+        self._trace.measured(self._now_ns, self.me, fact.name, fact.value)
+
 
 _EFFECT_HANDLERS: Final[dict[type[Effect], Callable[..., None]]] = {
     Persist: Host._persist,
@@ -555,6 +561,7 @@ _EFFECT_HANDLERS: Final[dict[type[Effect], Callable[..., None]]] = {
     Restored: Host._record_restored,
     Settled: Host._record_settled,
     Rejected: Host._record_rejected,
+    Measured: Host._record_measured,
 }
 """The method that carries out each type of effect. All hosts share the table, so that it stays in the CPU's cache."""
 

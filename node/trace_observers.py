@@ -98,6 +98,9 @@ class Observer:
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         """Observe `replica`, or its host, rejecting a message from `sender`."""
 
+    def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
+        """Observe `replica` reporting a number of its protocol's own."""
+
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         """Observe a crash of the node of `replica`."""
 
@@ -121,6 +124,7 @@ class Trace(Observer):
         self._applied = _overriding(Observer.applied, observers)
         self._settled = _overriding(Observer.settled, observers)
         self._rejected = _overriding(Observer.rejected, observers)
+        self._measured = _overriding(Observer.measured, observers)
         self._stopped = _overriding(Observer.stopped, observers)
         self._restarted = _overriding(Observer.restarted, observers)
         self.observes_received = bool(self._received)
@@ -178,6 +182,10 @@ class Trace(Observer):
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         for observe in self._rejected:
             observe(now_ns, replica, sender, reason)
+
+    def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
+        for observe in self._measured:
+            observe(now_ns, replica, name, value)
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         for observe in self._stopped:

@@ -112,10 +112,11 @@ def _latex_sign(found: re.Match[str]) -> str:
 def write_csv(stream: TextIO, rows: Iterable[Sequence[object]], line_end: str = "\r\n") -> None:
     """Write rows as CSV. Text that a spreadsheet would evaluate as a formula is prefixed with an apostrophe."""
     writer = csv.writer(stream, lineterminator=line_end)
-    writer.writerows([_spreadsheet_cell(value) for value in row] for row in rows)
+    writer.writerows([spreadsheet_cell(value) for value in row] for row in rows)
 
 
-def _spreadsheet_cell(value: object) -> object:
+def spreadsheet_cell(value: object) -> object:
+    """Put an apostrophe before text that a spreadsheet would evaluate as a formula when it opens a CSV file."""
     return f"'{value}" if isinstance(value, str) and _FORMULA.match(value) else value
 
 

@@ -9,8 +9,7 @@ It receives events and emits effects. `docs/writing-a-protocol.md` walks through
 - a replica's inputs: `Seat` when it is made, `Recovered` when it starts; the seat's `Forecast`, with each `Endpoint`;
 - effects (`Effect`) that are requests: `Send`, `Broadcast`, `Persist`, `SetTimer`, `CancelTimer`;
 - effects that are facts, for metrics and checks: `Entered`, `Proposed`, `Held`, `Adopted`, `Speculated`, `Committed`,
-  `Rejected`
-  and `Reason`;
+  `Rejected` and `Reason`; `Measured`, for a number of your own;
 - blocks: `Block`, `GENESIS`, `AnyPayload`, `Payload`; `with_body` and `body_of`, for a protocol's own data;
 - messages: `Message`, the base of your own; `Proposal`, `Vote`, `Timeout`, `Fetch`, `Ancestors`; `Attestation`, a
   vote for a head and for a link between two of `Checkpoint`;
@@ -38,6 +37,7 @@ from quorbit.consensus.effects import (
     Effect,
     Entered,
     Held,
+    Measured,
     Persist,
     Proposed,
     Reason,
@@ -127,6 +127,7 @@ __all__ = [
     "LaneCuts",
     "Lockstep",
     "Lottery",
+    "Measured",
     "Message",
     "NotarizingPromise",
     "NotarizingReplica",

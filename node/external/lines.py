@@ -337,6 +337,13 @@ class RejectedAction(Action, frozen=True, kw_only=True, tag="rejected"):
     reason: Rejection
 
 
+class MeasuredAction(Action, frozen=True, kw_only=True, tag="measured"):
+    """Report a number of the protocol's own, such as a reputation. True counts as 1, and false as 0."""
+
+    name: str
+    value: float | bool
+
+
 class BlockAction(Action, frozen=True, kw_only=True):
     """The base class of the actions with which an external replica program reports on a block, such as its commit."""
 
@@ -366,6 +373,7 @@ AnyAction = (
     | StoreAction
     | EnteredAction
     | RejectedAction
+    | MeasuredAction
     | ProposedAction
     | HeldAction
     | AdoptedAction

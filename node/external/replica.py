@@ -16,6 +16,7 @@ from quorbit.consensus.effects import (
     Committed,
     Entered,
     Held,
+    Measured,
     Persist,
     Proposed,
     Reason,
@@ -171,6 +172,8 @@ class ProgramReplica(Replica):
                 self.emit(Entered(View(action.view), action.timed_out))
             case lines.RejectedAction():
                 self.reject(reader.replica(action.sender), Reason[action.reason.upper()])
+            case lines.MeasuredAction():
+                self.emit(Measured(action.name, action.value))
             case lines.ProposedAction():
                 self.emit(Proposed(reader.block(action.block_id)))
             case lines.HeldAction():

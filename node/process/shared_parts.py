@@ -16,6 +16,7 @@ from quorbit.node.process.node_gossip import MAX_RUMOURS, Rumours
 from quorbit.node.random_streams import seed_bytes
 from quorbit.node.signing import SIGNATURE_BYTES, SigningKey
 from quorbit.node.transactions.mempool import Pool
+from quorbit.node.value_limit import ValueLimit
 
 _VERIFIED_PER_REPLICA = 128
 """Number of recent signatures of each replica whose verification a process remembers."""
@@ -63,6 +64,7 @@ class SharedParts:
         self.protocol = config.protocol_class()
         self.terms = config.terms(self.protocol, NO_FORECAST if common.forecast is None else common.forecast.forecast())
         self.contract = Contract(config.protocol, self.protocol, n, config.membership)
+        self.contract.value_limit = ValueLimit.of_node(len(keys), n)
         self.generator = None if config.application is None else TransactionGenerator(config.application, config.seed)
         """The source of the clients' transactions; None without an application."""
         self.lanes = (

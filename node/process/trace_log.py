@@ -148,6 +148,14 @@ class RejectedRecord(TraceRecord, frozen=True, array_like=True, tag=6):
         trace.rejected(self.now_ns, replica, self.sender, self.reason)
 
 
+class MeasuredRecord(TraceRecord, frozen=True, array_like=True, tag=12):
+    name: str
+    value: float
+
+    def replay(self, trace: Trace, replica: ReplicaId) -> None:
+        trace.measured(self.now_ns, replica, self.name, self.value)
+
+
 class RestartedRecord(TraceRecord, frozen=True, array_like=True, tag=7):
     def replay(self, trace: Trace, replica: ReplicaId) -> None:
         trace.restarted(self.now_ns, replica)
@@ -252,6 +260,7 @@ def record_decoder(
         | AppliedRecord
         | SettledRecord
         | RejectedRecord
+        | MeasuredRecord
         | RestartedRecord
         | DeliveredRecord
         | CarriedRecord
@@ -328,6 +337,9 @@ class TraceLog(BlockLog):
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         self.write(RejectedRecord(now_ns, sender, reason))
+
+    def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
+        self.write(MeasuredRecord(now_ns, name, value))
 
     def restarted(self, now_ns: int, replica: ReplicaId) -> None:
         self.write(RestartedRecord(now_ns))

@@ -31,6 +31,7 @@ from quorbit.measure.followers import FollowerRecord
 from quorbit.measure.handovers import HandoverRecord
 from quorbit.measure.heads import HeadVotes, VotingValidators
 from quorbit.measure.message_recorder import ListeningRecorder, Recorder
+from quorbit.measure.protocol_values import ValueLog
 from quorbit.measure.signatures import Signatures, watch_signatures
 from quorbit.measure.vote_log import Voters
 from quorbit.node.keys import Notary
@@ -53,6 +54,7 @@ class Watch:
     block_log: BlockLog
     digest: Digest
     recorder: Recorder
+    values: ValueLog
     checks: list[Check]
     in_one_order: bool = False
     """True for a DAG protocol, whose replicas agree on a total order of blocks that were proposed in parallel."""
@@ -68,7 +70,7 @@ class Watch:
 
     def observers(self) -> list[Observer]:
         """Return the observers in the order in which they must receive events."""
-        first = [self.digest] if self.executions is None else [self.digest, self.executions]
+        first = [self.digest, self.values, *filter(None, [self.executions])]
         signatures = [] if self.signatures is None else [self.signatures.vote_log, self.signatures]
         if self.router is not None:
             from quorbit.checks.chain_of_epochs import InEachEpoch
@@ -96,6 +98,7 @@ def watch_run(setup: Setup, mempool: Pool, notary: Notary) -> Watch:
         block_log=block_log,
         digest=Digest(f"{facts.name}/{n}".encode()),
         recorder=recorder(block_log, mined=facts.forks),
+        values=ValueLog(honest, setup.config.membership),
         checks=_application_checks(setup),
         in_one_order=isinstance(facts.shape, Dag),
         executions=ExecutionCounter(honest) if setup.scenario.application else None,

@@ -34,6 +34,10 @@ WIDTHS_MM: Final = {"column": 88.9, "page": 181.9}
 """Widths of one column and of the page in IEEE publications. Other publishers differ by a few millimetres."""
 NARROWEST_MM, WIDEST_MM = 60.0, 1_000.0
 FORMATS: Final = (".pdf", ".svg", ".png")
+ValueName = Annotated[
+    str | None,
+    typer.Option("--name", metavar="NAME", help="With the figure `values`: a name, or its part before a slash."),
+]
 
 
 @report_user_errors
@@ -61,6 +65,7 @@ def plot(
             metavar="BLOCK", help="With the figure `messages`: height of a block, or the first digits of its hash."
         ),
     ] = None,
+    value_name: ValueName = None,
     metric: StudyMetrics = None,
     x: Annotated[
         str | None,
@@ -89,8 +94,7 @@ def plot(
         raise typer.BadParameter("--metric, --x, --x-scale and --y-scale go with the folder of a study, and no FIGURE")
     if name is None:
         return _list_figures(read_run(run))
-    if block is not None and name != "messages":
-        raise typer.BadParameter("goes with the figure messages", param_hint="--block")
+    _check_options_of(name, block, value_name)
     file, width_in = out or Path(f"{name}.pdf"), (width_mm or WIDTHS_MM["column"]) / INCH_MM
     if study is not None:
         _check_folder_of(file)
@@ -98,8 +102,15 @@ def plot(
     elif len(runs) > 1:
         _save(draw_runs(runs, name, width_in), file)
     else:
-        _draw(read_run(run), name, file, width_mm, block)
+        _draw(read_run(run), name, file, width_mm, block, value_name)
     return DONE
+
+
+def _check_options_of(figure: str, block: str | None, value_name: str | None) -> None:
+    if block is not None and figure != "messages":
+        raise typer.BadParameter("goes with the figure messages", param_hint="--block")
+    if value_name is not None and figure != "values":
+        raise typer.BadParameter("goes with the figure values", param_hint="--name")
 
 
 def _check_folder_of(file: Path) -> None:
@@ -108,7 +119,9 @@ def _check_folder_of(file: Path) -> None:
         file.parent.stat()
 
 
-def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block: str | None) -> None:
+def _draw(
+    result: "Result", name: str, file: Path, width_mm: float | None, block: str | None, value_name: str | None
+) -> None:
     from quorbit.report.figures.canvas import FULL_IN
     from quorbit.report.figures.registry import FIGURES, figures_of, standalone_figure
 
@@ -118,12 +131,14 @@ def _draw(result: "Result", name: str, file: Path, width_mm: float | None, block
         raise typer.BadParameter(f"{name}: this run has no such figure; it has {has}", param_hint="FIGURE")
     if width_mm is None:
         width_mm = WIDTHS_MM["page" if entry.width_in >= FULL_IN else "column"]
-    options = {} if block is None else {"block": _block_row(result, block)}
+    options: dict[str, Any] = {} if value_name is None else {"name": value_name}
+    if block is not None:
+        options["block"] = _block_row(result, block)
     with ProgressLine("drawing"):
         try:
             figure = standalone_figure(result, name, width_in=width_mm / INCH_MM, **options)
         except ValueError as error:
-            raise typer.BadParameter(str(error), param_hint="--block") from None
+            raise typer.BadParameter(str(error), param_hint="--name" if value_name else "--block") from None
     _save(figure, file)
 
 

@@ -180,10 +180,11 @@ def select_in_study(folder: Path, study: "Findings", metrics: str | None, x: str
 
     Raises BadParameter if a key is unknown or the study's stored runs are missing.
     """
+    from quorbit.study.metrics.metric import split_metrics
     from quorbit.study.study_result import reanalyse_stored
 
     try:
-        return reanalyse_stored(folder, study, metrics.split(",") if metrics else (), x or "")
+        return reanalyse_stored(folder, study, split_metrics(metrics or ""), x or "")
     except ValueError as error:
         raise typer.BadParameter(str(error)) from None
 

@@ -35,6 +35,7 @@ from quorbit.report.number_format import (
     number,
     time_text,
 )
+from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import count_blocks, unsent_blocks
 from quorbit.result.stable_leader import sole_leader
 from quorbit.time_units import MILLISECONDS, SECONDS, TimeUnit, column_unit, format_duration, unit_of
@@ -198,6 +199,8 @@ def facts_table(result: Result) -> Table:
     if any(value for _, value in result.compute.work_ms.reported()):
         table.add_row("CPU", _cpu(result.compute))
     _add_workload(table, result)
+    for name, text in value_rows(result):
+        table.add_row(name, Text(text))
     add_faults(table, result)
     engine = result.engine
     table.add_row(

@@ -15,6 +15,7 @@ from quorbit.bounds.zero_load import FAR
 from quorbit.measure.block_log import NOT_YET
 from quorbit.measure.message_recorder import Disturbance
 from quorbit.measure.metrics import BlockMetrics
+from quorbit.measure.protocol_values import ValueSeries
 from quorbit.network.arrays import IntArray
 from quorbit.network.routes.handover import ReconfigurationCounts
 from quorbit.network.traffic_statistics import NetworkUsage
@@ -96,6 +97,14 @@ COLUMNS: Final[Mapping[str, Mapping[str, str]]] = {
         "replica": "The replica; null for links.",
         "view": "The view that was entered; null for other events.",
         "count": "Number of links; null for replicas.",
+    },
+    "values": {
+        "name": "Name that the protocol gave the value.",
+        "replica": "Replica that reported it.",
+        "at_ns": "When it was reported.",
+        "until_ns": "When it stopped to hold: the replica reported the next one of this name, crashed or was scheduled "
+        "to leave the committee, or the run ended.",
+        "value": "The number.",
     },
     "records": {
         "replica": "Replica that the event is about.",
@@ -228,6 +237,23 @@ def events_table(disturbances: Sequence[Disturbance], turns: Mapping[int, Reconf
     events = sorted([*((*each, None) for each in disturbances), *of_links], key=lambda event: event[0])
     kinds = (pa.int64(), pa.string(), pa.int32(), pa.int64(), pa.int64())
     return _table("events", *(pa.array([event[i] for event in events], kind) for i, kind in enumerate(kinds)))
+
+
+def values_table(series: Mapping[str, ValueSeries]) -> Table:
+    import pyarrow as pa
+
+    def joined(column: str, kind: type) -> Any:
+        return np.concatenate([np.zeros(0, kind), *(getattr(each, column) for each in series.values())])
+
+    numbers = np.repeat(np.arange(len(series), dtype=np.int32), [len(each.value) for each in series.values()])
+    return _table(
+        "values",
+        pa.DictionaryArray.from_arrays(numbers, pa.array(list(series), pa.string())),
+        joined("replica", np.int32),
+        joined("at_ns", np.int64),
+        joined("until_ns", np.int64),
+        joined("value", np.float64),
+    )
 
 
 def records_table(records: Sequence[tuple[int, bytes]]) -> Table:

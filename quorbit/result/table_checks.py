@@ -22,6 +22,7 @@ _NOT_INTEGERS: Final[Mapping[str, Mapping[str, str]]] = {
     "replicas": {"endpoint": _TEXT, "weight": _NUMBERS, "honest": _FLAGS},
     "messages": {"kind": _TEXT},
     "events": {"event": _TEXT},
+    "values": {"name": _TEXT, "value": _NUMBERS},
     "records": {"record": _BYTES},
     "log_events": {"event": _TEXT, "key": _TEXT},
 }
@@ -37,6 +38,7 @@ _NEVER_NULL: Final[Mapping[str, tuple[str, ...]]] = {
     "replicas": ("replica", "endpoint", "weight", "honest", "final_blocks"),
     "messages": ("sender", "target", "kind", "sent_ns", "bytes"),
     "events": ("at_ns", "event"),
+    "values": ("name", "replica", "at_ns", "until_ns", "value"),
     "records": ("replica", "record"),
 }
 _REFERS_TO: Final[Mapping[str, Mapping[str, str]]] = {
@@ -45,6 +47,7 @@ _REFERS_TO: Final[Mapping[str, Mapping[str, str]]] = {
     "loads": {"link": "links"},
     "messages": {"block": "blocks"},
     "events": {"replica": "replicas"},
+    "values": {"replica": "replicas"},
 }
 """For each column that holds row numbers of another table, the name of that table."""
 

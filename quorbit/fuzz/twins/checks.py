@@ -68,7 +68,7 @@ class TwinsWatch:
         space, protocol = arena.space, arena.protocol
         self._copies = (space.twin, space.committee.n)
         self._committee, self._turn, self._rounds = space.committee, protocol.turn, space.rounds
-        self._leader = arena.leader
+        self._leader, self._proposers = arena.leader, protocol.proposers
         self._certificate_size = protocol.facts.certificate_size(space.committee)
         self._by_height = "height" in protocol.facts.one_vote_per
         self._side_by_side = isinstance(protocol.facts.shape, Dag)
@@ -121,7 +121,7 @@ class TwinsWatch:
             self.violate(f"agreement: two blocks are final at height {block.height}")
         elif self._final.get(block.height - 1) != block.parent:
             self.violate(f"agreement: the final block of height {block.height} does not extend the one below")
-        if not self._side_by_side and self._leader(self._committee, block.view) != block.proposer:
+        if not self._side_by_side and block.proposer not in self._proposers(self._committee, block.view, self._leader):
             self.violate(
                 f"validity: replica {block.proposer} proposed a final block of view {block.view}, not its leader"
             )

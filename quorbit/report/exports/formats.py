@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from quorbit.atomic_files import write_atomically
+from quorbit.escaping import spreadsheet_cell
 from quorbit.result.model import TABLES
 
 if TYPE_CHECKING:
@@ -71,12 +72,17 @@ def loaded_graph(result: Result) -> nx.Graph:
 
 
 def _table(result: Result, name: str) -> bytes:
+    import pyarrow as pa
     from pyarrow import csv
 
     if name not in CSV_TABLES:
         raise ValueError(f"{name}.csv: no such table; there are {', '.join(f'{table}.csv' for table in CSV_TABLES)}")
-    stream = BytesIO()
-    csv.write_csv(getattr(result, name), stream)
+    stream, table = BytesIO(), getattr(result, name)
+    if name == "values":
+        names = table["name"].combine_chunks().dictionary_encode()
+        escaped = pa.array(map(spreadsheet_cell, names.dictionary.to_pylist()), pa.string())
+        table = table.set_column(table.column_names.index("name"), "name", escaped.take(names.indices))
+    csv.write_csv(table, stream)
     return stream.getvalue()
 
 

@@ -31,8 +31,6 @@ LARGEST_SHOWN: Final = 10**15 - 1
 """Largest integer that spreadsheets show with all digits. It applies to the sheet `result`, whose seed is copied."""
 _WIDEST: Final = 50
 """Greatest width of a column in characters."""
-_NO_STRING_CONVERSION: Final = dict.fromkeys(("strings_to_formulas", "strings_to_numbers", "strings_to_urls"), False)
-"""XlsxWriter options that stop it from converting text to formulas, numbers or URLs."""
 _FIXED_DATE: Final = datetime(2000, 1, 1)
 """Fixed creation date, which makes the file reproducible."""
 
@@ -42,7 +40,7 @@ Row: TypeAlias = Sequence[object]
 def workbook_of(result: Result, tables: Iterable[str]) -> bytes:
     """Return the bytes of an .xlsx workbook with the run's metrics and the named tables."""
     stream = BytesIO()
-    with Workbook(stream, {"constant_memory": True, **_NO_STRING_CONVERSION}) as book:
+    with Workbook(stream, {"constant_memory": True}) as book:
         book.set_properties({"created": _FIXED_DATE})
         _fill(book.add_worksheet("result"), [("key", "value", "unit", "meaning"), *_numbers(result)], LARGEST_SHOWN)
         for name in tables:
@@ -101,5 +99,15 @@ def _fill(sheet: Worksheet, rows: Sequence[Row], largest: int) -> None:
         for place, value in enumerate(row):
             if (isinstance(value, float) and not math.isfinite(value)) or (type(value) is int and abs(value) > largest):
                 value = str(value)
-            if value is not None and value != "":
+            if isinstance(value, str):
+                _write_text(sheet, number, place, value)
+            elif value is not None:
                 sheet.write(number, place, value)
+
+
+def _write_text(sheet: Worksheet, row: int, column: int, text: str) -> None:
+    """Write text as it is. XlsxWriter's `write` would take `{=1+1}` for a formula, whatever its options."""
+    if text.startswith("<r>") and text.endswith("</r>"):  # `write_string` would copy this into the file as XML
+        sheet.write_rich_string(row, column, text[0], text[1], text[2:])
+    elif text:
+        sheet.write_string(row, column, text)

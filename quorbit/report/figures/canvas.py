@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial, wraps
 from io import BytesIO
 from itertools import pairwise, product
@@ -247,6 +247,11 @@ def evenly_spaced_indices(count: int, most: int) -> list[int]:
     return sorted({round(place) for place in np.linspace(0, count - 1, min(most, count)).tolist()})
 
 
+def legend_labels(names: Iterable[str]) -> list[str]:
+    """Protect the names that begin with an underscore, which matplotlib would leave out of a legend."""
+    return [f"\N{ZERO WIDTH SPACE}{name}" if name.startswith("_") else name for name in names]
+
+
 def add_legend(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legend:
     """Add a one-row legend above the axes.
 
@@ -254,10 +259,8 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legen
     """
     figure = axes.get_figure()
     assert isinstance(figure, Figure)
-    marks, names = list(entries.values()), list(entries)
-    # Matplotlib hides a label that begins with an underscore.
-    names = [f"\N{ZERO WIDTH SPACE}{name}" if name.startswith("_") else name for name in names]
-    legend = partial(axes.legend, marks, names, **looks)
+    marks = list(entries.values())
+    legend = partial(axes.legend, marks, legend_labels(entries), **looks)
     above = legend(ncols=len(marks), loc="lower right", bbox_to_anchor=(1.0, 1.0))
     if above.get_window_extent().x0 > axes.title.get_window_extent().x1:
         return above
@@ -265,22 +268,22 @@ def add_legend(axes: Axes, entries: Mapping[str, Artist], **looks: Any) -> Legen
     for columns in range(len(marks), 0, -1):
         below = legend(ncols=columns, loc="lower left", bbox_to_anchor=corner, bbox_transform=figure.transFigure)
         if below.get_window_extent().x1 <= figure.bbox.x1 or columns == 1:
-            _extend_bottom(figure, axes, below.get_window_extent().height / figure.dpi)
+            _extend_bottom(figure, below.get_window_extent().height / figure.dpi)
             break
     return below
 
 
 @styled
 def add_footnotes(figure: Figure, notes: Sequence[str]) -> None:
-    """Write `notes` below a figure from `new_figure`, which grows to fit."""
+    """Write `notes` below a figure, which grows to fit."""
     lines, more_in = wrap_footnotes(notes, figure.get_figwidth())
     if lines:
-        axes = figure.axes[0]
-        if (legend := axes.get_legend()) is not None:  # it must move up with the axes
-            legend.set_bbox_to_anchor(
-                legend.get_bbox_to_anchor().transformed(axes.transAxes.inverted()), axes.transAxes
-            )
-        _extend_bottom(figure, axes, more_in)
+        for axes in figure.axes:
+            if (legend := axes.get_legend()) is not None:  # it must move up with the axes
+                legend.set_bbox_to_anchor(
+                    legend.get_bbox_to_anchor().transformed(axes.transAxes.inverted()), axes.transAxes
+                )
+        _extend_bottom(figure, more_in)
         write_footnotes(figure, lines)
 
 
@@ -295,13 +298,16 @@ def write_footnotes(figure: Figure, lines: Sequence[str]) -> None:
     figure.text(0.06 / width_in, 0.04 / height_in, "\n".join(lines), size=NOTE_PT, color=DIM, va="bottom")
 
 
-def _extend_bottom(figure: Figure, axes: Axes, more_in: float) -> None:
-    """Add `more_in` inches at the bottom of a figure without resizing its axes."""
+def _extend_bottom(figure: Figure, more_in: float) -> None:
+    """Add `more_in` inches at the bottom of a figure without resizing its axes, and move its footnotes up."""
     width_in, height_in = figure.get_size_inches()
-    left, bottom, width, height = axes.get_position().bounds
     taller_in = height_in + more_in
     figure.set_size_inches(width_in, taller_in)
-    axes.set_position((left, (bottom * height_in + more_in) / taller_in, width, height * height_in / taller_in))
+    for axes in figure.axes:
+        left, bottom, width, height = axes.get_position().bounds
+        axes.set_position((left, (bottom * height_in + more_in) / taller_in, width, height * height_in / taller_in))
+    for text in figure.texts:
+        text.set_y((text.get_position()[1] * height_in + more_in) / taller_in)
 
 
 def label_lines(axes: Axes, lines: Sequence[Line2D]) -> None:

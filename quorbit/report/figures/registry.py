@@ -17,6 +17,7 @@ from quorbit.report.figures.latency_curves import finality, finality_summary, pr
 from quorbit.report.figures.message_diagram import messages, messages_summary
 from quorbit.report.figures.themed_svg import themed_svg
 from quorbit.report.figures.timeline import block_durations, blocks, blocks_summary, forks, forks_summary
+from quorbit.report.figures.value_curves import values, values_summary
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -78,6 +79,14 @@ FIGURES: Final[Mapping[str, FigureEntry]] = {
         blocks_summary,
         is_informative=lambda result: bool(np.isfinite(block_durations(result)[1]).any()),
     ),
+    "values": FigureEntry(
+        "Values that the protocol measured",
+        "A name has a curve for each honest replica. Names that differ only after a slash share a panel, and each "
+        "has the mean of the replicas. Of many curves, those farthest from the median are coloured.",
+        values,
+        lambda result: bool(result.measured),
+        values_summary,
+    ),
     "forks": FigureEntry(
         "Forks",
         "The block tree. Each block is joined to its parent, and competing blocks are in separate lanes.",
@@ -117,7 +126,7 @@ def figures_of(result: Result) -> list[str]:
     return [name for name, entry in FIGURES.items() if entry.applies(result)]
 
 
-def standalone_figure(result: Result, name: str, **options: Any) -> Figure:
+def standalone_figure(result: Result, name: str, /, **options: Any) -> Figure:
     """Draw the figure `name` for use outside the report, with the run's caveats below it."""
     entry = FIGURES[name]
     figure = entry.draw(result, **{"width_in": entry.width_in, **options})

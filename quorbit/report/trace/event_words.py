@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Rejected
+from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Measured, Rejected
 from quorbit.consensus.membership import epoch_of
 from quorbit.consensus.messages import GENESIS, Block, Certificate, Message, QuorumCertificate, Timeout, Vote
 from quorbit.consensus.replica import NUMBERED, ViewNames
@@ -48,6 +48,8 @@ def phrase(what: Occurrence, name_of: ViewNames = NUMBERED) -> Phrase:
             return Phrase("commit", f"{short_block_name(block.id)} ({_format_height_and_view(block, name_of)})")
         case Rejected(sender, reason):
             return Phrase("reject", f"a message of replica {sender}: {reason.value}")
+        case Measured(name, value):
+            return Phrase("measure", f"{name} = {value:.10g}")
         case Message():
             return _describe_message(what, name_of)
     return {CRASHED: Phrase("crash"), RESTARTED: Phrase("restart")}[what]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from quorbit.consensus.byzantine import Rounds
 from quorbit.consensus.byzantine.twins import Twins
-from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Reason, Rejected
+from quorbit.consensus.effects import Adopted, Committed, Entered, Held, Measured, Reason, Rejected
 from quorbit.consensus.epochs.messages import InEpoch
 from quorbit.consensus.messages import Ancestors, Block, Fetch, Message, Vote
 from quorbit.consensus.types import BlockId, ReplicaId, View
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _TURNS: Final = 4
 CRASHED: Final = "crashed"
 RESTARTED: Final = "restarted"
-Occurrence = Message | Entered | Held | Adopted | Committed | Rejected | str
+Occurrence = Message | Entered | Held | Adopted | Committed | Rejected | Measured | str
 """The content of an event: a message sent, a replica's action, or its node's `CRASHED` or `RESTARTED`."""
 
 
@@ -222,6 +222,10 @@ class Transcript(Observer):
 
     def rejected(self, now_ns: int, replica: ReplicaId, sender: ReplicaId, reason: str) -> None:
         self._keep(ReplicaEvent(now_ns, replica, Rejected(sender, Reason[reason.upper()])))
+
+    def measured(self, now_ns: int, replica: ReplicaId, name: str, value: float) -> None:
+        if not self._latest:  # a replica's last events explain a failure, in which a value has no part
+            self._keep(ReplicaEvent(now_ns, replica, Measured(name, value)))
 
     def stopped(self, now_ns: int, replica: ReplicaId) -> None:
         self._down.add(replica)

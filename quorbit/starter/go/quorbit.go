@@ -125,6 +125,11 @@ func (h *Host) Report(fact string, block Block) {
 	h.emit(Object{"do": fact, "block_id": block.ID})
 }
 
+// Measure reports a number of the protocol's own, which the run stores and draws.
+func (h *Host) Measure(name string, value float64) {
+	h.emit(Object{"do": "measured", "name": name, "value": value})
+}
+
 // Reject reports that a message was ignored because its sender misbehaved.
 func (h *Host) Reject(sender int, reason string) {
 	h.emit(Object{"do": "rejected", "from": sender, "reason": reason})

@@ -80,6 +80,11 @@ class Host {
     this.effects.push({ do: fact, block_id: block.id });
   }
 
+  /** Reports a number of the protocol's own, which the run stores and draws. */
+  measure(name, value) {
+    this.effects.push({ do: "measured", name, value });
+  }
+
   reject(sender, reason) {
     this.effects.push({ do: "rejected", from: sender, reason });
   }

@@ -123,6 +123,15 @@ _STATISTICS: Final = {
     "count": "samples of {}",
     "of": "base of the {}",
 }
+_MEASURED: Final = {
+    "count": "Number of values",
+    "mean": "Mean",
+    "p50": "Median",
+    "min": "Minimum",
+    "max": "Maximum",
+    "time_mean": "Time average",
+    "last": "Last value",
+}
 _SHARES: Final = re.compile(
     r"_share$|^success_rate$|utilisation(\.(p\d+|mean|max))?$"
     r"|(_rate|_signatures|final_share|revenue_total)\.(value|low|high|predicted|se)$|chain_quality\.(min|mean|whole)$"
@@ -153,6 +162,11 @@ def label_metric(key: str, unit: str) -> Label:
     elif key.endswith("chain_growth_per_s"):
         unit = "blocks/s"
     return Label(name[:1].upper() + name[1:], {"bytes": "B", "blocks": ""}.get(unit, unit))
+
+
+def label_measured(name: str, statistic: str) -> Label:
+    """Return the display name of a statistic of a protocol's own value, whose `name` stays as it is."""
+    return Label(f"{_MEASURED[statistic]} of {name}")
 
 
 def as_subject(label: Label) -> str:

@@ -11,13 +11,14 @@ from fnmatch import fnmatchcase
 from functools import cache, cached_property
 from typing import Final, get_args, get_origin
 
+from quorbit.measure.protocol_values import ValueStatistics
 from quorbit.measure.result_structs import LESS, MORE, AtMost, OutOf
 from quorbit.measure.statistics import Rate, Summary
 from quorbit.result.schema import Definition, all_keys, definitions
 from quorbit.scenario.formulas import Formula
 from quorbit.scenario.labels import PERCENT, Label, label_from_name
 from quorbit.study.metrics.direction import Term, derive_direction, split_direction
-from quorbit.study.metrics.labels import label_metric
+from quorbit.study.metrics.labels import label_measured, label_metric
 
 PREDICTED: Final = {
     "running.finality_ms.p50": "bound.median_ms",
@@ -33,7 +34,9 @@ USUAL: Final = (".p50", ".value")
 SUCCESS: Final = "success_rate"
 """The share of repetitions that stayed safe and made progress. A single run has 1 or 0."""
 _UNDECLARED: Final = Definition("", float, True, True, "", "", "", False, None, None, False, ())
-_DOTTED: Final = re.compile(r"(?<![\w.])[^\W\d][\w.]*")
+_MEASURED: Final = rf"measured\..+?\.(?:{'|'.join(ValueStatistics.__struct_fields__)})(?=\s*(?:[-+*/%),]|$))"
+"""The key of a value that a protocol has measured. Its name is any text, so only the statistic marks its end."""
+_DOTTED: Final = re.compile(rf"(?<![\w.])(?:{_MEASURED}|[^\W\d][\w.]*)")
 Numbers = Mapping[str, float]
 """The numeric results of one run, by dotted key."""
 
@@ -54,6 +57,9 @@ class Metric:
         """Raise ValueError with a suggestion if the key is not a metric, so that a study fails before it runs."""
         object.__setattr__(self, "key", split_direction(self.text)[0])
         known = list(_metric_definitions())
+        if self.key.startswith("measured.") and not re.search(_MEASURED, self.key):
+            statistics = ", ".join(ValueStatistics.__struct_fields__)
+            raise ValueError(f"{self.key}: is not a metric; write measured.NAME and then a dot and one of {statistics}")
         if _is_formula(self.key):
             if any(part.is_success for part in self._formula[1].values()):
                 raise ValueError(f"{self.key}: {SUCCESS} cannot be in a formula, which is computed for each run")
@@ -148,7 +154,7 @@ class Metric:
         """False if a run measures this before any block is final. Only a chain with a head then has a stale rate."""
         if _is_formula(self.key):
             return any(part.needs_finality for part in self._formula[1].values())
-        return not re.match(r"propagation\.|consensus\.(.+\.)?(heads\.|(stale|fork)_rate\.value$)", self.key)
+        return not re.match(r"measured\.|propagation\.|consensus\.(.+\.)?(heads\.|(stale|fork)_rate\.value$)", self.key)
 
     def value(self, numbers: Numbers, *, ok: bool) -> float | None:
         """Return a run's value, given its metrics. A run that failed a check counts only for the success rate."""
@@ -197,6 +203,11 @@ class Metric:
         return self.key.startswith("consensus.by_committee.")
 
     @property
+    def measured_name(self) -> str | None:
+        """The protocol's name for the value of which this is a statistic; None for other metrics."""
+        return self.key.removeprefix("measured.").rpartition(".")[0] if _is_measured(self.key) else None
+
+    @property
     def counts_events(self) -> bool:
         """True for a number of unwanted events, such as stale blocks or view changes."""
         definition = self._definition
@@ -227,6 +238,8 @@ class Metric:
         """The metric's display name and unit, such as "Median finality" in ms."""
         if self.is_own:
             return label_from_name(self.key.partition(":")[2]) if is_function(self.key) else Label(self.key)
+        if self.measured_name is not None:
+            return label_measured(self.measured_name, self.key.rpartition(".")[2])
         return label_metric(self.key, self._definition.unit)
 
     @property
@@ -241,6 +254,11 @@ def is_metric(key: str) -> bool:
     if _is_formula(key):
         return any(map(_is_declared, _DOTTED.findall(key)))
     return _is_declared(key) or is_function(key)
+
+
+def split_metrics(text: str) -> tuple[str, ...]:
+    """Split a list of metrics at its commas, except those within the name of a measured value."""
+    return tuple(re.findall(rf"(?:{_MEASURED}|[^,])+", text))
 
 
 def is_function(key: str) -> bool:
@@ -258,13 +276,18 @@ def _rename_parts(formula: str) -> tuple[str, dict[str, str]]:
 @cache
 def _is_formula(key: str) -> bool:
     # A name for which a `*` stands, such as that of a type of message, may have a hyphen.
-    if key in _metric_definitions():
+    if key in _metric_definitions() or _is_measured(key):
         return False
     return bool(re.search(r"[+*/%()]| -|- |-(\d|\w+\.\w+\.)", key)) or ("-" in key and not _is_declared(key))
 
 
+def _is_measured(key: str) -> bool:
+    found = re.match(_MEASURED, key)
+    return found is not None and found[0] == key
+
+
 def _is_declared(key: str) -> bool:
-    return any(fnmatchcase(key, each) for each in _metric_definitions())
+    return _is_measured(key) or any(fnmatchcase(key, each) for each in _metric_definitions())
 
 
 @cache

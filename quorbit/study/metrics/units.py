@@ -13,6 +13,8 @@ from quorbit.time_units import column_unit, three_digits
 _MS_PER: Final = {"ms": 1.0, "s": 1e3}
 _PREFIXES: Final = ((1e9, "G"), (1e6, "M"), (1e3, "k"))
 MOST_DECIMALS: Final = 6
+_SMALLEST_PLAIN, _LARGEST_PLAIN = 1e-5, 1e15
+"""Outside this range, values without a unit are displayed as multiples of a power of ten."""
 
 
 class DisplayUnit(NamedTuple):
@@ -24,6 +26,7 @@ class DisplayUnit(NamedTuple):
     @classmethod
     def of(cls, unit: str, values: Iterable[float]) -> DisplayUnit:
         """Choose a readable unit for displaying `values`, which are stored in `unit`."""
+        values = list(values)
         known = [value for value in values if 0 < value < math.inf]
         if unit == PERCENT:
             return cls(0.01, unit)
@@ -34,6 +37,10 @@ class DisplayUnit(NamedTuple):
         if known and unit in ("B", "B/s"):
             typical = math.sqrt(min(known) * max(known))
             return next((cls(size, prefix + unit) for size, prefix in _PREFIXES if typical >= size), cls(1.0, unit))
+        largest = max((abs(value) for value in values if math.isfinite(value)), default=0.0)
+        if not unit and (1e-300 < largest < _SMALLEST_PLAIN or largest >= _LARGEST_PLAIN):
+            exponent = math.floor(math.log10(largest))
+            return cls(10.0**exponent, f"× 1e{exponent}")
         return cls(1.0, unit)
 
     @property

@@ -398,10 +398,14 @@ def _explain_failure(row: Row, metric: Metric) -> str:
         return row.error
     if not row.numbers.get("consensus.committed_blocks"):
         return NOTHING_COMMITTED
+    if metric.measured_name is not None and f"measured.{metric.measured_name}.count" in row.numbers:
+        return "no value was reported, or held, in the time that this statistic covers"
     return _describe_lack(metric)
 
 
 def _describe_lack(metric: Metric) -> str:
+    if metric.measured_name is not None:
+        return "no honest replica measured a value of this name"
     if ".missed_signatures." in metric.key:
         return "only some protocols count missed signatures, and only with several committee tables"
     return f"the run has no {metric.label.noun}"
@@ -464,9 +468,9 @@ def _find_idle_keys(runs: Runs, design: Design) -> Iterator[Caveat]:
 
 
 def _identify(row: Row) -> tuple[object, ...]:
-    """Return what identical runs share. The digest covers neither the transactions' wait nor the sample blocks."""
-    predicted = [value for key, value in sorted(row.numbers.items()) if key.endswith(".stale_rate.predicted")]
-    return row.repetition, row.digest, row.numbers.get("consensus.transaction_latency_ms.p50"), *predicted
+    """Return what identical runs share. The digest lacks transactions' waits, sample blocks and measured values."""
+    keys = sorted(key for key in row.numbers if key.endswith(".stale_rate.predicted") or key.startswith("measured."))
+    return row.repetition, row.digest, *map(row.numbers.get, ("consensus.transaction_latency_ms.p50", *keys))
 
 
 # Warnings of runs

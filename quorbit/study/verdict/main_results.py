@@ -238,7 +238,7 @@ def _describe_rivals(
     if len(behind) <= MOST_RIVALS:
         return ", and ".join(_describe_behind(writer, name, some, reference) for name, some in behind.items())
     ratios = [each.ratio for some in behind.values() for each in some]
-    if any(map(math.isnan, ratios)):
+    if _lack_ratios([each for some in behind.values() for each in some]):
         return _describe_values(writer, "the others have", [each for some in behind.values() for each in some])
     ends = f", from {next(iter(behind))} to {next(reversed(behind))}" if len(rankings) == 1 else ""
     return writer.format_ratios("the others", ratios, plural=True, reference=reference) + ends
@@ -256,8 +256,8 @@ def _describe_behind(writer: Writer, name: str, places: Sequence[Contender], ref
     first, ratios, metric = places[0], [each.ratio for each in places], writer.metric
     if writer.comparison.repetitions > 1 and not any(each.compared for each in places):
         return f"{_describe_values(writer, f'{name} has', places)}, in too few repetitions to compare"
-    # The best value may be 0. And a test can show a difference whose ratio is still too uncertain to leave out 1.
-    if any(map(math.isnan, ratios)) or (first.compared and not places[1:] and first.low <= 1 <= first.high):
+    # A test can show a difference whose ratio is still too uncertain to leave out 1.
+    if _lack_ratios(places) or (first.compared and not places[1:] and first.low <= 1 <= first.high):
         return _describe_values(writer, f"{name} has", places)
     interval = (
         f" ({three_digits(first.low)} to {three_digits(first.high)})" if first.compared and not places[1:] else ""
@@ -268,6 +268,11 @@ def _describe_behind(writer: Writer, name: str, places: Sequence[Contender], ref
     )
     times = writer.format_ratios(name, ratios, reference=reference)
     return f"{times}{interval}{', but fails more often' if better else ''}"
+
+
+def _lack_ratios(contenders: Sequence[Contender]) -> bool:
+    """Return True if ratios would say nothing, because the best value is 0 or some value is negative."""
+    return any(not each.ratio >= 0 or each.estimate.mean < 0 for each in contenders)
 
 
 def _describe_values(writer: Writer, who: str, contenders: Sequence[Contender]) -> str:
