@@ -85,7 +85,7 @@ def _step(at_ns: int, interval_ns: int, steps: int) -> int:
 
 def _spelling(name: str) -> str:
     """Return the same text for "São Paulo", "sao-paulo" and "gs/sao_paulo"."""
-    bare = name.removeprefix("gs/").removeprefix("net/")
+    bare = name.removeprefix("gs/").removeprefix("net/").removeprefix("city/")
     return "".join(filter(str.isalnum, normalize("NFKD", bare).casefold()))
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from quorbit.scenario.quantities import seconds
+from quorbit.network.arrays import NEVER_NS
+from quorbit.scenario.quantities import in_short, seconds
 
 if TYPE_CHECKING:
     from quorbit.result.model import Result
-    from quorbit.scenario import Fault
 
 
 def sole_leader(result: Result) -> int | None:
@@ -18,27 +18,33 @@ def sole_leader(result: Result) -> int | None:
     is_stable = len(proposers) == len(views) == 1 < len(result.blocks)
     has_choice = len(result.replicas) > 1 and result.consensus.reversals is None
     # A leader that failed before its first block shows only as a view change, and one at the end as a stop.
-    was_lost = result.consensus.view_changes or result.outcome.is_interrupted or proposers & crashed_replicas(result)
+    was_lost = _was_replaced(result) or result.outcome.is_interrupted or proposers & replicas_with(result, "crash")
     return proposers.pop() if is_stable and has_choice and not was_lost else None
 
 
-def crashed_replicas(result: Result) -> set[int]:
-    events = result.events.select(["event", "replica"]).to_pylist()
-    return {each["replica"] for each in events if each["event"] == "crash"}
+def replicas_with(result: Result, event: str, until_ns: int = NEVER_NS) -> set[int]:
+    """Return the replicas that had an `event` of the table `events` by `until_ns`."""
+    events = result.events.select(["event", "replica", "at_ns"]).to_pylist()
+    return {each["replica"] for each in events if each["event"] == event and each["at_ns"] <= until_ns}
 
 
-def leader_hits(result: Result, written: Sequence[Fault]) -> dict[str, bool | None]:
-    """Tell for each target that names replicas by number whether it had the lead before any fault began.
+def _was_replaced(result: Result, until_ns: int = NEVER_NS) -> bool:
+    """Return True if most voters left a view. One that is cut off does so alone, while the leader goes on."""
+    return 2 * len(replicas_with(result, "view change", until_ns)) > result.committee_size
 
-    The value is None if no replica keeps the lead. `written` has the run's faults before their targets were drawn.
+
+def leader_hits(result: Result) -> dict[str, bool | None]:
+    """Tell for each target of numbered replicas, written or drawn, whether it had the lead before any fault began.
+
+    The value is None if no replica keeps the lead.
     """
-    undrawn = (fault for fault in written if fault.count is fault.share is None)
-    numbered = [each.targets for each in undrawn if all(name.startswith("replica/") for name in each.targets)]
+    targets = (fault.target for fault in result.active_faults if fault.leader is None)
+    numbered = [names for names in targets if all(name.startswith("replica/") for name in names)]
     if not numbered:
         return {}
     struck = (fault.times_s(result.engine.virtual_s) for fault in result.active_faults)
     begin_ns = seconds(min((times_s[0][0] for times_s in struck if times_s), default=result.engine.virtual_s))
-    return {", ".join(names): _had_lead(result, names, begin_ns) for names in numbered}
+    return {in_short(names, 12): _had_lead(result, names, begin_ns) for names in numbered}
 
 
 def _had_lead(result: Result, names: Sequence[str], begin_ns: int) -> bool | None:
@@ -52,6 +58,4 @@ def _had_lead(result: Result, names: Sequence[str], begin_ns: int) -> bool | Non
     if earlier:
         return f"replica/{earlier[-1]}" in names
     # The fault began before the first block. If it hit the first leader, that block needed a view change.
-    events = result.events.select(["event", "at_ns"]).to_pylist()
-    was_replaced = any(each["event"] == "view change" and each["at_ns"] <= blocks[0]["proposed_ns"] for each in events)
-    return was_replaced or f"replica/{blocks[0]['proposer']}" in names
+    return _was_replaced(result, blocks[0]["proposed_ns"]) or f"replica/{blocks[0]['proposer']}" in names

@@ -49,6 +49,6 @@ def leader_warnings(scenario: Scenario, leaders: FaultLeaders) -> Iterator[str]:
             yield f"fault[{number}] is left out here, because only a run shows which replica leads"
         elif fault.is_on_leader and leaders[number].replica is None:
             yield (
-                f"fault[{number}] changes nothing: there is no leader, because no block is proposed between"
-                f" {fault.begin_s:g} s and the end of the run"
+                f"fault[{number}] changes nothing: no block is proposed between {fault.begin_s:g} s and the end of the"
+                " run, which would show the leader; begin it earlier, or run for longer"
             )

@@ -13,7 +13,7 @@ from tests.virtual.test_leader_search import fault, lab
 STALL = "consensus.longest_pause_ms"
 
 
-def compared(hits, targets=("replica/1", "replica/1")):
+def compared(hits, targets=("11111", "11111")):
     """Compare "a" with the clearly better "b". `hits` has a letter for each run: Hit, Spared or Rotating."""
     rows = [
         Row(
@@ -21,7 +21,7 @@ def compared(hits, targets=("replica/1", "replica/1")):
             variant=name,
             repetition=number,
             ok=True,
-            leader_hits={target: {"H": True, "S": False, "R": None}[hit]},
+            leader_hits={f"replica/{target[number]}": {"H": True, "S": False, "R": None}[hit]},
             numbers={STALL: stall_ms + number, "engine.virtual_s": 6.0},
         )
         for name, stall_ms, some, target in zip("ab", (1000, 100), hits, targets, strict=True)
@@ -31,7 +31,7 @@ def compared(hits, targets=("replica/1", "replica/1")):
     return " ".join(findings.sentences), [each for each in findings.caveats if each.kind == SPARED_LEADER]
 
 
-@pytest.mark.parametrize("hits", [("HHHHH", "SSSSS"), ("SSSSS", "HHHHH"), ("HHHHH", "HHHHS"), ("HHSSS", "SSSHS")])
+@pytest.mark.parametrize("hits", [("HHHHH", "SSSSS"), ("SSSSS", "HHHHH"), ("HHHHH", "HHHHS"), ("HHHHS", "SSSHS")])
 def test_no_variant_is_ahead_if_their_leaders_fared_differently(hits):
     verdict, (caveat,) = compared(hits)
     assert verdict.startswith("No variant can be ranked")
@@ -48,8 +48,15 @@ def test_variants_that_fared_alike_are_ranked(hits):
     assert not caveats
 
 
-def test_a_study_may_vary_the_target():
-    assert not compared(("HHHHH", "SSSSS"), targets=("replica/0", "replica/1"))[1]
+def test_a_rare_hit_gets_a_note_but_leaves_the_ranking():
+    verdict, (caveat,) = compared(("HHSSS", "SSSSS"))
+    assert "is ahead" in verdict
+    assert "had the lead in 2 of 5 runs" in caveat.text
+
+
+def test_a_study_may_vary_the_target_or_draw_it():
+    assert not compared(("HHHHH", "SSSSS"), targets=("00000", "11111"))[1]
+    assert not compared(("HHHHH", "SSSSS"), targets=("01230", "01230"))[1]
 
 
 def test_a_spared_leader_beside_leaders_in_turn_is_ranked_with_a_note():
@@ -70,14 +77,15 @@ def test_a_spared_leader_beside_leaders_in_turn_is_ranked_with_a_note():
         ("raft", [fault("replica/2", begin_s=0)], {"replica/2": False}),
         ("pbft", [fault(["replica/1", "replica/2"], "slow")], {"replica/1, replica/2": True}),
         ("pbft", [fault(), fault("replica/3", "slow", 0.9)], {"replica/3": False}),
-        ("pbft", [fault("all", share=0.25)], {}),
+        ("pbft", [fault("replica/2", count=1)], {"replica/2": True}),
+        ("pbft", [fault("replica/1", "partition", 0)], {"replica/1": False}),
     ],
 )
 @pytest.mark.quick_cases(2)
 def test_a_run_knows_whether_its_target_led_before_any_fault(protocol, faults, expected):
     own = {"consensus": {"parameters": {"block_interval_s": 0.05}}} if protocol == "longest_chain" else {}
     scenario = lab(*faults, protocol=protocol, duration_s=1.2, **own)
-    assert leader_hits(simulate(scenario), scenario.fault) == expected
+    assert leader_hits(simulate(scenario)) == expected
 
 
 @pytest.mark.validate
@@ -92,7 +100,7 @@ def test_raft_and_pbft_are_compared_only_if_both_lose_their_leader(tmp_path, mon
 
     numbered = printed("--over", "chance")
     assert numbered.startswith("No variant can be ranked")
-    assert "hit the leader in 3 of 3 runs with Raft, but in 0 of 3 runs with PBFT" in numbered
+    assert "had the lead in 3 of 3 runs with Raft, but in 0 of 3 runs with PBFT" in numbered
     by_role = printed("--set", "fault.0.target=leader", "--metric", "consensus.view_changes")
     assert "not ranked" not in by_role
     assert "tie in view changes at 1" in by_role

@@ -144,7 +144,7 @@ def test_a_chain_that_has_stopped_has_no_leader():
     result = simulate(lab(fault(["replica/0", "replica/1"], begin_s=0.1), fault(), duration_s=0.5))
     assert (result.faults[1].target, result.faults[1].leader) == ((), None)
     (warning,) = (each for each in result.warnings if each.startswith("fault[1]"))
-    assert "changes nothing: there is no leader, because no block is proposed between 0.33 s and the end" in warning
+    assert "changes nothing: no block is proposed between 0.33 s and the end" in warning
 
 
 def test_commands_without_a_simulation_name_the_fault():
@@ -165,6 +165,7 @@ def test_protocols_without_a_leader_refuse_it(protocol):
     [
         ({"window_s": [0.1, 0.2], "every_s": 0.5}, "cannot be combined with every_s"),
         ({"crashes_per_day": 100}, "cannot be combined with crashes_per_day"),
+        ({"target": "Leader"}, 'did you mean "leader"'),
         ({"target": ["leader", "replica/1"], "count": 1}, "cannot be drawn among others"),
         ({"among": "satellites", "count": 1}, "cannot be drawn among others"),
     ],
@@ -184,6 +185,7 @@ def test_a_table_or_a_city_of_that_name_keeps_its_meaning():
 
 def test_the_summary_names_a_leader_that_led_throughout():
     assert rows(simulate(lab(duration_s=0.4)))["Leader"] == "replica 2 (lab/2) throughout"
+    assert "Leader" in rows(simulate(lab(fault("replica/3", "partition", 0.1), duration_s=0.6)))
     assert "Leader" not in rows(simulate(lab(duration_s=0.4, protocol="hotstuff")))
     assert "Leader" not in rows(simulate(lab(fault(begin_s=0))))
     assert "Leader" not in rows(simulate(lab(fault(), duration_s=0.4)))

@@ -14,7 +14,7 @@ from quorbit.scenario.fault_kinds import FAULTS, Crash, Misbehaviour
 from quorbit.scenario.mistakes import Mistake, until_unreadable
 from quorbit.scenario.models import LEADER, Fault
 from quorbit.scenario.name_lookup import Places
-from quorbit.scenario.quantities import Choice
+from quorbit.scenario.quantities import Choice, did_you_mean
 from quorbit.scenario.toml_line_numbers import KeyPath
 
 _BYZANTINE = Misbehaviour.name
@@ -144,7 +144,8 @@ def _check_target(places: Places, fault: Fault, target: str, path: KeyPath) -> I
         *some, last = (kind.name for kind in FAULTS.values() if kind.on_links)
         yield Mistake(path, f"links can have {', '.join(some)} or {last}, not {fault.kind}", target)
     elif (why := places.target_mistake(target)) is not None:
-        yield Mistake(path, why, target)
+        meant = did_you_mean(target, (LEADER,), likeness=0.8)
+        yield Mistake(path, f'"{target}" matches nothing{meant}' if meant else why, target)
 
 
 def _why_no_leader(places: Places, fault: Fault) -> str | None:

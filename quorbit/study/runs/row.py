@@ -206,7 +206,7 @@ def _run(job: Job, world: World, progress: CostReporter | None) -> Row:
         probed = dict(flat_numbers({job.probe.statistic: value}))
     if result.engine.out_of_memory:
         return error_row(job, OUT_OF_MEMORY, outside=True)
-    row = row_of(result, job.key, job.variant, job.repetition, job.scenario)
+    row = row_of(result, job.key, job.variant, job.repetition)
     return with_functions(msgspec.structs.replace(row, numbers={**row.numbers, **probed}), result, job.functions)
 
 
@@ -222,11 +222,8 @@ def with_functions(row: Row, result: Result, functions: Sequence[MetricFunction]
     return msgspec.structs.replace(row, numbers=numbers, warnings=warnings, outside=row.outside or bool(problems))
 
 
-def row_of(result: Result, key: str, variant: str, repetition: int, written: Scenario | None = None) -> Row:
-    """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key.
-
-    `written` is the run's scenario before the targets of its faults were drawn.
-    """
+def row_of(result: Result, key: str, variant: str, repetition: int) -> Row:
+    """Reduce a run's full `result` to the summary (`Row`) that a study stores. `key` is the run's cache key."""
     return Row(
         key=key,
         variant=variant,
@@ -244,7 +241,7 @@ def row_of(result: Result, key: str, variant: str, repetition: int, written: Sce
         timers="" if result.timers is None else result.timers.cause,
         mined=result.consensus.reversals is not None,
         partitioned=any(FAULTS[fault.kind].divides and fault.effect.count for fault in result.faults),
-        leader_hits=leader_hits(result, (written or result.scenario).fault),
+        leader_hits=leader_hits(result),
         digest=result.digest,
         cpu_s=result.engine.cpu_s,
         batched=result.engine.is_batched,

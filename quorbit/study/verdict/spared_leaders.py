@@ -15,16 +15,18 @@ from quorbit.study.findings import Caveat
 from quorbit.study.runs.row import Row
 
 SPARED_LEADER: Final = "spared_leader"
+DECISIVE_HITS: Final = 3
+"""Fewer additional hits cannot make a difference significant, unless they are all of a variant's repetitions."""
 _REMEDY: Final = 'To hit the leader in every run, use target = "leader".'
 
 
 def find_spared_leaders(runs: Mapping[str, Sequence[Row]], design: Design) -> Iterator[Caveat]:
-    """Yield at most one caveat for each fault target that several variants share."""
+    """Yield at most one caveat for each fault target that all runs of several variants share."""
     hits: dict[str, dict[str, list[bool | None]]] = {}
     for name, rows in runs.items():
-        for row in rows:
-            for target, hit in row.leader_hits.items():
-                hits.setdefault(target, {}).setdefault(name, []).append(hit)
+        for target in rows[0].leader_hits if rows else ():
+            if all(target in row.leader_hits for row in rows):  # one that each repetition draws favours no variant
+                hits.setdefault(target, {})[name] = [row.leader_hits[target] for row in rows]
     for target, by_variant in hits.items():
         yield from _compare_hits(target, by_variant, design)
 
@@ -35,14 +37,15 @@ def _compare_hits(target: str, hits: Mapping[str, Sequence[bool | None]], design
     if not shares:
         return
     most, least = max(shares, key=shares.__getitem__), min(shares, key=shares.__getitem__)
-    # If the first leader is drawn, all variants lose it now and then, and the intervals allow for small differences.
     if shares[least] < shares[most] and (shares[most] == 1 or 2 * shares[least] <= shares[most]):
+        # If the first leader is drawn, any variant loses it now and then, and the intervals allow for that.
+        is_random = shares[most] < 1 and sum(known[most]) - sum(known[least]) < DECISIVE_HITS
         counts = (f"{sum(known[name])} of {len(known[name])} runs {design.under(name)}" for name in (most, least))
-        text = f"The fault on {target} hit the leader in {', but in '.join(counts)}. {_REMEDY}"
-        clause = f"the fault on {target} hit the leader more often in some variants than in others"
-        yield Caveat(SPARED_LEADER, list(hits), clause, text)
+        text = f"When the first fault began, the target {target} had the lead in {', but in '.join(counts)}. {_REMEDY}"
+        clause = f"the fault's target {target} had the lead more often in some variants than in others"
+        yield Caveat(SPARED_LEADER, list(hits), clause, text, comparable=is_random)
     elif len(known) < len(hits) and not shares[most]:
         # That is the price of leading in turn, so the ranking holds. But it is no comparison of losing a leader.
-        clause = f"the fault on {target} never hit the leader"
+        clause = f"the target {target} was not the leader when the first fault began"
         text = f"T{clause[1:]}, whereas other variants have no stable leader. {_REMEDY}"
         yield Caveat(SPARED_LEADER, list(known), clause, text, comparable=True)
