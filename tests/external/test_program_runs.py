@@ -225,7 +225,7 @@ def test_the_schema_names_every_event_question_and_effect_of_the_page():
     page = (ROOT / "docs/reference/replica-lines.md").read_text(encoding="utf-8")
     fields = [each.get("properties", {}) for each in replica_schema()["$defs"].values()]
     tags = [each[tag]["enum"][0] for each in fields for tag in ("event", "ask", "do", "type") if tag in each]
-    assert len(tags) == 24
+    assert len(tags) == 25
     assert [
         name for name in (*tags, *replica_schema()["$defs"]["Facts"]["properties"]) if f"`{name}`" not in page
     ] == []

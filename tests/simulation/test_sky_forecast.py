@@ -139,7 +139,7 @@ def test_a_place_is_a_station_a_city_or_coordinates():
     }
     assert forecast.distance_km(0, (90, 0)) == pytest.approx(math.hypot(6378.137, 6356.752), abs=0.001)
     assert forecast.distance_km(0, "Amsterdam") == forecast.distance_km(0, (52.37, 4.90))
-    assert forecast.distance_km(0, "São Paulo") == forecast.distance_km(0, "sao-paulo")
+    assert forecast.distance_km(0, "São Paulo") == forecast.distance_km(0, "city/sao-paulo")
 
 
 def test_a_station_takes_precedence_over_the_city_of_its_name():
