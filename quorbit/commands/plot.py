@@ -138,7 +138,7 @@ def _draw(
         try:
             figure = standalone_figure(result, name, width_in=width_mm / INCH_MM, **options)
         except ValueError as error:
-            raise typer.BadParameter(str(error), param_hint="--name" if value_name else "--block") from None
+            raise typer.BadParameter(str(error), param_hint="--block" if value_name is None else "--name") from None
     _save(figure, file)
 
 

@@ -38,6 +38,7 @@ from quorbit.report.run_tables import (
     times_table,
 )
 from quorbit.report.stake_rows import stake_rows
+from quorbit.report.value_rows import value_rows
 from quorbit.result.outcome import SPLIT
 from quorbit.time_units import format_duration
 
@@ -109,6 +110,7 @@ def _measurements(result: Result) -> Iterator[tuple[str, str]]:
     yield from membership_rows(result)
     yield from leader_rows(result)
     yield "Traffic", describe_traffic(result)
+    yield from value_rows(result)
 
 
 def _median(times_ms: Summary) -> str:

@@ -104,6 +104,19 @@ def test_a_metric_without_a_statistic_lists_them():
         Metric("measured.reputation/3")
 
 
+@pytest.mark.parametrize("rest", [",consensus.finality_ms.p50", ",network.bytes,measured.t.mean", " / measured.t.mean"])
+def test_an_unknown_statistic_does_not_swallow_the_next_key(rest):
+    with pytest.raises(ValueError, match=r"measured\.t\.p99.*one of count"):
+        list(map(Metric, split_metrics(f"measured.t.p99{rest}")))
+
+
+def test_a_misspelt_name_gets_a_suggestion():
+    rows = [row_of(with_names(), "", "a", repetition) for repetition in range(2)]
+    assert any(
+        'did you mean "utilisation"' in each.text for each in analyse(rows, "measured.utilization.mean", ()).caveats
+    )
+
+
 def test_a_variant_that_does_not_report_a_name_is_not_ranked():
     results = {"loud": with_names(), "silent": run_ticking(lambda me, ms: {})}
     rows = [row_of(result, "", name, repetition) for name, result in results.items() for repetition in range(2)]
@@ -121,3 +134,4 @@ def test_variants_that_differ_only_in_their_values_are_told_apart(size, shown):
     found = analyse(rows, "maximise measured.x.mean" if size < 0 else "minimise measured.x.mean", ("start",))
     assert not [each for each in found.caveats if each.kind == "no_effect"]
     assert shown in found.verdict
+    assert [point.ratio for point in found.variants] == ([None, None] if size < 0 else pytest.approx([1, 2]))

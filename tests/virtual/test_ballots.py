@@ -304,6 +304,18 @@ def test_only_a_protocol_that_batches_votes_gets_the_slower_cpu_model(protocol, 
     assert {type(host.processor).__name__ for host in machine.hosts} == {"BatchedCpu" if batches else "Processor"}
 
 
+class Listening(Pbft):
+    def on_message(self, sender, message):
+        super().on_message(sender, message)
+
+
+@pytest.mark.parametrize(("protocol", "batches"), [(Listening, False), (Milestones, True)])
+def test_a_variant_that_handles_messages_sees_every_vote(protocol, batches, monkeypatch):
+    monkeypatch.setattr(assemble, "BATCH_VOTES_FROM", 2)
+    tables = {"committee": [{"on": "laboratory", "count": 4}], "network": {"model": "fixed", "delay_ms": 10}}
+    assert (assemble.assemble(build_world(make_scenario(tables)), protocol).ballots is not None) == batches
+
+
 @pytest.mark.parametrize(
     ("protocol", "rate_mbps", "fault"),
     quickly(

@@ -21,6 +21,7 @@ from tests.laboratory import ZERO_LOAD
 
 BEGIN_S = 0.33
 WITHOUT_LEADER = ("autobahn", "longest_chain", "mahi_mahi", "mysticeti")
+LED = sorted((name for name in BUILT_IN if name not in WITHOUT_LEADER), key=lambda name: name != "hotstuff")
 KEYS = {
     "byzantine": {"behaviour": "silent"},
     "slow": {"delay_ms": 100},
@@ -54,7 +55,7 @@ def rows(result):
     return dict(cells(summary_table(result)))
 
 
-@pytest.mark.parametrize("protocol", sorted(set(BUILT_IN) - set(WITHOUT_LEADER), key=lambda name: name != "hotstuff"))
+@pytest.mark.parametrize("protocol", LED)
 @pytest.mark.quick_cases(1)
 def test_it_is_the_replica_that_would_propose_next(protocol):
     own = {"consensus": {"parameters": {"slot_ms": 200}}} if protocol == "gasper" else {}

@@ -14,6 +14,7 @@ from typing import Final, get_args, get_origin
 from quorbit.measure.protocol_values import ValueStatistics
 from quorbit.measure.result_structs import LESS, MORE, AtMost, OutOf
 from quorbit.measure.statistics import Rate, Summary
+from quorbit.result.model import Result
 from quorbit.result.schema import Definition, all_keys, definitions
 from quorbit.scenario.formulas import Formula
 from quorbit.scenario.labels import PERCENT, Label, label_from_name
@@ -34,8 +35,11 @@ USUAL: Final = (".p50", ".value")
 SUCCESS: Final = "success_rate"
 """The share of repetitions that stayed safe and made progress. A single run has 1 or 0."""
 _UNDECLARED: Final = Definition("", float, True, True, "", "", "", False, None, None, False, ())
-_MEASURED: Final = rf"measured\..+?\.(?:{'|'.join(ValueStatistics.__struct_fields__)})(?=\s*(?:[-+*/%),]|$))"
-"""The key of a value that a protocol has measured. Its name is any text, so only the statistic marks its end."""
+_NEXT_KEY: Final = rf"\.\w+[\s)]*[-+*/%,][\s(]*(?:{'|'.join(Result.__struct_fields__)})\."
+_STATISTIC: Final = rf"\.(?:{'|'.join(ValueStatistics.__struct_fields__)})(?=\s*(?:[-+*/%),]|$))"
+_MEASURED: Final = rf"measured\.(?:(?!{_NEXT_KEY}).)+?{_STATISTIC}"
+"""The key of a value that a protocol has measured. Its name is any text, so only the statistic marks its end. After a
+misspelt statistic, the name must not extend into the next key of a list or a formula."""
 _DOTTED: Final = re.compile(rf"(?<![\w.])(?:{_MEASURED}|[^\W\d][\w.]*)")
 Numbers = Mapping[str, float]
 """The numeric results of one run, by dotted key."""

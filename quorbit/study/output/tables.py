@@ -206,7 +206,7 @@ def _format_ratio(point: Point, measure: Measure) -> Cell:
     if point.unranked:
         return Cell("not ranked")
     if point is measure.variants[0]:
-        return Cell("–" if point.mean is None else "1.00")
+        return Cell("–" if point.mean is None or point.mean < 0 else "1.00")
     remark = ("(unsure)" if _is_unsure(point, measure) else "(tie)") if point.ties else ""
     return Cell("–" if point.ratio is None else f"{point.ratio:,.2f}", remark)
 

@@ -20,6 +20,7 @@ from quorbit.measure.result_structs import OutOf
 from quorbit.report.number_format import counted, named_replicas
 from quorbit.result.outcome import SPLIT, STOPPED, UNDECIDED
 from quorbit.scenario.labels import Label
+from quorbit.scenario.quantities import unknown_name_message
 from quorbit.study.design.factors import Design, drop_shared_words, list_levels
 from quorbit.study.findings import Caveat, RunWarning
 from quorbit.study.metrics.metric import Metric, Numbers
@@ -400,7 +401,14 @@ def _explain_failure(row: Row, metric: Metric) -> str:
         return NOTHING_COMMITTED
     if metric.measured_name is not None and f"measured.{metric.measured_name}.count" in row.numbers:
         return "no value was reported, or held, in the time that this statistic covers"
+    if metric.measured_name is not None and (names := _measured_names(row)):
+        return unknown_name_message(metric.measured_name, "measured value", names)
     return _describe_lack(metric)
+
+
+def _measured_names(row: Row) -> list[str]:
+    counts = (key for key in row.numbers if key.startswith("measured.") and key.endswith(".count"))
+    return [key.removeprefix("measured.").removesuffix(".count") for key in counts]
 
 
 def _describe_lack(metric: Metric) -> str:

@@ -174,15 +174,16 @@ class Comparison:
 
     def points(self) -> list[Point]:
         """Return each variant's result as a `Point` record for `study.json`, best variant first."""
+        has_ratios = not any(each.estimate.mean < 0 for each in self.standings)
         return [
             Point(
                 name=each.name,
                 mean=_finite(each.estimate.mean),
                 start=_finite(each.estimate.low),
                 end=_finite(each.estimate.high),
-                ratio=_finite(each.ratio),
-                low=_finite(each.low),
-                high=_finite(each.high),
+                ratio=_finite(each.ratio) if has_ratios else None,
+                low=_finite(each.low) if has_ratios else None,
+                high=_finite(each.high) if has_ratios else None,
                 ties=each.ties,
                 failures=each.failures,
                 predicted=self._average_prediction(each.name),
