@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import os
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -94,6 +95,7 @@ class Node:
         self._status_changed = asyncio.Event()
         self._launcher_lost: asyncio.TimerHandle | None = None
         """The timer that shuts the node down unless a new status arrives from the launcher."""
+        self._parent_pid = os.getppid()
         self._shutdown = asyncio.Event()
         self._shared: SharedParts | None = None
         self._runners: dict[int, ReplicaRunner] = {}
@@ -238,13 +240,13 @@ class Node:
     async def _send_reports(self) -> None:
         """Send each replica's trace and counters to the launcher, repeatedly, until the launcher confirms receipt.
 
-        Raises `NodeError` if no confirmation comes within `TIMEOUT_S`.
+        Raises `NodeError` if no confirmation comes within `TIMEOUT_S`, unless the node is supervised.
         """
         deadline_s = time.monotonic() + TIMEOUT_S
         for replica in self._replicas:
             self._save(replica)
         while unconfirmed := self._unconfirmed():
-            if time.monotonic() >= deadline_s:
+            if time.monotonic() >= deadline_s and not self._is_supervised:
                 raise NodeError(
                     f"the launcher has not confirmed the report of replica {unconfirmed[0].number}; "
                     "it is still in its store"
@@ -292,11 +294,23 @@ class Node:
             self._launcher_lost.cancel()
             self._launcher_lost = None
         if isinstance(status, LastWill):
-            self._launcher_lost = asyncio.get_running_loop().call_later(LAUNCHER_LOST_S, self.shut_down)
+            self._launcher_lost = asyncio.get_running_loop().call_later(LAUNCHER_LOST_S, self._give_up_launcher)
             return
         self._status = status
         self._status_changed.set()
         self._stop_if_told()
+
+    @property
+    def _is_supervised(self) -> bool:
+        """True if a living launcher has started this node, and will end it. It may only be suspended, as by Ctrl-Z."""
+        is_by_hand = self._first.number in self._status.copied
+        return bool(self._status.start_unix_ns) and not is_by_hand and os.getppid() == self._parent_pid
+
+    def _give_up_launcher(self) -> None:
+        if self._is_supervised:
+            self._on_status(LastWill())  # wait again
+        else:
+            self.shut_down()
 
     def _stop_if_told(self) -> None:
         for runner in self._runners.values() if self._status.violation else ():

@@ -23,6 +23,7 @@ from quorbit.world.network_objects import build_delay_map, network_model_of
 if TYPE_CHECKING:
     from quorbit.network.arrays import BoolArray, IntArray
     from quorbit.network.delay_map import DelayMap
+    from quorbit.network.delivery.faults import Window
     from quorbit.network.model import ContactSource
     from quorbit.world.fault_targets import Target
     from quorbit.world.fault_windows import Episodes
@@ -71,7 +72,18 @@ def lasting_episodes(setup: Setup, by_ns: int) -> list[Episodes]:
 
 def lasting_begins_ns(setup: Setup, by_ns: int) -> list[int]:
     """Return 0, and the times up to `by_ns` at which faults without an end began, ascending."""
-    return sorted({0, *(each.window.begin_ns for episodes in lasting_episodes(setup, by_ns) for each in episodes)})
+    return sorted({0, *(each.begin_ns for each in fault_windows(setup) if each.end_ns is None and by_ns in each)})
+
+
+def fault_windows(setup: Setup) -> Iterator[Window]:
+    """Yield the windows of all episodes of the scenario's faults, and of the unplanned downtimes of real nodes."""
+    yield from (each.window for episodes in setup.world.episodes for each in episodes)
+    yield from (window for _, window in setup.unplanned_down)
+
+
+def lost_hosts(setup: Setup, by_ns: int) -> set[int]:
+    """Return the hosts whose nodes have died by `by_ns`, not by the scenario, and never came back."""
+    return {host for host, window in setup.unplanned_down if window.end_ns is None and by_ns in window}
 
 
 def crashed_hosts(setup: Setup, episodes: Sequence[Episodes]) -> set[int]:
@@ -104,7 +116,8 @@ def sides_at(setup: Setup, at_ns: int, *, may_wait: bool) -> tuple[Sides, set[in
         passes &= open_pairs
     if not may_wait or setup.world.network.contacts is None:
         passes &= setup.world.all_delays.at(at_ns).reachable[: setup.hosts, : setup.hosts]
-    return _sides(setup, passes), inactive_hosts(setup, episodes)
+    dead = {host for host, window in setup.unplanned_down if at_ns in window}
+    return _sides(setup, passes & _pairs_without(setup, dead)), inactive_hosts(setup, episodes) | dead
 
 
 def find_lasting_cut(

@@ -17,10 +17,12 @@ from quorbit.consensus.types import Committee, ReplicaId, View
 from quorbit.diagnosis.cuts import (
     crashed_hosts,
     cut_off_hosts,
+    fault_windows,
     find_lasting_cut,
     inactive_hosts,
     lasting_begins_ns,
     lasting_episodes,
+    lost_hosts,
     sides_at,
 )
 from quorbit.diagnosis.stall_warnings import find_short_run
@@ -91,7 +93,9 @@ def find_stop(setup: Setup, metrics: BlockMetrics, *, may_idle: bool, busy_share
     needed_s = ceil(max(at_ns + unusual_ns + patience_ns + 1, 2 * metrics.duration_ns) / 1e9)
     if (short := find_short_run(setup, metrics)) is not None:  # its warning gives the same advice
         _, needed_s = short
-    return Stop(at_s, Cause(remedy=f"try --set duration_s={needed_s}"), needed_s=float(needed_s))
+    is_cut_short = metrics.duration_ns < setup.config.duration_ns and needed_s <= setup.scenario.duration_s
+    remedy = "repeat it, and let it run to its end" if is_cut_short else f"try --set duration_s={needed_s}"
+    return Stop(at_s, Cause(remedy=remedy), needed_s=float(needed_s))
 
 
 def _unusual_pause_ns(setup: Setup, metrics: BlockMetrics, pauses_ns: Sequence[int]) -> float:
@@ -117,7 +121,7 @@ def _familiar_pause_ns(setup: Setup, metrics: BlockMetrics) -> float:
 
 def _meets_passing_fault(setup: Setup, begins_ns: IntArray, ends_ns: IntArray) -> BoolArray:
     """Mark the periods from `begins_ns` to `ends_ns` that overlap an episode with an end."""
-    windows = [each.window for episodes in setup.world.episodes for each in episodes if each.window.end_ns is not None]
+    windows = [each for each in fault_windows(setup) if each.end_ns is not None]
     begun = np.searchsorted(sorted(each.begin_ns for each in windows), ends_ns, side="left")
     over = np.searchsorted(sorted(each.end_ns or 0 for each in windows), begins_ns, side="right")
     return np.greater(begun, over)
@@ -126,7 +130,7 @@ def _meets_passing_fault(setup: Setup, begins_ns: IntArray, ends_ns: IntArray) -
 def _stop_for_good(setup: Setup, metrics: BlockMetrics, at_s: float | None, since_ns: int) -> Stop | None:
     """Return a stop if the faults that have begun by `since_ns`, and never end, rule out further final blocks."""
     episodes = lasting_episodes(setup, since_ns)
-    inactive = inactive_hosts(setup, episodes)
+    inactive = inactive_hosts(setup, episodes) | lost_hosts(setup, since_ns)
     if setup.facts.reverts:
         has_miners = any(weight and host not in inactive for host, weight in enumerate(setup.committee.weights))
         return None if has_miners else Stop(at_s, Cause("no miner is left", FEWER_FAULTS))
@@ -198,7 +202,7 @@ def _patience_ns(setup: Setup, metrics: BlockMetrics, at_ns: int, by_ns: int) ->
     interval_ns = 1e9 * setup.pace.interval_s
     first_blocks = 0 if metrics.block_log.commits else STALL_FACTOR * setup.pace.finality_blocks
     # Timeouts may have grown during a fault, until they were as long as the fault itself.
-    windows = (each.window for episodes in setup.world.episodes for each in episodes if each.window.begin_ns <= by_ns)
+    windows = (each for each in fault_windows(setup) if each.begin_ns <= by_ns)
     ends_ns = (each.end_ns for each in windows if each.end_ns is not None and at_ns < each.end_ns < end_ns)
     disturbed_ns = 2 * (max(ends_ns, default=at_ns) - at_ns)
     if setup.facts.reverts:

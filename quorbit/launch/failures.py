@@ -10,6 +10,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Sequence
 
+from quorbit.launch.deaths import Pause, name_node
 from quorbit.launch.launcher_channel import SILENT_S, LauncherChannel
 from quorbit.launch.node_process import NodeProcess
 from quorbit.launch.serving import ServedRun
@@ -30,6 +31,7 @@ class Failures:
         """The whole message of the first error of a served chain's protocol or application."""
         self.stopping = False
         """True once the launcher is ending the run, so that a later loss is not the reason for that."""
+        self.pauses: list[Pause] = []
         self._channel, self._served, self._tell = channel, served, tell
         self._silent: set[int] = set()
         self._ended: set[int] = set()
@@ -57,7 +59,7 @@ class Failures:
                 self.protocol_error = self.protocol_error or f"{error}{served.application_log(str(error))}"
                 self.reason = self.reason or str(error).partition("\n")[0]
             elif served is not None and replicas and served.has_quorum_without(self._ended):
-                served.warn_of_loss(str(error), channel.start_unix_ns)
+                served.warn_of_loss(str(error), self._ended | self._silent, channel.start_unix_ns)
             else:
                 self.end_run(str(error))
 
@@ -73,11 +75,27 @@ class Failures:
                 continue
             self._silent.update(replicas)
             if self._served is None:
-                self.end_run(describe_silence(node, BY_HAND_FACTOR * limit_s if process is None else limit_s))
+                self.end_run(describe_silence(replicas, BY_HAND_FACTOR * limit_s if process is None else limit_s))
                 return
-            self._served.warn_of_loss(f"node {node} has not answered for {limit_s:g} s", self._channel.start_unix_ns)
+            reason = f"{name_node(replicas)} has not answered for {limit_s:g} s"
+            self._served.warn_of_loss(reason, self._ended | self._silent, self._channel.start_unix_ns)
             await watch.until_heard()
             self._silent.difference_update(replicas)
+
+    async def note_pauses(self, replicas: tuple[int, ...], process: NodeProcess) -> None:
+        """Record each silence after which the node answers again, because it explains late messages and lost turns."""
+        watch = SilenceWatch(self._channel, replicas, process)
+        while True:
+            await watch.until_silent(SILENT_S)
+            begin_ns = watch.heard_unix_ns
+            await watch.until_heard()
+            self.pauses.append(Pause(replicas, begin_ns, watch.heard_unix_ns))
+
+    def note_last_pause(self, replicas: tuple[int, ...]) -> None:
+        """Record that a node is silent when the run ends, unless it is known to be lost."""
+        node, channel = replicas[0], self._channel
+        if not (self.is_lost(node) or channel.has_report(node) or channel.nodes[node].alive):
+            self.pauses.append(Pause(replicas, channel.heard_unix_ns[node], None))
 
     async def _is_restarted(self, node: int, watch: SilenceWatch, within_s: float) -> bool:
         """Ask the user to restart a silent node. Return True once it is heard, and False if it stays silent."""

@@ -350,6 +350,7 @@ class _Run:
             grouping=self._grouping,
             warnings=self._warnings,
             unplanned=[death for each in self._nodes.values() for death in each.unplanned],
+            pauses=self.failures.pauses,
             failure=self.failures.reason,
             unsent=self._unsent,
             served=self.served is not None,
@@ -398,6 +399,8 @@ class _Run:
         for replicas in self._grouping.groups:
             process = self._nodes[replicas].process if replicas in self._nodes else None
             background.append(group.create_task(self.failures.watch(replicas, process)))
+            if process is not None:
+                background.append(group.create_task(self.failures.note_pauses(replicas, process)))
         for i, supervisor in self._supervisors.items():
             for begin_ns, _ in self._down[i]:
                 if begin_ns and i not in self._grouping.simulated:
@@ -415,6 +418,8 @@ class _Run:
             return True
         if not ended or self._has_failed:
             ended = await self._stop_early()
+        for replicas in () if self._has_failed else self._grouping.groups:
+            self.failures.note_last_pause(replicas)
         await self._read_missing_reports()
         return ended and not self._has_failed
 

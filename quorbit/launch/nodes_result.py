@@ -18,7 +18,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.brokers import Amqtt
 from quorbit.launch.client_traffic import client_traffic
 from quorbit.launch.collect import ReportAssembler, cut_trace, downtimes, replay, undelivered, with_stops
-from quorbit.launch.deaths import Death, death_warnings
+from quorbit.launch.deaths import Death, Pause, death_warnings, pause_warnings
 from quorbit.launch.grouping import Grouping
 from quorbit.launch.time_scale import scale_after_late_run
 from quorbit.launch.worker_report import WorkerReport, worker_warnings
@@ -97,6 +97,7 @@ class Gathered:
     warnings: Sequence[str] = ()
     unplanned: Sequence[Death] = ()
     """The deaths of the launcher's nodes that the scenario did not cause, with their Unix times."""
+    pauses: Sequence[Pause] = ()
     failure: str | None = None
     """How a node, a worker or the broker has ended the run, if one has."""
     unsent: Mapping[int, int] = field(default_factory=dict)
@@ -192,6 +193,7 @@ def fold_nodes(setup: Setup, gathered: Gathered) -> Result:
                 *_failure_warnings(gathered, counters, reached_ns),
                 *gathered.warnings,
                 *deaths,
+                *pause_warnings(gathered.pauses, emulated_ns),
                 *_late_starts(traces, gathered.windows_down),
                 *simulated_crashes(gathered.grouping),
                 *_slow_handlers(mqtt, counters, len(watch.block_log.blocks)),
@@ -300,7 +302,7 @@ def _unplanned_deaths(
     for node, *_ in gathered.grouping.groups:
         if not gathered.deaths_ns[node] and not gathered.windows_down[node]:  # only the trace shows deaths by hand
             deaths += (Death(node, stopped_ns, None) for stopped_ns, _ in down[node])
-    return death_warnings([death for death in deaths if 0 < death.at_ns < duration_ns], down)
+    return death_warnings([death for death in deaths if 0 < death.at_ns < duration_ns], down, gathered.grouping.groups)
 
 
 def simulated_crashes(grouping: Grouping) -> Iterator[str]:

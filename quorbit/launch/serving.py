@@ -158,8 +158,11 @@ class ServedRun:
         committee = self.setup.committee
         return committee.votes([ReplicaId(i) for i in range(committee.n) if i not in replicas]) >= committee.quorum
 
-    def warn_of_loss(self, reason: str, start_unix_ns: int) -> None:
-        warning = f"at {self._passed_ns(start_unix_ns) / 1e9:.1f} s, the chain goes on without a node: {reason}"
+    def warn_of_loss(self, reason: str, lost: Collection[int], start_unix_ns: int) -> None:
+        """Warn that a node is lost for `reason`. `lost` has all replicas that the chain lacks now."""
+        at_s = self._passed_ns(start_unix_ns) / 1e9
+        state = "goes on without a node" if self.has_quorum_without(lost) else "has no quorum left"
+        warning = f"at {at_s:.1f} s, the chain {state}: {reason}" if at_s < self.setup.scenario.duration_s else reason
         self.warnings[warning] = warning
 
     def end(self, start_unix_ns: int) -> int | None:

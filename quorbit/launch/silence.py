@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Sequence
 from typing import Final
 
+from quorbit.launch.deaths import name_node
 from quorbit.launch.launcher_channel import SILENT_S, LauncherChannel
 from quorbit.launch.node_process import NodeProcess
 from quorbit.network.mqtt.connection import BrokerError
@@ -41,8 +43,8 @@ def silence_limit_s(patience_s: float) -> float:
     return SILENT_S + HANDLER_TIMEOUTS * patience_s
 
 
-def describe_silence(node: int, silent_s: float) -> str:
-    return f"node {node} has not answered for {silent_s:g} s; if it is only slow, raise {TIMEOUT_VARIABLE}"
+def describe_silence(replicas: Sequence[int], silent_s: float) -> str:
+    return f"{name_node(replicas)} has not answered for {silent_s:g} s; if it is only slow, raise {TIMEOUT_VARIABLE}"
 
 
 class SilenceWatch:
@@ -70,12 +72,12 @@ class SilenceWatch:
                 stopwatch = Stopwatch()
 
     async def until_heard(self) -> None:
-        heard_ns = self._heard_unix_ns
-        while self._heard_unix_ns == heard_ns:
+        heard_ns = self.heard_unix_ns
+        while self.heard_unix_ns == heard_ns:
             await asyncio.sleep(TICK_S)
 
     @property
-    def _heard_unix_ns(self) -> int:
+    def heard_unix_ns(self) -> int:
         return max(self._channel.heard_unix_ns[replica] for replica in self._replicas)
 
     def _is_excused(self) -> bool:
@@ -84,7 +86,7 @@ class SilenceWatch:
         return is_alive or all(map(channel.has_report, self._replicas)) or not channel.link.connected.is_set()
 
     async def _signs_of_life(self) -> tuple[int, int | None]:
-        return self._heard_unix_ns, None if self._process is None else await self._process.read_cpu_ns()
+        return self.heard_unix_ns, None if self._process is None else await self._process.read_cpu_ns()
 
     async def _broker_works(self) -> bool:
         try:

@@ -19,7 +19,7 @@ from quorbit.consensus.pacemaker import epoch_ns
 from quorbit.consensus.replica import Dag, Lockstep, ProtocolFacts, Replica, Term
 from quorbit.consensus.types import Committee, Planes, ReplicaId
 from quorbit.network.delivery.channel_stack import ChannelConfig
-from quorbit.network.delivery.faults import NETWORK_FAULTS, Blackhole, FaultSpec, Strike
+from quorbit.network.delivery.faults import NETWORK_FAULTS, Blackhole, FaultSpec, Strike, Window
 from quorbit.network.transport.connections import TransportConfig
 from quorbit.node.cpu import Cpu
 from quorbit.node.external.command import command_of
@@ -102,6 +102,19 @@ class Setup:
         """For each replica, the periods in which it is down, as (begin, end) in ns. The end is None if it never
         restarts."""
         return list(_downtimes(self.world)) if self.observed_down is None else self.observed_down
+
+    @cached_property
+    def unplanned_down(self) -> list[tuple[int, Window]]:
+        """The host and the window of each downtime on real nodes that no crash of the scenario began."""
+        if self.observed_down is None:
+            return []
+        planned = crashes_of(self.world)
+        return [
+            (host, Window(begin_ns, end_ns))
+            for host, downtimes in enumerate(self.observed_down)
+            for begin_ns, end_ns in downtimes
+            if not any(begin_ns in window for _, window in planned[host])
+        ]
 
     @property
     def committee(self) -> Committee:

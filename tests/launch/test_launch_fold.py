@@ -17,7 +17,7 @@ from quorbit.launch import LaunchError
 from quorbit.launch.brokers import Amqtt
 from quorbit.launch.clock_offset import ClockOffset
 from quorbit.launch.collect import ReportAssembler
-from quorbit.launch.deaths import Death
+from quorbit.launch.deaths import Death, Pause
 from quorbit.launch.grouping import group_replicas
 from quorbit.launch.nodes_result import Gathered, fold_nodes, merge_intervals, too_late
 from quorbit.launch.worker_report import WorkerReport
@@ -355,7 +355,8 @@ def test_an_outage_counts_only_within_the_run(honest: Run) -> None:
 
 
 @pytest.mark.parametrize(
-    ("code", "how"), [(-11, "was killed by SIGSEGV at"), (0, "was shut down at"), (None, "died after")]
+    ("code", "how"),
+    [(-11, "was killed by SIGSEGV at"), (0, "was shut down by SIGTERM or SIGINT at"), (None, "died after")],
 )
 def test_an_unplanned_death_gets_a_warning(honest: Run, code: int | None, how: str) -> None:
     virtual, logs = honest
@@ -367,6 +368,26 @@ def test_an_unplanned_death_gets_a_warning(honest: Run, code: int | None, how: s
         everything = replace(everything, unplanned=deaths)
     told = [each for each in folded(logs, everything).warnings if "not by the scenario" in each]
     assert told == [f"node 2 {how} 0.7 s, not by the scenario, and was back at 0.9 s"]
+
+
+def test_a_pause_names_the_node_and_its_replicas(honest: Run) -> None:
+    virtual, logs = honest
+    pauses = [Pause((1,), unix_ns(200 * MS), unix_ns(900 * MS)), Pause((0, 2), unix_ns(1100 * MS), None)]
+    assert [each for each in folded(logs, gathered(virtual, logs, pauses=pauses)).warnings if "answer" in each] == [
+        "node 1 did not answer from 0.2 s to 0.9 s",
+        "node 0 (replicas 0, 2) did not answer from 1.1 s to the end",
+    ]
+
+
+def test_unplanned_deaths_that_leave_no_quorum_stop_the_chain(honest: Run) -> None:
+    virtual, logs = honest
+    everything = gathered(virtual, logs)
+    assert "left, and it needs" not in folded(logs, everything).outcome.detail
+    for node in (0, 1):
+        everything.deaths_ns[node].append(unix_ns(round(DURATION_S * 1e9) - MS))
+    outcome = folded(logs, everything).outcome
+    assert outcome.kind == "stopped"
+    assert outcome.detail == "1 of 4 votes is left, and it needs 3"
 
 
 def test_checks_get_the_downtimes_of_the_traces(honest: Run, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -60,6 +60,18 @@ def test_the_scenario_ends_when_the_user_does_unless_a_fault_is_still_to_come():
         assert run.setup.config.duration_ns == (end_ns or 5000 * SECOND_NS) > passed_s * SECOND_NS
 
 
+def test_a_loss_says_whether_the_chain_goes_on():
+    run, now_ns = served_run(), time.time_ns()
+    run.warn_of_loss("one", {2}, now_ns)
+    run.warn_of_loss("two", {2, 3}, now_ns)
+    run.warn_of_loss("after the end", {2}, now_ns - 2 * run.setup.config.duration_ns)
+    assert [each.rpartition("the chain ")[2] for each in run.warnings] == [
+        "goes on without a node: one",
+        "has no quorum left: two",
+        "after the end",
+    ]
+
+
 def test_each_replica_gets_its_own_copy_of_the_command(tmp_path):
     commands = []
     cleanup = SimpleNamespace(folder=tmp_path, keep_running=lambda command, log: commands.append(command))

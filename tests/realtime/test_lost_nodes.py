@@ -9,6 +9,7 @@ from contextlib import suppress
 import pytest
 
 from benchmarks.serve import served
+from quorbit.node.process.lifecycle import LAUNCHER_LOST_S
 from quorbit.result.model import Result
 from tests.realtime.nodes import DEADLINE_S, descendants, launch, starlink, until, write_scenario
 from tests.realtime.test_by_hand import commands, shell, writes_more
@@ -81,6 +82,32 @@ def test_a_suspended_machine_keeps_its_run(tmp_path):
     _, errors = launcher.communicate(timeout=DEADLINE_S)
     assert launcher.returncode == 130, errors
     assert Result.read(tmp_path / "out").engine.virtual_s > 2 * LIMIT_S
+
+
+def test_nodes_go_on_while_only_the_launcher_is_suspended(tmp_path):
+    """Ctrl-Z does that. The broker then announces the launcher's death, after which nodes started by hand give up."""
+    launcher = long_run(tmp_path)
+    node_with_blocks(launcher)
+    for number, pause_s in ((signal.SIGSTOP, 40 + LAUNCHER_LOST_S), (signal.SIGCONT, 5), (signal.SIGINT, 0)):
+        launcher.send_signal(number)
+        time.sleep(pause_s)
+    _, errors = launcher.communicate(timeout=DEADLINE_S)
+    result = Result.read(tmp_path / "out")
+    assert (launcher.returncode, result.engine.node_deaths, result.outcome.kind) == (130, 0, "healthy"), errors
+
+
+def test_a_node_that_was_frozen_for_a_while_is_named(tmp_path, monkeypatch):
+    monkeypatch.setenv("QUORBIT_PATIENCE_S", "30")
+    launcher = long_run(tmp_path)
+    node = node_with_blocks(launcher)
+    for pid, number, pause_s in (
+        (node, signal.SIGSTOP, 14),
+        (node, signal.SIGCONT, 4),
+        (launcher.pid, signal.SIGINT, 0),
+    ):
+        os.kill(pid, number)
+        time.sleep(pause_s)
+    assert "node 2 did not answer from" in launcher.communicate(timeout=DEADLINE_S)[1]
 
 
 def test_a_served_chain_goes_on_without_a_frozen_node(tmp_path):

@@ -27,8 +27,10 @@ from quorbit.result.model import TABLES, EngineMetrics, LatenessPercentiles, Res
 from quorbit.result.schema import result_schema
 from quorbit.scenario import load_scenario, make_scenario
 from quorbit.virtual import event_loop
-from quorbit.virtual.event_loop import Progress
+from quorbit.virtual.assemble import assemble
+from quorbit.virtual.event_loop import Progress, result_of, run_events
 from quorbit.virtual.simulation import simulate
+from quorbit.world.build import build_world
 from tests.cases import validated
 from tests.laboratory import MS, constant, run_matrix
 
@@ -384,3 +386,15 @@ def test_a_run_faster_than_possible_fails() -> None:
     result = run_matrix("pbft", delay_ns, 5, protocol_class=Hasty)
     assert not result.ok
     assert any(sentence.startswith("zero-load bound: ") for sentence in result.to_dict()["safety"]["violations"])
+
+
+def test_a_run_that_was_cut_short_is_not_told_to_be_shorter():
+    crash = {"kind": "crash", "target": "replica/0", "window_s": [0.3]}
+    tables = {"duration_s": 600, "committee": [{"on": "laboratory", "count": 4}], "fault": [crash]}
+    world = build_world(
+        make_scenario(tables | {"consensus": {"protocol": "pbft"}, "network": {"model": "fixed", "delay_ms": 10}})
+    )
+    machine = assemble(world)
+    machine.clock.before(10**9, lambda *_: machine.clock.stop())
+    outcome = result_of(machine, run_events(machine, None, None, 10, None)).outcome
+    assert (outcome.kind, outcome.remedy) == ("undecided", "repeat it, and let it run to its end")

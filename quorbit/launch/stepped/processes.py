@@ -206,7 +206,7 @@ class NodePool:
     def _blame_silence(self, node: NodeHandle, timeout_s: float) -> BrokerError | NodeFailedError:
         if not self._passes(self._config.piece_bytes + _FRAME_BYTES):
             return BrokerError(f"the broker {self.broker_name} no longer passes on our messages")
-        return NodeFailedError(describe_silence(node.replicas[0], timeout_s))
+        return NodeFailedError(describe_silence(node.replicas, timeout_s))
 
     def _accept(self, topic: str, payload: bytes) -> None:
         try:
