@@ -16,19 +16,17 @@ LABORATORY = {
 
 
 class Talking:
-    """A mixin that reports a value before each effect and after each message."""
+    """A mixin that reports a value before each effect."""
 
     def emit(self, *effects):
         for effect in effects:
             super().emit(Measured("me", self.me), effect)
 
-    def on_message(self, sender, message):
-        super().on_message(sender, message)
-        super().emit(Measured("own message", sender == self.me))
-
 
 class Talkative(Talking, HotStuff):
-    pass
+    def on_message(self, sender, message):
+        super().on_message(sender, message)
+        self.emit(Measured("own message", sender == self.me))
 
 
 class TalkativePbft(Talking, Pbft):
