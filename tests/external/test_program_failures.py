@@ -136,6 +136,7 @@ def repeating(after_ns):
     return f'return [{{"do": "set_timer", "name": "view", "after_ns": {after_ns}}}]'
 
 
+@pytest.mark.validate
 def test_milliseconds_in_after_ns_are_named_at_once(tmp_path, capsys):
     with pytest.raises(ScenarioError, match="are allowed; after_ns is in nanoseconds; QUORBIT_LIMITS=off lifts"):
         simulate(small_scenario(tmp_path, repeating(1000), duration_s=60))

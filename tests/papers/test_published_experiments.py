@@ -53,6 +53,7 @@ def measured_on_starlink(name):
     return [case.value for case in Experiment.named(name).published.cases]
 
 
+@pytest.mark.validate
 def test_their_numbers_are_those_of_the_tests_and_their_scenarios_load() -> None:
     found = {name: Experiment.named(name) for name in example_menu.published_names()}
     assert {name: each.published.value for name, each in found.items()} == {

@@ -90,6 +90,7 @@ def test_a_mistake_is_one_sentence_with_the_remedy(text, expected):
     assert expected in problem_of(text)
 
 
+@pytest.mark.validate
 def test_constellations_have_the_published_numbers_of_satellites():
     totals = {"starlink": 4408, "kuiper": 3236, "telesat": 1671, "oneweb": 588, "iridium": 66, "starmind": 1_000_716}
     totals |= {"starlink_shell1": 1584, "kuiper_shell1": 1156}

@@ -265,6 +265,7 @@ def test_a_figure_has_the_notes_in_brief():
     assert found.remarks()[:3] == list(notes_of(plan).values())
 
 
+@pytest.mark.validate
 def test_gateways_with_unlimited_antennas_are_named():
     assert "unlimited antennas" in notes_of(plan_of(share=0.5))[GROUND_LINKS]
     assert GROUND_LINKS not in notes_of(plan_of())
