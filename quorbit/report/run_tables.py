@@ -11,7 +11,6 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from quorbit.launch.supported_on_nodes import needs_stepping
 from quorbit.measure.statistics import NORMAL_95, Summary, median_width
 from quorbit.measure.throughput import format_growth
 from quorbit.node.transactions.client_intake import KINDS
@@ -495,6 +494,8 @@ def add_nodes(table: Table, result: Result) -> None:
     """For a run on real processes, add rows on late messages, broker outages and killed processes."""
     engine = result.engine
     if engine.clock == "stepped":
+        from quorbit.launch.supported_on_nodes import needs_stepping  # a simulation does not load the launcher
+
         advice = "" if needs_stepping(result.scenario) else "; --clock wall measures them"
         table.add_row("Clock", f"stepped: times are modelled{advice}")
         kills = f"; {number(engine.node_deaths)} killed" if engine.node_deaths else ""
