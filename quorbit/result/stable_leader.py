@@ -52,7 +52,7 @@ def _had_lead(result: Result, names: Sequence[str], begin_ns: int) -> bool | Non
     earlier = [block["proposer"] for block in blocks if block["proposed_ns"] < begin_ns]
     turns = {(block["proposer"], block["view"]) for block in blocks}
     has_long_views = len(turns) < len({block["height"] for block in blocks}) and result.consensus.reversals is None
-    has_one_proposer = len(earlier) > 1 == len(set(earlier))
+    has_one_proposer = len(earlier) > 1 and len(set(earlier)) == 1
     if not has_long_views and not has_one_proposer:
         return None
     if earlier:

@@ -50,5 +50,5 @@ def leader_warnings(scenario: Scenario, leaders: FaultLeaders) -> Iterator[str]:
         elif fault.is_on_leader and leaders[number].replica is None:
             yield (
                 f"fault[{number}] changes nothing: no block is proposed between {fault.begin_s:g} s and the end of the"
-                " run, which would show the leader; begin it earlier, or run for longer"
+                " run, so the leader is not known"
             )

@@ -16,7 +16,7 @@ from quorbit.study.runs.row import Row
 
 SPARED_LEADER: Final = "spared_leader"
 DECISIVE_HITS: Final = 3
-"""Fewer additional hits cannot make a difference significant, unless they are all of a variant's repetitions."""
+"""Fewer additional hits do not by themselves make a difference significant, unless they are all repetitions."""
 _REMEDY: Final = 'To hit the leader in every run, use target = "leader".'
 
 
