@@ -54,13 +54,13 @@ def demo() -> str:
 
 
 def answer() -> str:
-    """Run the README's scenario and return the summary up to its first empty line."""
+    """Run the README's scenario and return the summary's answer and table."""
     (shown,) = re.findall(r"^```toml\n(.*?)^```$", (ROOT / "README.md").read_text("utf-8"), re.DOTALL | re.MULTILINE)
     with TemporaryDirectory() as folder:
         file = Path(folder, "small.toml")
         file.write_text(shown, encoding="utf-8")
-        headline, _, _ = printed(simulate(load_scenario(file))).partition("\n\n")
-    return f"```\n{headline}\n```"
+        headline, table, *_ = printed(simulate(load_scenario(file))).split("\n\n")
+    return f"```\n{headline}\n\n{table}\n```"
 
 
 def crash() -> str:
@@ -91,7 +91,7 @@ OUTPUTS = [
     ("docs/epochs.md", "handover", partial(row, "above_europe", "Handovers", duration_s=65)),
     ("docs/applications.md", "ledger", partial(row, "ledger", "Application")),
     ("docs/studies.md", "sweep", partial(output_of, SWEEP, 2)),
-    ("docs/networks.md", "domains", partial(output_of, "sky smoke --domains", 1)),
+    ("docs/sky.md", "domains", partial(output_of, "sky smoke --domains", 1)),
     ("docs/few-satellites.md", "booked_passes", partial(output_of, "run booked_passes", 1)),
     ("docs/real-chains.md", "bitcoin", partial(output_of, "run bitcoin", 1)),
 ]
@@ -108,13 +108,13 @@ def decision() -> str:
 @pytest.mark.parametrize(
     ("file", "name", "text"),
     [
-        *validated([("README.md", "demo", demo), ("README.md", "answer", answer)]),
+        *validated([("docs/install.md", "demo", demo), ("README.md", "answer", answer)]),
         *validated(OUTPUTS),
         ("docs/protocols.md", "decision", decision),
     ],
 )
 @pytest.mark.cross_check
-@pytest.mark.ci_cases("README.md-*", "docs/faults.md-*", "docs/applications.md-*", "docs/networks.md-*")
+@pytest.mark.ci_cases("README.md-*", "docs/install.md-*", "docs/faults.md-*", "docs/applications.md-*", "docs/sky.md-*")
 def test_documents_show_what_the_code_prints(file: str, name: str, text: Callable[[], str]) -> None:
     document = ROOT / file
     block = re.compile(rf"(<!-- {name}:[^\n]*-->\n).*?(<!-- /{name} -->)", re.DOTALL)

@@ -39,17 +39,14 @@ def test_links_lead_somewhere(page: Path) -> None:
 
 
 def test_the_smallest_scenario_runs(tmp_path: Path) -> None:
-    (shown,) = re.findall(
-        r"^```toml\n(.*?)^```$", (ROOT / "docs/concepts.md").read_text("utf-8"), re.DOTALL | re.MULTILINE
-    )
+    (shown,) = re.findall(r"^```toml\n(.*?)^```$", (ROOT / "README.md").read_text("utf-8"), re.DOTALL | re.MULTILINE)
     (tmp_path / "small.toml").write_text(shown, encoding="utf-8")
     assert simulate(load_scenario(tmp_path / "small.toml", set={"duration_s": 1})).ok
 
 
 def test_satellites_from_a_file_fly_as_shown(tmp_path: Path) -> None:
-    (shown,) = re.findall(
-        r"^```toml\n(\[\[committee.*?)^```$", (ROOT / "docs/files.md").read_text("utf-8"), re.DOTALL | re.MULTILINE
-    )
+    page = (ROOT / "docs/reference/files.md").read_text("utf-8")
+    (shown,) = re.findall(r"^```toml\n(network.model.*?)^```$", page, re.DOTALL | re.MULTILINE)
     (tmp_path / "mine.toml").write_text(shown, encoding="utf-8")
     (elements,) = (ROOT / "tests/releases").glob("c8e8b30/scenarios/data/flying.tle")
     shutil.copy(elements, tmp_path / "starlink.tle")

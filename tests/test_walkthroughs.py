@@ -29,6 +29,7 @@ from tests.releases.forked_commands import command_server
 ROOT = Path(__file__).parent.parent
 PAGES = {
     "first_hour": ROOT / "docs/first-hour.md",
+    "own_scenario": ROOT / "docs/scenarios.md",
     "own_chain": ROOT / "docs/moving-to-orbit.md",
     "timing": ROOT / "docs/recipes.md",
     "fault_bound": ROOT / "docs/recipes.md",
@@ -123,7 +124,7 @@ def test_after_each_change_of_the_first_hour_the_scenario_loads(tmp_path: Path) 
 @pytest.mark.validate
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", PAGES)
-@pytest.mark.ci_cases("first_hour", "leader_crash")
+@pytest.mark.ci_cases("first_hour", "own_scenario", "leader_crash")
 def test_the_commands_print_what_is_shown(name: str, tmp_path: Path, run: Run) -> None:
     walkthrough = read_walkthrough(name)
     expected = follow(walkthrough, tmp_path, run)

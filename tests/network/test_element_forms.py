@@ -288,7 +288,7 @@ def test_a_guessed_encoding_is_told(tmp_path):
 
 
 def test_the_example_on_the_page_about_files(tmp_path):
-    page = (Path(__file__).parents[2] / "docs/files.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/reference/files.md").read_text(encoding="utf-8")
     (example,) = re.findall(r"```tle\n(.*?)```", page, re.DOTALL)
     assert read(tmp_path, example).names == ("25544",)
 

@@ -285,7 +285,7 @@ def test_warnings_about_files_reach_the_run(write):
 
 
 def test_the_examples_on_the_page_about_files_are_read_without_a_warning(write):
-    page = (Path(__file__).parents[2] / "docs/files.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/reference/files.md").read_text(encoding="utf-8")
     examples = re.findall(r"```csv\n(.*?)```", page, re.DOTALL)
 
     def transactions(file):

@@ -1,1 +1,1 @@
-"""Merges the layers of a scenario: a preset, a file and overrides. `docs/commands.md` states the rules."""
+"""Merges the layers of a scenario: a preset, a file and overrides. `docs/reference/commands.md` states the rules."""
