@@ -214,3 +214,13 @@ def test_caveats_do_not_crowd_out_a_factor_that_matters(second, step_ms):
     assert "a pace" in timers
     assert "also wait" in waiting
     assert bool(re.search(r"matters \(PBFT: 301.0 .* against [45]01.0 ", main)) == bool(step_ms)
+
+
+def test_ends_that_share_one_repetition_have_no_known_margin():
+    design = planned(("consensus.protocol=pbft,raft", "committee.count=4,7,10"))
+    rows = [
+        Row(key="", variant=name, repetition=at, ok=True, numbers={FINALITY: 100.0 + 7 * at + (3 * at + size) % 4})
+        for name, (_, size) in design.variants.items()
+        for at in range(size, size + 3)
+    ]
+    assert "the ends may still differ by an unknown amount" in analyse(rows, FINALITY, ("start",), design).verdict

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 from statistics import median
@@ -61,6 +62,8 @@ class Writer:
         most = max(each.margin for each in contenders)
         if most < NEGLIGIBLE:
             return "1 %"
+        if math.isinf(most):  # as for variants that share only one repetition with a value
+            return self.unit.format_difference(most)
         return f"{number(100 * most, 1.0)} %" if most < 1 else f"a factor of {three_digits(1 + most)}"
 
     def describe_margin(self, rankings: Sequence[Sequence[Contender]], who: str) -> str:
